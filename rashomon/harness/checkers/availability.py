@@ -55,7 +55,7 @@ class Availability(Checker):
 
 def measure(history: Sequence[Event]) -> dict[str, Any] | None:
     """Return the availability statistics of a history (see the module docstring), or None if no client sent an operation."""
-    operations, successes, busy = _read(history)
+    operations, successes, busy = _scan_history(history)
     return _measure(operations, successes, busy, find_injections(history)) if busy else None
 
 
@@ -70,7 +70,7 @@ class _Window(NamedTuple):
         return self.end - self.begin
 
 
-def _read(history: Iterable[Event]) -> tuple[int, list[int], list[_Window]]:
+def _scan_history(history: Iterable[Event]) -> tuple[int, list[int], list[_Window]]:
     """Return the number of operations sent, the times of the successes, and the windows in which an operation was
     pending.
 
@@ -136,19 +136,19 @@ def _unavailable(busy: Iterable[_Window], successes: Sequence[int]) -> Iterator[
     for window in busy:
         first, last = bisect_left(successes, window.begin), bisect_right(successes, window.end)
         begin = window.begin
-        for place in range(first, last):
-            yield _Window(begin, successes[place])
-            begin = successes[place]
+        for index in range(first, last):
+            yield _Window(begin, successes[index])
+            begin = successes[index]
         yield _Window(begin, window.end)
 
 
 def _recovery(injection: RecordedInjection, healed_at: int, successes: Sequence[int]) -> dict[str, Any]:
-    place = bisect_left(successes, healed_at)
+    index = bisect_left(successes, healed_at)
     return {
         "number": injection.number,
         "fault": injection.fault,
         "healed_at": _seconds(healed_at),
-        "seconds": None if place == len(successes) else _seconds(successes[place] - healed_at),
+        "seconds": None if index == len(successes) else _seconds(successes[index] - healed_at),
     }
 
 
@@ -163,7 +163,9 @@ def _progress(
         "fault": injection.fault,
         "from": _seconds(applied_at),
         "to": _seconds(until),
-        "busy_seconds": _seconds(sum(max(0, min(until, one.end) - max(applied_at, one.begin)) for one in busy)),
+        "busy_seconds": _seconds(
+            sum(max(0, min(until, window.end) - max(applied_at, window.begin)) for window in busy)
+        ),
         "succeeded": succeeded,
         "per_second": round(succeeded / (length / 1e9), 1) if length else None,
     }

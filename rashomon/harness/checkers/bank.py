@@ -26,8 +26,8 @@ from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, pair_events
 from rashomon.harness.history.values import show
 
-_MOST_FINDINGS = 10
-_WEAKEST = [level.name for level in LEVELS].index("parallel-snapshot-isolation")
+_MAX_FINDINGS = 10
+_WEAKEST_LEVEL_WITH_CORRECT_TOTALS = [level.name for level in LEVELS].index("parallel-snapshot-isolation")
 
 
 class Bank(Isolation):
@@ -43,31 +43,31 @@ class Bank(Isolation):
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         try:
-            operations = [one for one in pair_events(history).operations if one.f == TRANSACTION]
+            operations = [operation for operation in pair_events(history).operations if operation.f == TRANSACTION]
         except BadHistory as error:
             return CheckResult(self.name, "unknown", f"the history is malformed: {error}")
-        looks = [one for one in operations if one.type == "ok" and _reads_accounts(one)]
+        audits = [operation for operation in operations if operation.type == "ok" and _reads_accounts(operation)]
         try:
-            wrong = [one for one in looks if sum(map(_balance, _accounts(one).values()))]
+            wrong = [operation for operation in audits if sum(map(_balance, _accounts(operation).values()))]
         except TypeError as error:
             return CheckResult(self.name, "unknown", f"an account is a number or a list of numbers: {error}")
-        statistics = {"looks": len(looks), "wrong totals": len(wrong)}
+        statistics = {"looks": len(audits), "wrong totals": len(wrong)}
         level = self.options.level
-        if not looks:
+        if not audits:
             return CheckResult(self.name, "unknown", "nobody looked at all accounts", statistics=statistics)
         if not wrong:
-            sentence = f"all {len(looks):,} transactions that looked at the accounts saw the same total"
+            sentence = f"all {len(audits):,} transactions that looked at the accounts saw the same total"
             return CheckResult(self.name, "valid", sentence, statistics=statistics)
-        sentence = f"{len(wrong):,} of {len(looks):,} transactions that looked at the accounts saw another total"
-        if level and MODEL_OF[level].level < _WEAKEST:
+        sentence = f"{len(wrong):,} of {len(audits):,} transactions that looked at the accounts saw another total"
+        if level and MODEL_OF[level].level < _WEAKEST_LEVEL_WITH_CORRECT_TOTALS:
             allowed = [_explain(wrong[0], operations)]
             return CheckResult(self.name, "valid", f"{sentence}, which {level} allows", [], statistics, allowed=allowed)
-        findings = [_explain(one, operations) for one in wrong[:_MOST_FINDINGS]]
+        findings = [_explain(operation, operations) for operation in wrong[:_MAX_FINDINGS]]
         return CheckResult(self.name, "violation", sentence, findings, statistics)
 
 
-def _accounts(look: HistoryOperation) -> dict[str, Any]:
-    return {key: value for _, key, value in look.result}
+def _accounts(audit: HistoryOperation) -> dict[str, Any]:
+    return {key: value for _, key, value in audit.result}
 
 
 def _reads_accounts(operation: HistoryOperation) -> bool:
@@ -82,12 +82,12 @@ def _balance(account: Any) -> Any:
     return sum(_movements(account))
 
 
-def _explain(look: HistoryOperation, operations: Iterable[HistoryOperation]) -> Finding:
+def _explain(audit: HistoryOperation, operations: Iterable[HistoryOperation]) -> Finding:
     """Return the finding for a wrong total. If possible, it names a transfer of which only one half was seen."""
-    accounts = _accounts(look)
+    accounts = _accounts(audit)
     total = sum(map(_balance, accounts.values()))
-    sentence = f"{who(look)} saw a total of {show(total)} in {', '.join(accounts)}, not 0"
-    amounts = Counter(abs(one) for account in accounts.values() for one in _movements(account))
+    sentence = f"{who(audit)} saw a total of {show(total)} in {', '.join(accounts)}, not 0"
+    amounts = Counter(abs(movement) for account in accounts.values() for movement in _movements(account))
     halves = {amount for amount, count in amounts.items() if count % 2}
     for transfer in operations:
         parts = {key: value for f, key, value in transfer.value if f == "append" and abs(value) in halves}
@@ -95,11 +95,16 @@ def _explain(look: HistoryOperation, operations: Iterable[HistoryOperation]) -> 
             continue
         (seen, amount), (missed, other) = _seen_first(parts, accounts)
         half = f"the {show(amount)} of {who(transfer)}'s transfer in {seen}, but not the {show(other)} in {missed}"
-        shown = sorted([transfer, look], key=lambda one: one.began)
+        shown = sorted([transfer, audit], key=lambda operation: operation.began)
         return Finding(
-            "bank", "wrong total", f"{sentence}: it saw {half}", None, [one.as_json() for one in shown], look.return_ns
+            "bank",
+            "wrong total",
+            f"{sentence}: it saw {half}",
+            None,
+            [operation.as_json() for operation in shown],
+            audit.return_ns,
         )
-    return Finding("bank", "wrong total", sentence, None, [look.as_json()], look.return_ns, minimal=False)
+    return Finding("bank", "wrong total", sentence, None, [audit.as_json()], audit.return_ns, minimal=False)
 
 
 def _seen_first(parts: Mapping[str, Any], accounts: Mapping[str, Any]) -> list[tuple[str, Any]]:

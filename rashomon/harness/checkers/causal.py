@@ -139,7 +139,7 @@ class CausalGraph:
             for read in record.operations
             if read.type == "ok" and _read_value(read) is not NO_VALUE and _read_value(read) is not None
         }
-        latest: dict[int | str, Node] = {}
+        latest_by_process: dict[int | str, Node] = {}
         for operation in record.operations:
             written = written_value(operation)
             if operation.key in self.skipped:
@@ -148,17 +148,17 @@ class CausalGraph:
                 written is NO_VALUE or (operation.key, canonical(written)) not in values_read
             ):
                 continue
-            previous = latest.get(operation.process) if operation.began < final_from else None
+            previous = latest_by_process.get(operation.process) if operation.began < final_from else None
             if previous is None:
                 self.sessions += 1
                 node = Node(operation, self.sessions, 1)
             else:
                 node = Node(operation, previous.session, previous.number + 1, previous=previous)
             if operation.type == "ok":
-                latest[operation.process] = node
+                latest_by_process[operation.process] = node
             else:
                 # An indeterminate write may take effect after its process's next operation, so start a new session.
-                latest.pop(operation.process, None)
+                latest_by_process.pop(operation.process, None)
             self.nodes.append(node)
             if written is not NO_VALUE:
                 node.written = canonical(written)
@@ -179,7 +179,7 @@ class CausalGraph:
             problem = problem_of_origin(node.operation, None if source is None else source.operation, write)
             if problem is not None:
                 proof = [node.operation, write if source is None else source.operation]
-                self.unexplained.append((*problem, node, [one for one in proof if one is not None]))
+                self.unexplained.append((*problem, node, [operation for operation in proof if operation is not None]))
             elif source is not node:
                 node.source = source
 
@@ -225,13 +225,13 @@ class CausalGraph:
         """Return each session's last write to the node's key in the node's causal past, except the write that the node
         read.
         """
-        found = []
+        last_writes = []
         for session, writes in self._writes.get(node.key, {}).items():
             known = node.number - 1 if session == node.session else node.clock[self._columns[session]]
-            place = bisect_right(writes.numbers, known)
-            if place and writes.nodes[place - 1] is not node.source:
-                found.append(writes.nodes[place - 1])
-        return found
+            index = bisect_right(writes.numbers, known)
+            if index and writes.nodes[index - 1] is not node.source:
+                last_writes.append(writes.nodes[index - 1])
+        return last_writes
 
 
 class Causal(Checker):
@@ -330,15 +330,15 @@ class Causal(Checker):
     def _minimal_finding(self, anomaly: Anomaly, operations: Sequence[HistoryOperation]) -> Finding | None:
         """Return a finding of the same anomaly with fewer operations, or None if all of the operations are needed."""
         kept, smaller = list(operations), None
-        place = 0
-        while place < len(kept):
-            fewer = kept[:place] + kept[place + 1 :]
+        index = 0
+        while index < len(kept):
+            fewer = kept[:index] + kept[index + 1 :]
             checker = type(self)(minimize=False)
             checker._check_graph(CausalGraph(PairedOperations(fewer)), Budget(Limits()))
             if [finding.anomaly for finding in checker._findings] == [anomaly]:
-                kept, smaller, place = fewer, checker._findings[0], 0
+                kept, smaller, index = fewer, checker._findings[0], 0
             else:
-                place += 1
+                index += 1
         return smaller
 
     def _add_cycle(self, cycle: list[Node]) -> None:
@@ -393,8 +393,10 @@ class Convergent(Causal):
         missing = list(find_missing_writes(pair_events(history).operations, begin))
         last_round = recorded.get(LAST_ROUND, len(history))
         client_bugs = client_bugs_by_key(history, begin)
-        confirmed = (found for found in missing if any(read.began > last_round for read in found.reads))
-        lost = [found for found in confirmed if found.write.key not in client_bugs]
+        confirmed = (
+            missing_write for missing_write in missing if any(read.began > last_round for read in missing_write.reads)
+        )
+        lost = [missing_write for missing_write in confirmed if missing_write.write.key not in client_bugs]
         if not lost:
             if missing and result.verdict == "valid":
                 key = missing[0].write.key
@@ -476,20 +478,20 @@ class _Step(NamedTuple):
     previous: Node | None
 
 
-def _shortest_paths(start: Node, neighbours: Callable[[Node], list[tuple[Node, int]]]) -> dict[Node, _Step]:
+def _shortest_paths(start: Node, neighbors: Callable[[Node], list[tuple[Node, int]]]) -> dict[Node, _Step]:
     """Return the shortest paths from `start` to all reachable nodes. Each edge has a length of 0 or 1."""
     steps = {start: _Step(0, None)}
     queue = deque([start])
     while queue:
         node = queue.popleft()
-        for neighbour, distance in neighbours(node):
+        for neighbor, distance in neighbors(node):
             length = steps[node].distance + distance
-            if neighbour not in steps or length < steps[neighbour].distance:
-                steps[neighbour] = _Step(length, node)
+            if neighbor not in steps or length < steps[neighbor].distance:
+                steps[neighbor] = _Step(length, node)
                 if distance:
-                    queue.append(neighbour)
+                    queue.append(neighbor)
                 else:
-                    queue.appendleft(neighbour)
+                    queue.appendleft(neighbor)
     return steps
 
 
@@ -520,10 +522,10 @@ def _describe_action(node: Node) -> str:
     """Format an operation without its process: `wrote 5 to x (n1)`."""
     operation = node.operation
     if node.read is NO_VALUE or operation.f not in READS:
-        deed = f"wrote {show(written_value(operation))} to"
+        verb = f"wrote {show(written_value(operation))} to"
     else:
-        deed = "found nothing in" if operation.result is None else f"read {show(operation.result)} in"
-    return f"{deed} {operation.key}{via(operation)}"
+        verb = "found nothing in" if operation.result is None else f"read {show(operation.result)} in"
+    return f"{verb} {operation.key}{via(operation)}"
 
 
 def _describe_path(nodes: Sequence[Node]) -> str:

@@ -120,9 +120,9 @@ def check(
 
         checker = strongest.Consistency(consistency)
 
-    def judge(record: PairedOperations, name: str, locate: _Locate, usual_initial: Any = None) -> Result:
+    def check_record(record: PairedOperations, name: str, locate: _Locate, usual_initial: Any = None) -> Result:
         if _is_built_in(model):
-            _use_small_letters(record)
+            _lowercase_function_names(record)
             if record.is_of_rows:
                 name_of_model = model if isinstance(model, str) else getattr(model, "name", "")
                 interpret_results(record, initial, traits_by_name(name_of_model).write_may_be_rejected)
@@ -145,7 +145,7 @@ def check(
         if level := _isolation_level(model, consistency, lambda: has_transactions):
             return check_list(history, level, limits, initial)
         record = history if isinstance(history, PairedOperations) else record_from(history)
-        result = judge(record, "the history", _locate_event)
+        result = check_record(record, "the history", _locate_event)
         return result if record.has_times else name_positions(result)
     progress_of_reading = _ReadingProgress(limits)
     try:
@@ -163,17 +163,17 @@ def check(
         if nil_is_unknown and reader.format not in JEPSEN_FORMATS:
             raise BadInput(f"{history}: nil can only be unknown in Jepsen's formats, and this is {reader.format}")
 
-        def judge_file(whole: bool) -> Result:
+        def check_opened_file(whole: bool) -> Result:
             record = reader.read(progress_of_reading.report_operations, whole)
             nil_reads = sum(map(is_read_of_nil, record.operations)) if reader.format in JEPSEN_FORMATS else 0
             if nil_reads and nil_is_unknown:
                 record.operations = list(filterfalse(is_read_of_nil, record.operations))
-            result = judge(record, str(reader.path), reader.locate, reader.initial_value)
+            result = check_record(record, str(reader.path), reader.locate, reader.initial_value)
             if not record.has_times:
                 result = name_positions(result, record.lines)
             return _explain_nil(result, nil_reads, nil_is_unknown) if nil_reads else result
 
-        return check_cut_file(reader, judge_file) if reader.may_be_cut else judge_file(True)
+        return check_cut_file(reader, check_opened_file) if reader.may_be_cut else check_opened_file(True)
     except _Cancelled:
         return Result(Linearizable.name, "unknown", f"the check was called off while {history} was being read")
 
@@ -219,8 +219,8 @@ def _suggest_initial_value(result: Result, record: PairedOperations, model: type
     ]
     for observer in observers[:1]:
         value = observer["value"][0] if observer["f"] == "cas" else observer["result"]
-        starting_with_it = model_from_class(model, model.name, value)
-        if Linearizable(verdict_only=True).check_record(record, starting_with_it, limits):
+        model_with_initial_value = model_from_class(model, model.name, value)
+        if Linearizable(verdict_only=True).check_record(record, model_with_initial_value, limits):
             option = f"--initial {shlex.quote(json.dumps(value))}"
             result.statistics.setdefault(
                 "warning", f"the history is valid if every key holds {show(value)} at first: {option}"
@@ -233,7 +233,9 @@ def _explain_nil(result: Result, nil_reads: int, is_unknown: bool) -> Result:
     if is_unknown:
         return replace(result, sentence=f"{result.sentence}; {reads} of nil left out")
     shown = [operation for finding in result.findings for operation in finding.operations]
-    if result.verdict == "violation" and any(one["f"] == "read" and one["result"] is None for one in shown):
+    if result.verdict == "violation" and any(
+        operation["f"] == "read" and operation["result"] is None for operation in shown
+    ):
         warning = (
             f"nil in {reads} is taken for null: if it means that the result is unknown, as for Knossos, add "
             "--nil-is-unknown"
@@ -252,7 +254,7 @@ def _judge(
 ) -> Result:
     """Check a history's operations against the model. `name` identifies the history in messages."""
     chosen = guard_model(model)
-    _refuse_foreign_operations(record, chosen, locate)
+    _reject_unsupported_operations(record, chosen, locate)
     began = time.monotonic()
     try:
         result = checker.check_validated_record(record, chosen, limits)
@@ -309,7 +311,7 @@ def _is_built_in(model: Model | type[Model] | str) -> bool:
     )
 
 
-def _use_small_letters(record: PairedOperations) -> None:
+def _lowercase_function_names(record: PairedOperations) -> None:
     """Convert the names of operations to the lowercase spelling of the built-in models, for example `READ` to `read`."""
     known = {f for name in MODELS.paths for f in MODELS[name].functions}
     operations = [*record.operations, *record.failed]
@@ -330,16 +332,16 @@ def _choose_model(
     if isinstance(model, Model):
         return model
     if isinstance(model, str):
-        name = _fitting_model(record, locate) if model == AUTO else model
-        is_of_format = initial is None and traits_by_name(name).has_initial_value
-        return model_by_name(name, initial_of_format if is_of_format else initial)
+        name = _detect_model(record, locate) if model == AUTO else model
+        uses_format_default = initial is None and traits_by_name(name).has_initial_value
+        return model_by_name(name, initial_of_format if uses_format_default else initial)
     if not isinstance(model, type):
         raise BadInput(f"a model is a name, an object or its class, not {model!r:.80}")
-    is_of_format = initial is None and traits_of(model).has_initial_value
-    return model_from_class(model, model.__qualname__, initial_of_format if is_of_format else initial)
+    uses_format_default = initial is None and traits_of(model).has_initial_value
+    return model_from_class(model, model.__qualname__, initial_of_format if uses_format_default else initial)
 
 
-def _fitting_model(record: PairedOperations, locate: _Locate) -> str:
+def _detect_model(record: PairedOperations, locate: _Locate) -> str:
     """Return the name of the built-in model that supports all operations in the history, or raise `BadInput` if unclear."""
     models: dict[str, type[Model]] = {name: MODELS[name] for name in MODELS.paths}
     functions = {operation.f for operation in (*record.operations, *record.failed)}
@@ -370,7 +372,7 @@ def _accepts_all(model: Model, record: PairedOperations) -> bool:
     return all(model.problem(operation) is None for operation in record.operations)
 
 
-def _refuse_foreign_operations(record: PairedOperations, model: Model, locate: _Locate) -> None:
+def _reject_unsupported_operations(record: PairedOperations, model: Model, locate: _Locate) -> None:
     for operation in record.operations:
         problem = model.problem(operation)
         if problem is not None:

@@ -136,10 +136,12 @@ def question_of_client(
     anomaly = finding.anomaly
     question = _QUESTION.get(anomaly, _ANY_QUESTION)
     operations = finding.operations
-    if any(one.get("f") == TRANSACTION for one in operations):
+    if any(operation.get("f") == TRANSACTION for operation in operations):
         return _COMMIT_QUESTION if anomaly == "lost write" else _TRANSACTION_QUESTION
-    nothing = _found_nothing(operations)
-    if anomaly in ("lost write", "no order") and any(_may_be_refused_cas(one, nothing) for one in operations):
+    nothing = _empty_result(operations)
+    if anomaly in ("lost write", "no order") and any(
+        _may_be_rejected_cas(operation, nothing) for operation in operations
+    ):
         question = question._replace(first=_CAS_QUESTION)
     refusal = _REFUSAL_IN_HTTP if is_http else _REFUSAL
     if followers:
@@ -155,14 +157,22 @@ def question_of_client(
     return f"can an error answer read as {nothing}{others}? {f'If not: {asked}' if asked else ''}".rstrip()
 
 
-def _found_nothing(operations: Sequence[Mapping[str, Any]]) -> str | None:
+def _empty_result(operations: Sequence[Mapping[str, Any]]) -> str | None:
     """Return the result of a finding's last read as JSON, if it was empty although a write had already been acknowledged."""
-    reads = [one for one in operations if one.get("f") in READING_FUNCTIONS and one.get("type") == "ok"]
-    last = max(reads, key=lambda one: _time(one, "call"), default=None)
+    reads = [
+        operation
+        for operation in operations
+        if operation.get("f") in READING_FUNCTIONS and operation.get("type") == "ok"
+    ]
+    last = max(reads, key=lambda operation: _time(operation, "call"), default=None)
     if last is None or last.get("result"):
         return None
-    done = [one for one in operations if one.get("f") not in READING_FUNCTIONS and one.get("type") == "ok"]
-    is_late = any(_time(one, "return") < _time(last, "call") for one in done)
+    done = [
+        operation
+        for operation in operations
+        if operation.get("f") not in READING_FUNCTIONS and operation.get("type") == "ok"
+    ]
+    is_late = any(_time(operation, "return") < _time(last, "call") for operation in done)
     return json.dumps(last.get("result")) if is_late else None
 
 
@@ -172,7 +182,7 @@ def _time(operation: Mapping[str, Any], name: str) -> int:
     return time if isinstance(time, int) else 0
 
 
-def _may_be_refused_cas(operation: Mapping[str, Any], nothing: str | None) -> bool:
+def _may_be_rejected_cas(operation: Mapping[str, Any], nothing: str | None) -> bool:
     """Return whether the operation is a cas that the system may really have rejected, so that reads still see the old
     value.
     """

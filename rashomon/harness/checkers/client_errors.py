@@ -57,11 +57,11 @@ from rashomon.harness.history.events import HARNESS, NEMESIS, WORK_OVER, Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operation_errors import OperationError, is_connect_failure
 
-_MOST_OVERRUNS = 4
+_MAX_OVERRUNS = 4
 """The number of operations that may overrun their timeout without a warning, since a busy machine can cause a few."""
-_MOST_PER_REQUEST = 2
+_MAX_OPERATIONS_PER_REQUEST = 2
 """The average number of operations that may share one packet, as happens if clients share a connection."""
-_NEVER_REFUSED = frozenset({"write", "append", "enqueue", "send"})
+_NEVER_REJECTED = frozenset({"write", "append", "enqueue", "send"})
 """The operations that a correct client never returns False for. The exception is `write` in the model `write-once`."""
 
 
@@ -99,9 +99,9 @@ class ClientErrors(Checker):
                     "answer to its end, hide no timeout, share no connection between objects, and use none again after an error"
                 )
                 return CheckResult(self.name, "unknown", sentence, statistics={"doubt": sentence})
-        mistakes = [error for error in errors if error.is_mistake and error.without_fault]
-        if mistakes:
-            worst = max(mistakes, key=lambda error: error.without_fault)
+        bugs = [error for error in errors if error.is_mistake and error.without_fault]
+        if bugs:
+            worst = max(bugs, key=lambda error: error.without_fault)
             sentence = (
                 f"{worst.place}: {worst.error}: {worst.message}, in {worst.without_fault:,} {worst.f} operations while no "
                 "fault was active: what they would have shown is unknown. Mend the client; where an answer says nothing, let "
@@ -115,20 +115,20 @@ class ClientErrors(Checker):
                 "write: let it return what such a key holds, as null (under `http`: `results: {404: null}`)"
             )
             return CheckResult(self.name, "unknown", sentence)
-        unasked, elsewhere = _answered_unreachable(history)
-        if unasked:
+        without_replica, elsewhere = _successes_while_unreachable(history)
+        if without_replica:
             sentence = (
-                f"operations succeeded while no replica could be reached ({unasked:,} of them): the client answers by "
+                f"operations succeeded while no replica could be reached ({without_replica:,} of them): the client answers by "
                 "itself, as from a cache or after an error that it hides, or doesn't connect to its `host`. Let every method "
                 "ask that replica each time"
             )
             return CheckResult(self.name, "unknown", sentence)
         valid = CheckResult(self.name, "valid", "no mistake of the client was seen while no fault was active")
         seen = {event["f"]: event for event in history if event.get("process") == HARNESS and "f" in event}
-        notes = [*_describe_ignored(_not_asked(history), elsewhere)]
-        if (asked := seen.get(ASKED_REPLICAS)) and (len(asked["replicas"]) > 1 or not notes):
+        notes = [*_describe_ignored(_successes_without_request(history), elsewhere)]
+        if (contacted := seen.get(ASKED_REPLICAS)) and (len(contacted["replicas"]) > 1 or not notes):
             notes = [
-                f"{asked['value']}, so nobody sees if {asked['meant_for']} lacks a value. Unless clients look for the leader "
+                f"{contacted['value']}, so nobody sees if {contacted['meant_for']} lacks a value. Unless clients look for the leader "
                 "on purpose, let them ask only the `host` that `connect` was given"
             ]
         if repeated := seen.get(REPEATED_READS):
@@ -151,10 +151,10 @@ class ClientErrors(Checker):
                 f"{overruns:,} operations went on long after `timeout`, until they were given up: let every call of the "
                 "client's library end by then (it is in seconds), and none wait for another client"
             )
-        if refused := _refused(history, options.model):
+        if rejected := _rejected_operations(history, options.model):
             doubt = (
-                f"{refused.total():,} operations that returned False count as done all the same "
-                f"({', '.join(sorted(refused))}): let the client raise an error if the answer says that nothing was done"
+                f"{rejected.total():,} operations that returned False count as done all the same "
+                f"({', '.join(sorted(rejected))}): let the client raise an error if the answer says that nothing was done"
             )
             notes.append(doubt)
             valid.statistics["doubt"] = doubt
@@ -212,7 +212,7 @@ class _Outage(NamedTuple):
 
 def _outages(history: Sequence[Event]) -> list[_Outage]:
     """Return the measured outages, sorted by start time. Each ends when the healing of its fault begins."""
-    found = []
+    outages = []
     for injection in find_injections(event for event in history if event.get("process") == NEMESIS):
         if injection.applied_at is None or injection.healing_at is None:
             continue
@@ -223,13 +223,13 @@ def _outages(history: Sequence[Event]) -> list[_Outage]:
             if row.get("as_expected") is not True:
                 continue
             if row.get("state") == "down":
-                found.append(_Outage(injection.applied_at, injection.healing_at, str(row.get("replica"))))
+                outages.append(_Outage(injection.applied_at, injection.healing_at, str(row.get("replica"))))
             elif is_cut and link.startswith(f"{CLIENT}->"):
-                found.append(_Outage(injection.applied_at, injection.healing_at, link.partition("->")[2]))
-    return sorted(found)
+                outages.append(_Outage(injection.applied_at, injection.healing_at, link.partition("->")[2]))
+    return sorted(outages)
 
 
-def _answered_unreachable(history: Sequence[Event]) -> tuple[int, Counter[str]]:
+def _successes_while_unreachable(history: Sequence[Event]) -> tuple[int, Counter[str]]:
     """Count the operations that were called and succeeded during an outage.
 
     Returns the number for which all replicas were unreachable, and the number of the others for each unreachable target
@@ -241,7 +241,7 @@ def _answered_unreachable(history: Sequence[Event]) -> tuple[int, Counter[str]]:
     # Only these events list all replicas. Some replicas may never have been assigned to a client.
     known = [event["replicas"] for event in history if event.get("f") in (PROGRESS, STALLED) and event.get("replicas")]
     replicas = set(known[0]) if known else None
-    unasked, elsewhere = 0, Counter[str]()
+    without_replica, elsewhere = 0, Counter[str]()
     active: list[_Outage] = []
     called: dict[Any, int] = {}
     for event in history:
@@ -257,27 +257,27 @@ def _answered_unreachable(history: Sequence[Event]) -> tuple[int, Counter[str]]:
         if kind == "ok" and active:
             unreachable = {outage.replica for outage in active if outage.began < called.get(process, 0)}
             if unreachable == replicas:
-                unasked += 1
+                without_replica += 1
             elif event.get("replica") in unreachable:
                 elsewhere[str(event["replica"])] += 1
-    return unasked, elsewhere
+    return without_replica, elsewhere
 
 
-def _refused(history: Iterable[Event], model: Model | None) -> Counter[str]:
+def _rejected_operations(history: Iterable[Event], model: Model | None) -> Counter[str]:
     """Count the operations that returned False, by function. A function that always returned False is ignored."""
     write_may_be_rejected = model is not None and traits_by_name(model.name).write_may_be_rejected
-    functions = _NEVER_REFUSED - {"write"} if write_may_be_rejected else _NEVER_REFUSED
-    refused, done = Counter[str](), set[str]()
+    functions = _NEVER_REJECTED - {"write"} if write_may_be_rejected else _NEVER_REJECTED
+    rejected, done = Counter[str](), set[str]()
     for event in history:
         if event.get("type") == "ok" and (f := event.get("f")) in functions:
             if event.get("result") is False:
-                refused[f] += 1
+                rejected[f] += 1
             else:
                 done.add(f)
-    return Counter({f: refused[f] for f in refused.keys() & done})
+    return Counter({f: rejected[f] for f in rejected.keys() & done})
 
 
-def _not_asked(history: Iterable[Event]) -> Counter[str]:
+def _successes_without_request(history: Iterable[Event]) -> Counter[str]:
     """Count, by replica, the operations that succeeded without a request to that replica, if they are the majority there."""
     succeeded, requests = Counter[str](), dict[str, int]()
     for event in history:
@@ -286,16 +286,18 @@ def _not_asked(history: Iterable[Event]) -> Counter[str]:
         elif event.get("type") == "ok":
             succeeded[str(event.get("replica"))] += 1
     ignored = {name: succeeded[name] - sent for name, sent in requests.items()}
-    return Counter({name: count for name, count in ignored.items() if count > requests[name] * (_MOST_PER_REQUEST - 1)})
+    return Counter(
+        {name: count for name, count in ignored.items() if count > requests[name] * (_MAX_OPERATIONS_PER_REQUEST - 1)}
+    )
 
 
-def _describe_ignored(not_asked: Counter[str], unreachable: Counter[str]) -> Iterator[str]:
+def _describe_ignored(without_request: Counter[str], unreachable: Counter[str]) -> Iterator[str]:
     """Yield notes about replicas whose operations succeeded without their involvement. Each replica is in at most one
     note.
     """
-    unreachable = Counter({name: count for name, count in unreachable.items() if name not in not_asked})
+    unreachable = Counter({name: count for name, count in unreachable.items() if name not in without_request})
     for ignored, when in (
-        (not_asked, "without a request there"),
+        (without_request, "without a request there"),
         (unreachable, "while it could not be reached"),
     ):
         if ignored:
@@ -327,4 +329,4 @@ def _overruns(history: Iterable[Event]) -> int:
             durations.append(event.get("time", 0) - called[process])
     shortest = min(given_up, default=0)
     kept = sum(duration > shortest / 2 for duration in ended)
-    return len(given_up) if len(given_up) > max(_MOST_OVERRUNS, kept) else 0
+    return len(given_up) if len(given_up) > max(_MAX_OVERRUNS, kept) else 0

@@ -13,11 +13,11 @@ REPEATED_READS = "repeated reads"
 FOUND_APART = "found apart"
 
 
-def requests_sent(most: Mapping[str, int]) -> Event:
+def requests_sent(max_requests_by_replica: Mapping[str, int]) -> Event:
     """Return an event with an upper bound on the number of requests that clients sent to each replica."""
-    numbers = ", ".join(f"{count:,} to {replica}" for replica, count in most.items())
+    numbers = ", ".join(f"{count:,} to {replica}" for replica, count in max_requests_by_replica.items())
     text = f"clients have sent at most so many requests: {numbers}"
-    return {"type": "info", "process": HARNESS, "f": REQUESTS, "value": text, "requests": dict(most)}
+    return {"type": "info", "process": HARNESS, "f": REQUESTS, "value": text, "requests": dict(max_requests_by_replica)}
 
 
 def shared_state(names: Sequence[str]) -> Event:

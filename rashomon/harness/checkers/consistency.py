@@ -62,17 +62,17 @@ class Consistency(OperationsChecker):
     ) -> CheckResult:
         results = self._judge_in_turn(record, model, limits, final_from)
         strongest = [level for level, result in results.items() if result.verdict == "valid"]
-        told = [_WORDS[result.verdict].format(level, result.sentence) for level, result in results.items()]
-        if strongest and len(told) > 1:
-            told[-1] = f"but {told[-1]}"
-        demanded = results.get(self.options.at_least)  # None if a stronger model holds
+        phrases = [_WORDS[result.verdict].format(level, result.sentence) for level, result in results.items()]
+        if strongest and len(phrases) > 1:
+            phrases[-1] = f"but {phrases[-1]}"
+        required = results.get(self.options.at_least)  # None if a stronger model holds
         statistics = {
-            "ok": sum(one.type == "ok" for one in record.operations),
+            "ok": sum(operation.type == "ok" for operation in record.operations),
             "strongest": strongest,
             "models": {level: result.verdict for level, result in results.items()},
         }
-        verdict, findings = ("valid", []) if demanded is None else (demanded.verdict, demanded.findings)
-        return CheckResult(self.name, verdict, f"the history is {', '.join(told)}", findings, statistics)
+        verdict, findings = ("valid", []) if required is None else (required.verdict, required.findings)
+        return CheckResult(self.name, verdict, f"the history is {', '.join(phrases)}", findings, statistics)
 
     def _judge_in_turn(
         self, record: PairedOperations, model: Model, limits: Limits, final_from: float
@@ -92,7 +92,7 @@ class Consistency(OperationsChecker):
         results["sequential"] = Sequential().check_validated_record(record, model, share(2), final_from)
         if results["sequential"].verdict == "valid":
             return results
-        causal = results["causal"] = _judge_causal(record, model, share(1), final_from)
+        causal = results["causal"] = _check_causal(record, model, share(1), final_from)
         # Sequential consistency ignores real time across processes, so it allows reading a value from the future.
         proofs = [finding for finding in causal.findings if finding.anomaly != "value from the future"]
         if proofs and results["sequential"].verdict == "unknown":
@@ -100,7 +100,7 @@ class Consistency(OperationsChecker):
         return results
 
 
-def _judge_causal(record: PairedOperations, model: Model, limits: Limits, final_from: float) -> CheckResult:
+def _check_causal(record: PairedOperations, model: Model, limits: Limits, final_from: float) -> CheckResult:
     if not traits_by_name(model.name).supports_causal_check or model.initial() is not None:
         return CheckResult(Causal.name, "unknown", "that is judged only for registers that hold null at first")
     result = Causal().check_record(record, limits, final_from)

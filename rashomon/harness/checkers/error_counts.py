@@ -16,7 +16,7 @@ from rashomon.harness.history.operation_errors import OperationError
 
 READING_FUNCTIONS = frozenset({"read", "contains", "dequeue"})
 """The operations that return an empty result for a key that has not been written."""
-_MOST_CHARACTERS = 150
+_MAX_TEXT_LENGTH = 150
 
 
 @dataclass
@@ -80,7 +80,7 @@ def scan_errors(history: Iterable[Event]) -> tuple[list[ErrorCount], set[str]]:
     active: set[Any] = set()
     phase = 0
     """The number of nemesis events so far."""
-    began: dict[Any, int] = {}
+    start_phase_by_process: dict[Any, int] = {}
     works: set[tuple[Any, Any]] = set()
     """The pairs of a function and a replica that have succeeded since the last nemesis event."""
     written: set[str] = set()
@@ -96,14 +96,14 @@ def scan_errors(history: Iterable[Event]) -> tuple[list[ErrorCount], set[str]]:
         elif process == HARNESS:
             continue
         elif kind == "invoke":
-            began[process] = phase
+            start_phase_by_process[process] = phase
             if f not in READING_FUNCTIONS:
                 written.add(str(event.get("key")))
         else:
-            is_calm = not active and began.get(process) == phase
+            is_fault_free = not active and start_phase_by_process.get(process) == phase
             is_missing = f in READING_FUNCTIONS and str(event.get("key")) not in written
             if kind == "ok":
-                if is_calm:
+                if is_fault_free:
                     works.add((f, event.get("replica")))
                 if is_missing:
                     found_nothing.add(str(f))
@@ -116,7 +116,7 @@ def scan_errors(history: Iterable[Event]) -> tuple[list[ErrorCount], set[str]]:
             error, message = texts[str(f), text]
             error.count += 1
             error.messages[message] += 1
-            if is_calm and (phase == 0 or (f, event.get("replica")) in works):
+            if is_fault_free and (phase == 0 or (f, event.get("replica")) in works):
                 error.without_fault += 1
                 error.of_missing_keys += is_missing and not error.typical.is_network_error
     for error in counts.values():
@@ -132,4 +132,4 @@ def _new_count(f: str, text: str) -> ErrorCount:
 
 def _shorten(text: str) -> str:
     text = " ".join(text.split())
-    return text if len(text) <= _MOST_CHARACTERS else f"{text[:_MOST_CHARACTERS]}..."
+    return text if len(text) <= _MAX_TEXT_LENGTH else f"{text[:_MAX_TEXT_LENGTH]}..."

@@ -30,11 +30,11 @@ _T = TypeVar("_T")
 class Stopped(Exception):
     """Raised when a check reaches a limit or is canceled. `sentence` gives the reason, and `hint` says what to change."""
 
-    def __init__(self, limit: str, sentence: str, remedy: str) -> None:
+    def __init__(self, limit: str, sentence: str, hint: str) -> None:
         super().__init__(sentence)
         self.limit = limit
         self.sentence = sentence
-        self.remedy = remedy
+        self.remedy = hint
 
     def __reduce__(self) -> tuple[type[Stopped], tuple[str, str, str]]:
         return Stopped, (self.limit, self.sentence, self.remedy)

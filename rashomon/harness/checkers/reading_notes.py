@@ -31,17 +31,17 @@ def name_positions(result: CheckResult, lines: Sequence[int] = ()) -> CheckResul
     def number(position: int) -> int:
         return lines[position] if position < len(lines) else position
 
-    def place(position: int) -> str:
+    def location(position: int) -> str:
         return f"{'line' if position < len(lines) else 'event'} {number(position)}"
 
     def rewrite(sentence: str) -> str:
-        return replace_whole_seconds(sentence, place)
+        return replace_whole_seconds(sentence, location)
 
     def span(operation: dict[str, Any]) -> str:
         if "place" in operation:
             return str(operation["place"])
         end = "never" if operation["return"] is None else number(operation["return"] // SECOND)
-        return f"{place(operation['call'] // SECOND)} - {end}"
+        return f"{location(operation['call'] // SECOND)} - {end}"
 
     def rewrite_finding(finding: Finding) -> Finding:
         operations = [{**operation, "span": span(operation)} for operation in finding.operations]

@@ -38,11 +38,11 @@ class ScenarioChecker(Checker):
         checked = 0
         for number, expected in enumerate(options.scenario, 1):
             waiting = by_process[expected.process]
-            found = waiting.popleft() if waiting else None
+            actual = waiting.popleft() if waiting else None
             if expected.outcome is None:
                 continue
             checked += 1
-            difference = _difference(expected, found)
+            difference = _difference(expected, actual)
             if difference:
                 sentence = (
                     f"operation {number} of the scenario, {_describe(expected)}, {difference}: the run went another way"

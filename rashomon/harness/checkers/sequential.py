@@ -46,7 +46,7 @@ MAX_OPERATIONS = 300
 # A few seconds of work. The limit applies separately to checking all keys, checking pairs of keys, and minimizing a
 # proof.
 MAX_STEPS = 100_000
-_MOST_TOLD = 12
+_MAX_DESCRIBED_OPERATIONS = 12
 
 _States = tuple[State, ...]
 """The model state of each partition, which is usually one key."""
@@ -104,19 +104,19 @@ class Sequential(OperationsChecker):
         self, record: PairedOperations, model: Model, limits: Limits, final_from: float = NEVER
     ) -> CheckResult:
         operations = record.operations
-        answered = [one for one in operations if one.type == "ok"]
-        statistics = {"operations": len(operations), "ok": len(answered)}
+        completed = [operation for operation in operations if operation.type == "ok"]
+        statistics = {"operations": len(operations), "ok": len(completed)}
         if len(operations) > MAX_OPERATIONS:
             sentence = f"{len(operations):,} operations are too many: shorten the history to {MAX_OPERATIONS} at most"
             return CheckResult(self.name, "unknown", sentence, statistics=statistics)
         search = _SequentialSearch(operations, model, Budget(limits), final_from)
         try:
-            without_order = _find_without_order(search, answered)
+            without_order = _find_without_order(search, completed)
         except Stopped as stopped:
             return CheckResult(self.name, "unknown", f"{stopped.sentence}: {stopped.remedy}", statistics=statistics)
         statistics["steps"] = search.steps
         if without_order is None:
-            sentence = f"one order that keeps that of each process explains all {len(answered)} operations"
+            sentence = f"one order that keeps that of each process explains all {len(completed)} operations"
             return CheckResult(self.name, "valid", sentence, statistics=statistics)
         sentence = "no order that keeps that of each process explains what the clients saw"
         return CheckResult(self.name, "violation", sentence, [self._explain(search, without_order)], statistics)
@@ -125,8 +125,10 @@ class Sequential(OperationsChecker):
         """Reduce a violation to a few operations that are not sequentially consistent, regardless of all other operations."""
         search.steps, is_minimal = 0, False
         with suppress(Stopped):
-            for key in dict.fromkeys(one.key for one in needed):  # drop whole keys first, to keep later searches small
-                fewer = [one for one in needed if one.key != key]
+            for key in dict.fromkeys(
+                operation.key for operation in needed
+            ):  # drop whole keys first, to keep later searches small
+                fewer = [operation for operation in needed if operation.key != key]
                 if not search.has_order(fewer):
                     needed = fewer
             size = len(needed)
@@ -137,37 +139,38 @@ class Sequential(OperationsChecker):
                     if not search.has_order(fewer):
                         needed = fewer
             is_minimal = True
-        read = {(one.key, canonical(one.result)) for one in needed if one.f in READS}
+        read = {(operation.key, canonical(operation.result)) for operation in needed if operation.f in READS}
         shown = [
-            one
-            for one in search.operations
-            if one in needed or ((value := written_value(one)) is not NO_VALUE and (one.key, canonical(value)) in read)
+            operation
+            for operation in search.operations
+            if operation in needed
+            or ((value := written_value(operation)) is not NO_VALUE and (operation.key, canonical(value)) in read)
         ]
         sentence = (
             f"{_describe(shown)}: no order of all operations keeps the order of each process and gives these results"
         )
         if not is_minimal:
             sentence += "; a limit was reached, so not all of these operations may be needed"
-        keys = {one.key for one in shown}
-        end_ns = max(one.return_ns or 0 for one in needed)
-        proof = [one.as_json() for one in shown]
+        keys = {operation.key for operation in shown}
+        end_ns = max(operation.return_ns or 0 for operation in needed)
+        proof = [operation.as_json() for operation in shown]
         return Finding(
             self.name, "no order", sentence, keys.pop() if len(keys) == 1 else None, proof, end_ns, is_minimal
         )
 
 
-def _find_without_order(search: _SequentialSearch, answered: list[HistoryOperation]) -> list[HistoryOperation] | None:
+def _find_without_order(search: _SequentialSearch, completed: list[HistoryOperation]) -> list[HistoryOperation] | None:
     """Return operations that are not sequentially consistent, or None if the whole history is. May raise `Stopped`.
 
     If the search over all keys reaches its limit, this tries single keys and pairs of keys, which may still prove a
     violation.
     """
     try:
-        return None if search.has_order(answered) else answered
+        return None if search.has_order(completed) else completed
     except Stopped:
         search.steps = 0
-        for keys in combinations_with_replacement(dict.fromkeys(one.key for one in answered), 2):
-            few = [one for one in answered if one.key in keys]
+        for keys in combinations_with_replacement(dict.fromkeys(operation.key for operation in completed), 2):
+            few = [operation for operation in completed if operation.key in keys]
             if not search.has_order(few):
                 return few
         raise
@@ -182,26 +185,26 @@ class _SequentialSearch:
         self._model = model
         self._budget = budget
         parts: dict[str, int] = {}
-        self._part = [parts.setdefault(model.partition(one), len(parts)) for one in operations]
+        self._part = [parts.setdefault(model.partition(operation), len(parts)) for operation in operations]
         self._initial = (model.initial(),) * len(parts)
-        self._unanswered = [structs.replace(one, type="info", result=None) for one in operations]
+        self._unanswered = [structs.replace(operation, type="info", result=None) for operation in operations]
         self._earlier = [
-            sum(1 << i for i, other in enumerate(operations) if _is_earlier(other, one))
-            if one.began < final_from
+            sum(1 << i for i, other in enumerate(operations) if _is_earlier(other, operation))
+            if operation.began < final_from
             else 0
-            for one in operations
+            for operation in operations
         ]
         """For each operation, a bit mask of the earlier operations of the same process."""
 
     def has_order(self, answered: Collection[HistoryOperation]) -> bool:
         """Return whether the given operations can be ordered, if all others have an unknown outcome. May raise `Stopped`."""
         chosen = set(answered)
-        required = [i for i, one in enumerate(self.operations) if one in chosen]
+        required = [i for i, operation in enumerate(self.operations) if operation in chosen]
         parts = {self._part[i] for i in required}
         optional = [
             i
-            for i, one in enumerate(self._unanswered)
-            if self.operations[i] not in chosen and self._part[i] in parts and not self._model.pure(one)
+            for i, operation in enumerate(self._unanswered)
+            if self.operations[i] not in chosen and self._part[i] in parts and not self._model.pure(operation)
         ]
         all_required = sum(1 << i for i in required)
         visited: dict[Hashable, list[int]] = {}
@@ -227,7 +230,7 @@ class _SequentialSearch:
         if self.steps > MAX_STEPS:
             raise Stopped("steps", f"no verdict after {MAX_STEPS:,} steps", "use fewer processes or operations")
         done, states, part = position
-        found = []
+        successors = []
         for candidates, operations in ((required, self.operations), (optional, self._unanswered)):
             for i in candidates:
                 if done >> i & 1 or self._earlier[i] & left or part not in (None, self._part[i]):
@@ -238,8 +241,8 @@ class _SequentialSearch:
                 ]
                 if following and candidates is required and self._model.pure(operations[i]):
                     return following  # a read-only operation gains nothing from being ordered later
-                found += following
-        return found
+                successors += following
+        return successors
 
     def _step(self, states: _States, i: int, operation: HistoryOperation) -> Iterator[_States]:
         self.steps += 1
@@ -258,10 +261,10 @@ def _is_earlier(first: HistoryOperation, second: HistoryOperation) -> bool:
 
 def _describe(operations: Sequence[HistoryOperation]) -> str:
     """`p1 wrote 1 (n1) in x, then read null (n1) in y; p2 ...`"""
-    if len(operations) > _MOST_TOLD:
+    if len(operations) > _MAX_DESCRIBED_OPERATIONS:
         return f"{len(operations)} operations"
     by_process: dict[str, list[str]] = {}
-    for one in operations:
-        deed = did(one).removeprefix(f"{who(one)} ")
-        by_process.setdefault(who(one), []).append(f"{deed} in {one.key}" if one.key else deed)
-    return "; ".join(f"{process} {', then '.join(deeds)}" for process, deeds in by_process.items())
+    for operation in operations:
+        action = did(operation).removeprefix(f"{who(operation)} ")
+        by_process.setdefault(who(operation), []).append(f"{action} in {operation.key}" if operation.key else action)
+    return "; ".join(f"{process} {', then '.join(actions)}" for process, actions in by_process.items())

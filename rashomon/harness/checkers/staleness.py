@@ -50,14 +50,14 @@ from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, show
 
 
-class _Moment(NamedTuple):
+class _Instant(NamedTuple):
     """A point in time during the run. Instants are ordered by their position in the history."""
 
     position: float
     ns: float
 
 
-_NEVER = _Moment(float("inf"), float("inf"))
+_NEVER = _Instant(float("inf"), float("inf"))
 
 
 @dataclass
@@ -65,9 +65,9 @@ class _WrittenValue:
     """A value that was written once, with its write and the known bounds on when it was written and replaced."""
 
     write: HistoryOperation
-    written_by: _Moment = _NEVER
+    written_by: _Instant = _NEVER
     """The earliest instant by which the value had certainly been written."""
-    replaced_by: _Moment = _NEVER
+    replaced_by: _Instant = _NEVER
     """The earliest instant by which a compare-and-set had certainly replaced the value."""
 
 
@@ -77,31 +77,31 @@ class _Values:
     def __init__(self, by_value: dict[Hashable, _WrittenValue]) -> None:
         self.by_value = by_value
         ordered = sorted(by_value.values(), key=lambda value: value.write.began)
-        self._calls = [_Moment(value.write.began, value.write.call_ns) for value in ordered]
+        self._calls = [_Instant(value.write.began, value.write.call_ns) for value in ordered]
         self._positions = [value.write.began for value in ordered]
         self._first_written_from = list(accumulate((value.written_by for value in reversed(ordered)), min))[::-1]
         """For each write in call order, the earliest instant by which it or any later write had certainly taken effect."""
         self._all_written_up_to = list(accumulate((value.written_by.position for value in ordered), max))
         """For each write in call order, the position by which it and all earlier writes had certainly taken effect."""
 
-    def overwritten_by(self, value: Hashable) -> _Moment:
+    def overwritten_by(self, value: Hashable) -> _Instant:
         """Return the earliest instant by which the value had certainly been overwritten."""
         if value is None:
             return self._first_written_from[0] if self._first_written_from else _NEVER
         written = self.by_value[value]
-        place = bisect_right(self._positions, written.written_by.position)
-        later = self._first_written_from[place] if place < len(self._positions) else _NEVER
+        index = bisect_right(self._positions, written.written_by.position)
+        later = self._first_written_from[index] if index < len(self._positions) else _NEVER
         return min(later, written.replaced_by)
 
-    def not_overwritten_before(self, value: Hashable) -> _Moment:
+    def not_overwritten_before(self, value: Hashable) -> _Instant:
         """Return the instant until which the value had certainly not been overwritten."""
         if value is None:
             return self._calls[0] if self._calls else _NEVER
         own = self.by_value[value].write
-        place = bisect_left(self._positions, own.began)
-        if place and self._all_written_up_to[place - 1] > own.began:  # an earlier write was still pending
-            return self._calls[place]
-        return self._calls[place + 1] if place + 1 < len(self._calls) else _NEVER
+        index = bisect_left(self._positions, own.began)
+        if index and self._all_written_up_to[index - 1] > own.began:  # an earlier write was still pending
+            return self._calls[index]
+        return self._calls[index + 1] if index + 1 < len(self._calls) else _NEVER
 
     def is_older(self, value: Hashable, other: Hashable) -> bool:
         """Return whether `value` was certainly written before `other`."""
@@ -145,8 +145,8 @@ class Staleness(SinglePassChecker):
             return CheckResult(self.name, "unknown", sentence, statistics=result.statistics)
         ordered = sorted(self._stale_ms)
         for name, share in (("median_ms", 0.5), ("p95_ms", 0.95), ("most_ms", 1.0)):
-            place = min(int(share * len(ordered)), len(ordered) - 1)
-            result.statistics[name] = _round(ordered[place]) if ordered else 0
+            index = min(int(share * len(ordered)), len(ordered) - 1)
+            result.statistics[name] = _round(ordered[index]) if ordered else 0
         result.statistics["at_most_ms"] = _round(self._at_most_ms)
         return result
 
@@ -166,11 +166,11 @@ class Staleness(SinglePassChecker):
         if values is None:
             self.count("skipped")
             return
-        seen: dict[Any, list[_Seen]] = {}
+        seen_by_process: dict[Any, list[_Seen]] = {}
         for operation in history.operations:
             if operation.type != "ok":
                 continue
-            known = seen.setdefault(operation.process, [])
+            known = seen_by_process.setdefault(operation.process, [])
             if operation.f in READS:
                 self.count("reads")
                 if self._has_origin(history, values, operation):
@@ -185,12 +185,17 @@ class Staleness(SinglePassChecker):
             return True
         write = values.by_value[value].write if value in values.by_value else None
         failed = next(
-            (one for one in history.failed if one.f not in READS and canonical(written_value(one)) == value), None
+            (
+                operation
+                for operation in history.failed
+                if operation.f not in READS and canonical(written_value(operation)) == value
+            ),
+            None,
         )
         problem = problem_of_origin(read, write, failed)
         if problem is not None:
             anomaly, reason = problem
-            proof = [one for one in (read, write or failed) if one is not None]
+            proof = [operation for operation in (read, write or failed) if operation is not None]
             sentence = f"{who(read)} read {show(read.result)} by {returned(read)}, {reason}"
             self.add_finding(anomaly, sentence, history, proof)
         return problem is None
@@ -207,8 +212,8 @@ class Staleness(SinglePassChecker):
             self._stale_ms.append(stale_ms)
             if self._limit_ms is not None and stale_ms > self._limit_ms:
                 self._add_too_stale(history, values, read, overwritten, stale_ms)
-        newer = [seen for seen in known if values.is_older(value, seen.value)]
-        self.count("back_in_time", any(not seen.own for seen in newer))
+        newer = [entry for entry in known if values.is_older(value, entry.value)]
+        self.count("back_in_time", any(not entry.own for entry in newer))
         self.count("missed_own", any(seen.own for seen in newer))
         # Drop older values. Any value that is older than them is also older than this value.
         known[:] = [seen for seen in known if not values.is_older(seen.value, value)]
@@ -216,7 +221,7 @@ class Staleness(SinglePassChecker):
             known.append(_Seen(value, False))
 
     def _add_too_stale(
-        self, history: KeyHistory, values: _Values, read: HistoryOperation, overwritten: _Moment, stale_ms: float
+        self, history: KeyHistory, values: _Values, read: HistoryOperation, overwritten: _Instant, stale_ms: float
     ) -> None:
         value = canonical(read.result)
         write = [] if value is None else [values.by_value[value].write]
@@ -256,10 +261,10 @@ def _past_action(operation: HistoryOperation) -> str:
     return f"read {show(operation.result)}" if operation.f in READS else f"written {show(written_value(operation))}"
 
 
-def _return_of(operation: HistoryOperation) -> _Moment:
+def _return_of(operation: HistoryOperation) -> _Instant:
     if operation.ended is None or operation.return_ns is None:
         return _NEVER
-    return _Moment(operation.ended, operation.return_ns)
+    return _Instant(operation.ended, operation.return_ns)
 
 
 def _round(ms: float) -> float:

@@ -33,19 +33,19 @@ def ambiguous_keys(operations: Iterable[HistoryOperation]) -> set[str]:
     write and cas.
     """
     written: dict[str, set[Hashable]] = {}
-    found = set()
+    ambiguous = set()
     for operation in operations:
-        if operation.key in found or operation.f in READS:
+        if operation.key in ambiguous or operation.f in READS:
             continue
         value = written_value(operation)
         if value is NO_VALUE and operation.f in (*WRITES, "cas") and operation.result is False:
             continue
         values = written.setdefault(operation.key, set())
         if value is NO_VALUE or value is None or canonical(value) in values:
-            found.add(operation.key)
+            ambiguous.add(operation.key)
         else:
             values.add(canonical(value))
-    return found
+    return ambiguous
 
 
 def problem_of_origin(
