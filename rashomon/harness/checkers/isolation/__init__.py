@@ -1,20 +1,22 @@
-"""The checker `isolation`: which isolation level does a history of transactions fit?
+"""The `isolation` checker, which determines the isolation levels that a history of transactions satisfies.
 
-reading, recorder                               make columns of numbers (`transactions`) of a file or a list
-writers, lists, registers                       find out who wrote each value that was read
-contradictions                                  what is wrong without a graph
-arrows, versions, dependencies, graphs          what must come before what
-components, cycles                              where that goes in a circle
-search, settle, orders, assumed_times           the order of writes that the history doesn't tell
-visibility                                      who saw what, for read-atomic and causal
-models                                          the levels, in one table
-demand, settings                                the level that a user or a database's setting requires
-lost_writes                                     writes that are lost whatever the level
-judge, proofs, sentences, report                the verdict, and the reasons for it
-findings, lost_write_findings, summary          the findings, and the sentence about the levels that hold
-excerpts, witnesses                             the transactions that a proof needs to stand on its own
-of_runs                                         the same for the transactions of a run
-durability                                      whether the final reads of a run have its acknowledged writes
+Like Elle, it builds Adya's dependency graph and looks for the cycles that each level forbids. The modules are:
+
+    reading, recorder                               load a file or a list into integer arrays (`transactions`)
+    writers, lists, registers                       find the write of each value that was read
+    contradictions                                  find the anomalies that are not cycles
+    edges, versions, dependencies, graphs           build the dependency graph
+    components, cycles                              find strongly connected components and cycles
+    search, propagation, orders, assumed_times      search for a version order if the history does not determine one
+    visibility                                      check read atomic and causal consistency
+    models                                          define the isolation levels
+    requirement, settings                           the level that the user or a database setting requires
+    lost_writes                                     find lost writes, independently of the level
+    level_checker, proofs, sentences, report        compute the verdict and its proof
+    findings, lost_write_findings, summary          build the findings and the summary of the levels that hold
+    excerpts, witnesses                             find the transactions that make a proof self-contained
+    of_runs                                         the checker class for runs
+    durability                                      compare the acknowledged writes of a run with its final reads
 """
 
 from __future__ import annotations

@@ -1,14 +1,15 @@
-"""What must come before what: the arrows of a history, as arrays.
+"""The edges of the dependency graph between transactions, stored as arrays.
 
-    ww      wrote a version    ->  wrote the next one
-    wr      wrote a version    ->  read it
-    rw      read a version     ->  wrote the next one
-    session                    from each transaction of a process to its next one
-    time                       from what had returned to what was called after that
+    ww      write dependency: from the writer of a version to the writer of the next version
+    wr      read dependency: from the writer of a version to a transaction that read it
+    rw      anti-dependency: from a transaction that read a version to the writer of the next version
+    session from each transaction to the next transaction of the same process
+    time    from a transaction to the transactions that were called after it returned
 
-Besides transactions there are nodes that only save arrows. From n readers of a list to m appends that nobody read there would
-be n x m arrows: through a node of their own there are n + m. In the same way all that has returned so far has a node. An arrow
-from such a node to a transaction is `onward`: what led to the node goes on.
+The graph also has *helper nodes*, which reduce the number of edges. Connecting n readers of a list to m appends that
+were never read would take n * m edges, but takes only n + m through a helper node. Real-time order is represented with
+helper nodes too. An `onward` edge leads from a helper node to a transaction, and continues the rw edge that entered the
+helper node.
 """
 
 from __future__ import annotations
@@ -30,55 +31,62 @@ from rashomon.harness.checkers.isolation.transactions import (
 from rashomon.harness.checkers.limits import Budget, Stopped
 
 _MAX_CHOICE_EDGES = 20_000_000
-"""A search among more edges would not finish, however much memory it had."""
+"""The maximum number of edges for unknown write orders. A larger search would not finish, however much memory it had."""
 _BYTES_PER_CHOICE_EDGE = 250
-"""The peak from creating the edges of choices to searching among them."""
+"""The peak memory use per edge of an unknown write order, from creating the edge to the end of the search."""
 
 
 class Times(NamedTuple):
-    """When each transaction was called and when it returned. Only the order matters."""
+    """The call and return times of all transactions. Only their relative order matters."""
 
     called: Numbers
     returned: Numbers
-    """-1 if the outcome is unknown."""
+    """The return time of each transaction, or -1 if its outcome is unknown."""
 
     def ranks(self) -> Times:
-        """Return the same order in numbers from 0 to less than twice the number of transactions."""
+        """Return the times replaced by their ranks, which are less than twice the number of transactions."""
         ranks = np.unique(np.concatenate([self.called, self.returned]), return_inverse=True)[1]
         return Times(ranks[: len(self.called)], np.where(self.returned < 0, -1, ranks[len(self.called) :]))
 
 
 class Arrows(NamedTuple):
+    """A set of edges of the dependency graph, as parallel arrays with one entry per edge."""
+
     source: Numbers
     target: Numbers
     kind: Numbers
     step: Numbers
-    """The write that an arrow is about: of `wr` the one that was read, else that of the later transaction. -1: none."""
+    """The write step behind each edge, or -1. For `wr` this is the write that was read, and otherwise the target's write."""
     choice: Numbers
-    """0, or the number of a choice that the arrow depends on: positive if it is there when that is made, else negative."""
+    """The choice that each edge depends on, or 0 if the edge always exists.
+
+    A choice decides the order of two writes. Its two alternatives, called sides, are written as +n and -n.
+    """
 
     def where(self, chosen: Flags) -> Arrows:
-        """Return the chosen ones."""
+        """Return the edges for which the mask `chosen` is true."""
         return Arrows(*(column[chosen] for column in self))
 
 
 def make_arrows(
     source: Numbers, target: Numbers, kind: int, step: Numbers | int = NOWHERE, choice: Numbers | int = 0
 ) -> Arrows:
-    """Return arrows of one kind."""
+    """Return edges of a single kind, from each `source` to the corresponding `target`."""
     columns = (np.broadcast_to(np.asarray(one, np.int64), source.shape) for one in (kind, step, choice))
     return Arrows(source, target, *columns)
 
 
 def join(parts: list[Arrows]) -> Arrows:
-    """Return all arrows, without those from a transaction to itself."""
+    """Concatenate sets of edges, dropping self-loops."""
     joined = Arrows(*(np.concatenate(columns) for columns in zip(*parts, strict=True)))
     is_loop = joined.source == joined.target
     return joined.where(~is_loop) if is_loop.any() else joined
 
 
 def expand_ranges(starts: Numbers, ends: Numbers) -> tuple[Numbers, Numbers]:
-    """Return two columns with a row for each number in each range: the index of the range, and the number."""
+    """Expand half-open ranges into two arrays, which hold the index of the range and the value for each member of each
+    range.
+    """
     sizes = ends - starts
     index = np.repeat(np.arange(len(sizes)), sizes)
     return index, np.arange(len(index)) + (ends - np.cumsum(sizes))[index]
@@ -98,10 +106,13 @@ def reserve_choices(budget: Budget, pairs: int, edges: int) -> None:
 
 
 def list_arrows(lists: Lists, happened: Flags, nodes: int) -> tuple[Arrows, int]:
-    """Return the arrows between transactions that happened, and the number of all nodes; so far there are `nodes`."""
+    """Return the ww, wr and rw edges that lists imply between committed transactions, and the new number of nodes.
+
+    `nodes` is the current number of nodes. New helper nodes are numbered from there.
+    """
     history, key_of_step = lists.history, lists.history.step_key
     known = np.flatnonzero((lists.writer != NOWHERE) & happened[lists.writer])
-    """The elements that count, in their order."""
+    """The indexes of the list elements whose writer is known and committed, in list order."""
     writer, key, step = lists.writer[known], lists.key[known], lists.step[known]
     follows = key[1:] == key[:-1]
     parts = [make_arrows(writer[:-1][follows], writer[1:][follows], WW, step[1:][follows])]
@@ -110,13 +121,13 @@ def list_arrows(lists: Lists, happened: Flags, nodes: int) -> tuple[Arrows, int]
     reader = history.step_transaction[reads]
     reads, reader = reads[happened[reader]], reader[happened[reader]]
     after = np.searchsorted(known, lists.end_of_reads(reads))
-    """The place in `known` of the first element that each read did not see."""
+    """For each read, the index in `known` of the first element that it did not see."""
     in_key = _same_key(key, after - 1, key_of_step[reads])
     parts.append(make_arrows(writer[after[in_key] - 1], reader[in_key], WR, step[after[in_key] - 1]))
     in_key = _same_key(key, after, key_of_step[reads])
     parts.append(make_arrows(reader[in_key], writer[after[in_key]], RW, step[after[in_key]]))
 
-    # Appends that nobody read come after all that was read.
+    # Appends that were never read come after all elements that were read.
     unread = np.flatnonzero((history.step_kind == APPEND) & (lists.element_of == NOWHERE))
     unread = unread[happened[history.step_transaction[unread]]]
     if unread.size:
@@ -130,7 +141,7 @@ def list_arrows(lists: Lists, happened: Flags, nodes: int) -> tuple[Arrows, int]
 
 
 def _same_key(key: Numbers, places: Numbers, wanted: Numbers) -> Flags:
-    """Whether there is an element at each place, and it is of the wanted key."""
+    """Return, for each of the `indexes`, whether it is within bounds and the element there belongs to the wanted key."""
     if not len(key):
         return np.zeros(len(places), np.bool_)
     is_inside = (places >= 0) & (places < len(key))
@@ -141,11 +152,13 @@ def _same_key(key: Numbers, places: Numbers, wanted: Numbers) -> Flags:
 def _arrows_to_unread(
     history: TransactionHistory, reads: Numbers, appends: Numbers, nodes: int
 ) -> tuple[list[Arrows], int]:
-    """Return arrows from the reads of all that was ever read of a key to the appends that nobody read.
+    """Return rw edges from the reads of a key's longest list to the appends that were never read, and the new node
+    count.
 
-    A transaction may be on both sides, and must get no arrow to itself. So each key has two nodes: one for the appends of
-    transactions that didn't read it, and one for the other appends, with arrows from those that only read. Unless something is
-    wrong, there is at most one transaction on both sides. Else neighbours get arrows to each other, which is enough to show it.
+    A transaction can be both such a reader and such an appender, and must not get an edge to itself. Each key therefore
+    has two helper nodes. The first leads from all readers to the appenders that did not read the key. The second leads
+    from the pure readers to the other appenders. In a valid history, at most one transaction is on both sides. If there
+    are more, adjacent ones get edges to each other, which is enough to form a cycle.
     """
     keys = len(history.key_names)
     codes_of_reads = history.step_transaction[reads] * keys + history.step_key[reads]
@@ -171,7 +184,7 @@ def _arrows_to_unread(
 
 
 def session_arrows(history: TransactionHistory, happened: Flags) -> Arrows:
-    """Return arrows from the last acknowledged transaction of each process to all that follow up to the next one."""
+    """Return the session edges: to each committed transaction from the previous acknowledged transaction of its process."""
     present = np.flatnonzero(happened)
     present = present[np.lexsort((history.called[present], history.process[present]))]
     is_ok = history.outcome[present] == OK
@@ -183,7 +196,7 @@ def session_arrows(history: TransactionHistory, happened: Flags) -> Arrows:
 
 
 def time_arrows(times: Times, happened: Flags, nodes: int) -> tuple[Arrows, int]:
-    """Return the arrows of time, by a node for each return, and the number of all nodes."""
+    """Return the real-time edges, which use one helper node per return, and the new number of nodes."""
     done = np.flatnonzero(happened & (times.returned >= 0))
     done = done[np.argsort(times.returned[done], kind="stable")]
     own_node = nodes + np.arange(len(done))
@@ -199,10 +212,10 @@ def time_arrows(times: Times, happened: Flags, nodes: int) -> tuple[Arrows, int]
 
 
 def undecided_orders(lists: Lists, nodes: Numbers, component: Numbers, choices: int, budget: Budget) -> Arrows:
-    """Return both orders of each two unread appends to the same key, if they are in the same strongly connected component.
+    """Return ww edges for both orders of each pair of unread appends to one key within a strongly connected component.
 
-    `nodes` lists the transactions of a graph in ascending order, and `component` has the component of each. The graph already
-    has `choices` choices. Raises `Stopped` if there are too many pairs.
+    `nodes` lists the transactions of a graph in ascending order, and `component` gives the component of each. `choices`
+    is the number of choices that the graph already has. Raises `Stopped` if there are too many pairs.
     """
     history = lists.history
     unread = np.flatnonzero(lists.last_appends() & (lists.element_of == NOWHERE))

@@ -16,9 +16,9 @@ from rashomon.harness.checkers.isolation.registers import Registers
 from rashomon.harness.checkers.isolation.transactions import APPEND, NOWHERE, WRITE, Flags, TransactionHistory
 
 _DEFAULT_DURATION = 64
-"""How many rows a transaction is assumed to span, in a history without times, if no row of its process bounds it."""
+"""The assumed duration of a transaction in rows, if the history has no times and no row of the same process bounds it."""
 _MAX_EARLY_READS = 0.01
-"""The fraction of reads that may have returned before their value was written."""
+"""The maximum fraction of reads that return before their value is written, for assumed times to count as plausible."""
 
 
 def initial_times(history: TransactionHistory) -> Times:
@@ -35,7 +35,9 @@ def initial_times(history: TransactionHistory) -> Times:
 
 
 def are_plausible(times: Times, registers: Registers) -> bool:
-    """Whether few reads contradict the times. Many do in a history without times whose rows are not in chronological order."""
+    """Return whether few reads contradict the assumed times. Many do if the rows of a history are not in chronological
+    order.
+    """
     transaction, has_source = registers.history.step_transaction, registers.source != NOWHERE
     readers, writers = transaction[registers.reads[has_source]], transaction[registers.source[has_source]]
     return int((times.returned[readers] < times.called[writers]).sum()) <= _MAX_EARLY_READS * len(readers)

@@ -1,4 +1,4 @@
-"""Judges transactions. What needs numpy and scipy is imported only when a history is judged."""
+"""The entry points for checking transactions. Modules that need numpy and scipy are imported only when a check runs."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from rashomon.harness.checkers.isolation.transactions import TransactionHistory
 
 STRONGEST: Final = "isolation"
-"""In place of a model: name the strongest ones that the history fits."""
+"""The model name that asks for the strongest isolation levels that a history satisfies, instead of one particular level."""
 MODEL_NAMES: Final = (STRONGEST, *MODEL_OF)
 
 
@@ -27,7 +27,7 @@ _MISSING = "two more packages are needed to judge transactions: pip install scip
 
 
 def check_packages() -> None:
-    """Raise `BadInput` if transactions can't be judged here."""
+    """Raise `BadInput` if the packages needed to check transactions are not installed."""
     if not all(map(find_spec, ("scipy", "pysat"))):
         raise BadInput(_MISSING)
 
@@ -48,10 +48,10 @@ def check_file(
     initial: Any = None,
     whole: bool = True,
 ) -> CheckResult:
-    """Return the verdict on the transactions in a file, for one of `MODEL_NAMES`. Raises `BadInput` if they can't be judged.
+    """Check the transactions in a file against one of `MODEL_NAMES`. Raises `BadInput` if they cannot be checked.
 
-    `report` is called now and then with the number of events read so far. `initial` is what registers hold at first.
-    Without `whole`, a last line that may have been cut is left out.
+    `report` is called periodically with the number of events read so far. `initial` is the initial value of the
+    registers. If `whole` is false, a last line that may be truncated is ignored.
     """
     with _needs_packages():
         from rashomon.harness.checkers.isolation.reading import read_file
@@ -66,9 +66,10 @@ def check_list(
     initial: Any = None,
     is_run: bool = False,
 ) -> CheckResult:
-    """Return the verdict on the transactions in a list, as `check_file` does.
+    """Check the transactions in a list, in the same way as `check_file`.
 
-    Those of a run are named by process and time, and else by their place in the list.
+    If `is_run` is true, findings identify a transaction by its process and time. Otherwise they use its position in the
+    list.
     """
     with _needs_packages():
         from rashomon.harness.checkers.isolation.reading import read_list, transactions_from

@@ -1,4 +1,4 @@
-"""Finds out whether there are cycles of a shape. Every cycle is inside of a strongly connected component."""
+"""Tests whether a dependency graph has a cycle of a given shape. Every cycle lies within a strongly connected component."""
 
 from __future__ import annotations
 
@@ -14,21 +14,21 @@ from rashomon.harness.checkers.isolation.transactions import Flags, Numbers
 from rashomon.harness.checkers.limits import Budget
 
 _BITS = 4096
-"""How many searches run at once, as the bits of one number."""
+"""The number of reachability searches that run at once, each in one bit of an integer."""
 _BYTES_PER_UNFOLDED_EDGE = 110
 BYTES_PER_PYTHON_EDGE = 160
-"""An edge in Python lists, sets or dictionaries."""
+"""The estimated memory use of an edge that is stored in Python lists, sets or dictionaries."""
 
 
 def components(source: Numbers, target: Numbers, nodes: int) -> Numbers:
-    """Return by node the number of its strongly connected component."""
+    """Return the index of the strongly connected component of each node."""
     graph = coo_matrix((np.ones(len(source), np.bool_), (source, target)), shape=(nodes, nodes))
     component: Numbers = connected_components(graph.tocsr(), directed=True, connection="strong")[1]
     return component
 
 
 def inside_components(source: Numbers, target: Numbers, nodes: int) -> Flags:
-    """Return for each arrow whether it is part of a cycle."""
+    """Return whether each edge lies on a cycle."""
     if not len(source):
         return np.zeros(0, np.bool_)
     component = components(source, target, nodes)
@@ -37,7 +37,7 @@ def inside_components(source: Numbers, target: Numbers, nodes: int) -> Flags:
 
 
 def renumber(arrows: Arrows) -> tuple[Arrows, Numbers]:
-    """Return the arrows between nodes that are numbered from 0, and the old numbers of these."""
+    """Renumber the nodes of the edges consecutively from 0. Returns the new edges and the old number of each node."""
     old, new = np.unique(np.concatenate([arrows.source, arrows.target]), return_inverse=True)
     return arrows._replace(source=new[: len(arrows.source)], target=new[len(arrows.source) :]), old
 
@@ -61,7 +61,7 @@ def split_components(arrows: Arrows, nodes: int, size: int) -> Iterator[tuple[Ar
 
 
 def unfold(arrows: Arrows, shape: Shape, budget: Budget) -> Arrows:
-    """Return arrows between pairs of a node and a state: `node * states + state`."""
+    """Return the product of the graph and the shape's automaton. Its nodes are numbered `node * states + state`."""
     states = len(shape.next_state)
     budget.reserve(len(arrows.source) * states * _BYTES_PER_UNFOLDED_EDGE)
     parts = []
@@ -74,7 +74,7 @@ def unfold(arrows: Arrows, shape: Shape, budget: Budget) -> Arrows:
 
 
 def has_cycle(arrows: Arrows, nodes: int, shape: Shape, budget: Budget) -> bool:
-    """Whether the arrows have a cycle of the shape. A cycle may pass a transaction more than once."""
+    """Return whether the edges contain a cycle of the given shape. The cycle may visit a transaction more than once."""
     if not shape.last_state:
         unfolded = unfold(arrows, shape, budget)
         return bool(inside_components(unfolded.source, unfolded.target, nodes * len(shape.next_state)).any())
@@ -83,14 +83,14 @@ def has_cycle(arrows: Arrows, nodes: int, shape: Shape, budget: Budget) -> bool:
 
 
 def _has_cycle_with_one_rw(arrows: Arrows, nodes: int, budget: Budget) -> bool:
-    """Whether one of the rw arrows leads to a node from which the others lead back to its source."""
+    """Return whether there is a cycle with at most one rw edge: a path of other edges from its target back to its source."""
     is_rw = arrows.kind == RW
     others = arrows.where(~is_rw)  # only rw edges lead to the source of an onward edge
     if inside_components(others.source, others.target, nodes).any():
         return True
     budget.reserve(len(arrows.source) * BYTES_PER_PYTHON_EDGE + nodes * min(nodes, _BITS) // 7)
     sources_of: dict[int, list[int]] = {}
-    """By the head of rw arrows, where they begin."""
+    """Maps the target of each rw edge to the sources of the rw edges that lead there."""
     for source, target in zip(arrows.source[is_rw].tolist(), arrows.target[is_rw].tolist(), strict=True):
         sources_of.setdefault(target, []).append(source)
     after: list[list[int]] = [[] for _ in range(nodes)]
@@ -98,7 +98,7 @@ def _has_cycle_with_one_rw(arrows: Arrows, nodes: int, budget: Budget) -> bool:
     for source, target in zip(others.source.tolist(), others.target.tolist(), strict=True):
         after[source].append(target)
     order = [node for node in range(nodes) if not waiting[node]]
-    for node in order:  # grows
+    for node in order:  # the list grows during the loop
         for target in after[node]:
             waiting[target] -= 1
             if not waiting[target]:

@@ -1,4 +1,4 @@
-"""What is wrong with lists even without a graph: values that nobody can have seen, and lists that can't both be right."""
+"""Finds anomalies in lists that need no dependency graph, such as aborted reads and lists with incompatible orders."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ from rashomon.harness.checkers.isolation.writers import Writers
 
 
 class Found(NamedTuple):
-    """Steps that contradict each other."""
+    """An anomaly that is not a cycle, with the transaction steps that contradict each other."""
 
     kind: Contradiction
     steps: tuple[int, ...]
-    """The reads first, then the writes."""
+    """The indexes of the contradicting steps, with reads before writes."""
 
 
 def find_in_lists(lists: Lists, writers: Writers) -> Iterator[Found]:
@@ -38,14 +38,16 @@ def find_in_lists(lists: Lists, writers: Writers) -> Iterator[Found]:
 
 
 def _reader_of(lists: Lists, element: int) -> int:
-    """Return the first step that saw the element."""
+    """Return the first step that read the given list element."""
     history, key = lists.history, lists.key[element]
     length = element - lists.first[key]
     return int(np.flatnonzero(lists.is_read & (history.step_key == key) & (history.step_value > length))[0])
 
 
 def _elements(lists: Lists) -> Iterator[Found]:
-    """Elements of the longest lists that nobody appended, or that were rolled back, or that stand there twice."""
+    """Yield elements of the longest lists that were never appended, were appended by an aborted transaction, or occur
+    twice.
+    """
     outcome = np.where(lists.writer == NOWHERE, NOWHERE, lists.history.outcome[lists.writer])
     is_first = (lists.step == NOWHERE) | (lists.element_of[lists.step] == np.arange(len(lists.step)))
     kinds: tuple[tuple[Contradiction, Flags], ...] = (
@@ -61,7 +63,7 @@ def _elements(lists: Lists) -> Iterator[Found]:
 
 
 def _other_lists(lists: Lists, writers: Writers) -> Iterator[Found]:
-    """Lists that are no beginning of the longest one of their key."""
+    """Yield the anomalies in lists that are not a prefix of the longest list of their key."""
     history = lists.history
     steps = np.flatnonzero((history.step_kind == READ_LIST) & (history.step_value == OTHER_LIST))
     if not steps.size:
@@ -95,7 +97,7 @@ def previous_writes(groups: Numbers, is_write: Flags) -> Numbers:
 
 
 def _intermediate_reads(lists: Lists) -> Iterator[Found]:
-    """Reads that end between two appends of one transaction."""
+    """Yield the first intermediate read (G1b): a list that ends between two appends of another transaction."""
     history = lists.history
     reads = np.flatnonzero(lists.is_read & (history.step_value > 0))
     last_seen = lists.step[lists.end_of_reads(reads) - 1]
@@ -106,7 +108,7 @@ def _intermediate_reads(lists: Lists) -> Iterator[Found]:
 
 
 def _within_transactions(lists: Lists) -> Iterator[Found]:
-    """Steps of one transaction on one key that don't fit together."""
+    """Yield internal anomalies: steps of one transaction on one key that contradict each other."""
     history = lists.history
     is_append = (history.step_kind == APPEND) & (history.outcome[history.step_transaction] != FAIL)
     steps = np.flatnonzero(is_append | lists.is_read)
@@ -117,7 +119,7 @@ def _within_transactions(lists: Lists) -> Iterator[Found]:
     is_pair = groups[1:] == groups[:-1]
     before, after = before[is_pair], after[is_pair]
     ends = np.zeros(len(history.step_kind), np.int64)
-    """By step, how many elements there were in the end of what it read or appended; 0 if nobody read what it appended."""
+    """For each step, the length of the list that it read or produced. 0 for an append that was never read."""
     ends[steps] = history.step_value[steps]
     appends = steps[is_append[steps]]
     places = lists.element_of[appends] + 1 - lists.first[history.step_key[appends]]
@@ -142,7 +144,7 @@ def _within_transactions(lists: Lists) -> Iterator[Found]:
 
 
 def _future_reads(lists: Lists, steps: Numbers, groups: Numbers, ends: Numbers, is_append: Numbers) -> Iterator[Found]:
-    """Reads that saw what their own transaction appended only later."""
+    """Yield the first read that saw an element that its own transaction appended only later."""
     number = np.cumsum(np.concatenate([[0], groups[1:] != groups[:-1]])) << 32  # keeps the groups apart
     most_read = np.maximum.accumulate(np.where(is_append, 0, ends[steps]) + number[: len(steps)]) - number[: len(steps)]
     wrong = np.flatnonzero(is_append & (ends[steps] > 0) & (most_read >= ends[steps]))

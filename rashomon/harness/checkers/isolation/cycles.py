@@ -1,4 +1,4 @@
-"""Finds the shortest cycle of a shape: the fewest transactions that prove a violation."""
+"""Finds a shortest cycle of a given shape in the dependency graph, so that a proof has as few transactions as possible."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from rashomon.harness.checkers.isolation.transactions import Numbers
 from rashomon.harness.checkers.limits import Budget, Stopped
 
 _MOST_VISITS = 3_000_000
-"""How many arrows are followed. Then the shortest cycle so far has to do."""
+"""The number of edge visits after which the search settles for the shortest cycle found so far."""
 
 
 class CycleEdge(NamedTuple):
-    """One arrow of a cycle."""
+    """One edge of a dependency cycle."""
 
     source: int
     target: int
@@ -30,10 +30,10 @@ class CycleEdge(NamedTuple):
 def shortest_cycle(
     arrows: Arrows, transactions: int, called: Numbers, shape: Shape, budget: Budget, through: int = 0
 ) -> list[CycleEdge]:
-    """Return the shortest cycle that is found with bounded effort. It is empty if there is no cycle.
+    """Return the shortest cycle that a bounded search finds, or an empty list if there is no cycle.
 
-    Nodes from `transactions` on only save arrows, and don't count. `called` says when each transaction was called. `through`:
-    a choice that is known to be part of every cycle.
+    Nodes with an index of `transactions` or higher are helper nodes, and do not count toward the length. `called` gives
+    the call time of each transaction. `through` is a choice that every cycle is known to use, or 0.
     """
     states = len(shape.next_state)
     unfolded = unfold(arrows, shape, budget)
@@ -44,7 +44,7 @@ def shortest_cycle(
         return _links(unfolded, pair, states)
     budget.reserve(len(unfolded.source) * 2 * BYTES_PER_PYTHON_EDGE)
     after: dict[int, list[tuple[int, int]]] = {}
-    """By node and state, where an arrow leads to, and its number."""
+    """The outgoing edges of each node of the product graph, as pairs of target and edge index."""
     for number, (source, target) in enumerate(zip(unfolded.source.tolist(), unfolded.target.tolist(), strict=True)):
         after.setdefault(source, []).append((target, number))
     best: list[int] = []
@@ -68,7 +68,7 @@ def shortest_cycle(
 
 
 def _two_arrows(arrows: Arrows, end: int, states: int, last_state: int) -> list[int]:
-    """Return the numbers of two arrows that lead to a transaction and back, if there are any."""
+    """Return the indexes of two edges that form a cycle between two transactions, or an empty list if there are none."""
     size = max(end, int(arrows.source.max(initial=0)), int(arrows.target.max(initial=0))) + states
     codes = arrows.source * size + arrows.target
     back = arrows.target * size + arrows.source + last_state
@@ -87,9 +87,10 @@ def _length(arrows: Arrows, path: list[int], end: int) -> int:
 def _starts(
     unfolded: Arrows, transactions: int, called: Numbers, states: int, is_closed: bool, through: int
 ) -> list[int]:
-    """Return the nodes, with their states, from which to search.
+    """Return the nodes of the product graph from which to search for cycles.
 
-    Each cycle has an arrow to a transaction that was called before its source, or one to a node that only saves arrows.
+    It is enough to start at certain edges. Every cycle has an edge to a transaction that was called no later than the
+    edge's source, or an edge to a helper node.
     """
     source, target = unfolded.source // states, unfolded.target // states
     is_plain = (source < transactions) & (target < transactions)
@@ -105,7 +106,9 @@ def _starts(
 def _shortest_from(
     start: int, last_state: int, after: dict[int, list[tuple[int, int]]], end: int, states: int, limit: float
 ) -> tuple[list[int], int]:
-    """Return the arrows of the shortest way from a node back to it, if it is below the limit, and how many were followed."""
+    """Return the edge indexes of the shortest cycle through `start` that is shorter than `limit`, and the number of
+    visits.
+    """
     goal = start + last_state
     came_by: dict[int, tuple[int, int]] = {}
     distance = {start: 0}
@@ -149,7 +152,7 @@ def _links(arrows: Arrows, path: list[int], states: int) -> list[CycleEdge]:
 
 
 def without_helpers(links: list[CycleEdge], transactions: int) -> list[CycleEdge]:
-    """Return the links between transactions: those that lead through nodes that only save arrows become one."""
+    """Remove the helper nodes from a cycle, by merging each path through helper nodes into one edge between transactions."""
     first = next(place for place, link in enumerate(links) if link.source < transactions)
     joined: list[CycleEdge] = []
     for link in links[first:] + links[:first]:

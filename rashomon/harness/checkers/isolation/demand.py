@@ -1,4 +1,4 @@
-"""The isolation level that a history has to fit, and how the name that the user gave is interpreted."""
+"""The isolation level that a history is required to satisfy, and the interpretation of the name that the user gave."""
 
 from __future__ import annotations
 
@@ -10,30 +10,31 @@ DEFAULT_MODEL: Final = MODEL_OF["read-committed"]
 
 
 class Demand(NamedTuple):
-    """What a history must satisfy to be `valid`."""
+    """The isolation level that a history must satisfy to be `valid`."""
 
     name: str
-    """The level as the user named it, one of `MODEL_OF`. Empty if none was named."""
+    """The name of the level as the user gave it, which is a key of `MODEL_OF`. Empty if the user gave no level."""
 
     @classmethod
     def of(cls, name: str) -> Demand:
-        """Return the demand for a model name. `isolation` names no level."""
+        """Return the requirement for a model name. The name `isolation` does not require a particular level."""
         return cls(name if name in MODEL_OF else "")
 
     @property
     def model(self) -> IsolationModel:
-        """A history that does not fit this model is a violation."""
+        """The necessary model: a history that does not satisfy it violates the required level."""
         return MODEL_OF[self.name] if self.name else DEFAULT_MODEL
 
     @property
     def sufficient_model(self) -> IsolationModel:
-        """A history that fits this model has the demanded level. It equals `model` for all levels that are checked exactly."""
+        """A model that implies the required level. It equals `model` for all levels that are checked exactly."""
         return SUFFICIENT_MODEL_OF.get(self.name, self.model)
 
     def describe(self, reason: str = "", is_run: bool = False) -> str:
-        """Return a clause that says what was demanded, why, and how the name was interpreted.
+        """Return a clause that says which level was required, why, and how its name was interpreted.
 
-        `reason` follows "because". In a run, no write may be lost at any level.
+        `reason` is a clause that follows "because". In a run (`is_run`), every level also requires that no write is
+        lost.
         """
         level = self.name or self.model.name
         durability = " and no lost write" if is_run or not self.name else ""

@@ -33,7 +33,10 @@ from rashomon.harness.checkers.isolation.visibility import Visibility, arrows_of
 from rashomon.harness.checkers.limits import Budget
 
 FIRST_WITH_CHOICES = CAUSAL + 1
-"""Weaker levels ignore rw edges, so writes without a known order can always be ordered without a cycle."""
+"""The weakest level that needs a search for the order of writes.
+
+Weaker levels ignore rw edges, so writes without a known order can always be ordered without creating a cycle.
+"""
 _BYTES_PER_STEP = 100
 
 
@@ -48,7 +51,7 @@ class Dependencies:
 
     @cached_property
     def versions(self) -> VersionOrders:
-        """The orders of the registers' versions."""
+        """The known version orders of the registers."""
         return VersionOrders(self._registers, self._happened(FIRST_WITH_CHOICES), self._budget)
 
     def known(self, model: IsolationModel) -> Graph:
@@ -68,17 +71,17 @@ class Dependencies:
         return self._visibility_by_order[model.order]
 
     def with_choices(self, model: IsolationModel, times: Times | None, prunes: bool) -> Graph:
-        """Return the graph with both orders of the writes whose order is unknown.
+        """Return the dependency graph with edges for both orders of each pair of writes whose order is unknown.
 
-        `times` are the real times if the model includes them, otherwise assumed times or None. With `prunes`, the orders
-        that follow from the times are certain edges instead of choices.
+        `times` are the real times if the model includes real-time order, and otherwise assumed times or None. If
+        `prunes` is true, the orders that follow from the times become fixed edges instead of choices.
         """
         if self.versions.unordered_pairs:
             choices = self.versions.choices(times if prunes else None)
             graph = self._build(FIRST_WITH_CHOICES, SESSION in ORDER_KINDS[model.order], times, [choices])
         else:
             graph = self.known(model)
-        # If no cycle at all is allowed, any topological order is a valid order of the appends that nobody read.
+        # If the level forbids all cycles, any topological order is a valid order of the appends that were never read.
         if not len(graph.nodes) or LEVELS[model.level].cycles == ANY:
             return graph
         arrows = graph.arrows
@@ -88,9 +91,10 @@ class Dependencies:
         return replace(graph, arrows=join([arrows, appends]))
 
     def _happened(self, level: int) -> Flags:
-        """Return for each transaction whether it took effect.
+        """Return whether each transaction is known to have committed.
 
-        A transaction of unknown outcome did if one of its writes was read, unless the level allows reading aborted writes.
+        A transaction with an unknown outcome has committed if one of its writes was read, unless the level allows
+        aborted reads.
         """
         happened: Flags = self._history.outcome == OK
         if level:

@@ -1,12 +1,17 @@
 """Compares the acknowledged writes of a run's transactions with its final reads.
 
-A read **misses** an append if its list lacks the element. It misses a write to a register if it returns the initial value, or a
-value whose writer had returned before that write was called, or the value that the write's own transaction had read and
-replaced. Of each key, only the latest final read on each replica counts.
+A read **misses** an append if its list lacks the element. A read misses a write to a register if it returns one of
+these:
 
-The harness repeats the final reads while one of these misses a write, until `recovery_seconds` are over. It then records the
-event `LAST_ROUND` and reads once more. A write is **lost** if every replica that answered misses it, and its key was read in
-the last round. Keys that were not read prove nothing.
+- the initial value,
+- a value whose writer returned before that write was called, or
+- the value that the writing transaction read before it overwrote the register.
+
+For each key, only the latest final read on each replica counts.
+
+While a write is missing, the harness repeats the final reads for up to `recovery_seconds`. It then records the event
+`LAST_ROUND` and reads once more. A write is **lost** if every replica that responded misses it, and its key was read in
+the last round. No conclusion is drawn for keys that were not read.
 """
 
 from __future__ import annotations
@@ -36,12 +41,12 @@ class MissingWrite(NamedTuple):
     reads: Sequence[FinalRead]
     """The latest final read of the key on each replica."""
     older_writers: Sequence[HistoryOperation]
-    """For a register, the transactions whose values those reads returned."""
+    """For a register, the transactions that wrote the values that the final reads returned."""
     missed_by: Sequence[FinalRead]
     last_round: Sequence[FinalRead]
-    """Those of the reads that were sent in the last round."""
+    """The final reads of the key that were sent in the last round."""
     client_bug: str | None
-    """The error in the client's own code that kept a replica's answer from being read."""
+    """The error in the client's own code that prevented a replica's response from being read, if any."""
 
     @property
     def is_missing_everywhere(self) -> bool:
@@ -53,7 +58,7 @@ class MissingWrite(NamedTuple):
 
     @property
     def may_be_lost(self) -> bool:
-        """Whether no replica has the write, or only one that has stopped answering since it was read."""
+        """Whether the write is on no replica, or only on replicas that did not respond in the last round."""
         return self.is_missing_everywhere or (
             bool(self.last_round) and all(read in self.missed_by for read in self.last_round)
         )
@@ -111,7 +116,7 @@ def find_missing_writes(history: Sequence[Event]) -> list[MissingWrite]:
 def keys_with_unseen_appends(history: Iterable[Event]) -> list[str]:
     """Return the keys with an acknowledged append that a later read lacked, and that no read has returned since."""
     unseen: dict[str, dict[Hashable, bool]] = {}
-    """For each key, its appends that were not read since they were acknowledged, and whether a read has lacked each."""
+    """For each key, maps each append that has not been read since its acknowledgment to whether a read has missed it."""
     for event in filter(_is_acknowledged, history):
         for f, key, value in event["result"]:
             if f == "append":
@@ -123,7 +128,7 @@ def keys_with_unseen_appends(history: Iterable[Event]) -> list[str]:
 
 
 class _FinalState:
-    """What the replicas returned last for one key."""
+    """The last result that each replica returned for one key."""
 
     def __init__(self, reads: Sequence[FinalRead], writers_by_value: dict[Hashable, HistoryOperation]) -> None:
         self.reads = reads

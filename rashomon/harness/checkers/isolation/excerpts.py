@@ -1,7 +1,7 @@
 """Extracts a few transactions from a history, so that they can be checked on their own.
 
-An excerpt omits the reads of register values, and the list elements, whose writers it does not contain. If a history fits a
-model, so does each of its excerpts. A violation in an excerpt is therefore a violation of the whole history.
+An excerpt omits the register reads and list elements whose writers are not in the excerpt. If a history satisfies an
+isolation level, so does each of its excerpts. A violation in an excerpt is therefore a violation of the whole history.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from rashomon.harness.checkers.isolation.transactions import NOWHERE, READ_LIST,
 
 
 class Excerpt(NamedTuple):
-    """A history of its own, with the numbers that its transactions and steps have in the original history."""
+    """A subset of a history as a separate history, with the original indexes of its transactions and steps."""
 
     history: TransactionHistory
     transactions: Numbers
@@ -28,7 +28,9 @@ class Excerpt(NamedTuple):
 
 
 def make_excerpt(lists: Lists, registers: Registers, members: Iterable[int], level: int) -> Excerpt:
-    """Return the excerpt of some transactions for a level. The history must have no contradiction that the level forbids."""
+    """Return the excerpt with the transactions in `members`. The history must have no non-cycle anomaly that `level`
+    forbids.
+    """
     history = lists.history
     transactions = np.array(sorted(members), np.int64)
     owner, steps = expand_ranges(history.first_step[transactions], history.first_step[transactions + 1])

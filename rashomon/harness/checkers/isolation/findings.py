@@ -47,9 +47,9 @@ def make_finding(
     transactions: Sequence[int],
     cycle: Iterable[CycleEdge] = (),
 ) -> Finding:
-    """Return a finding that lists the transactions in the order of their calls, with the names that the sentence uses."""
+    """Return a finding that lists the transactions in order of invocation, under the names that its text uses."""
     for transaction in transactions:
-        names(transaction)  # numbers those that the sentence does not mention
+        names(transaction)  # assigns a name if the text does not mention the transaction
     before: dict[int, list[str]] = {}
     for link in cycle:
         before.setdefault(link.source, []).append(f"T{names.numbers[link.target]}")
@@ -66,7 +66,7 @@ def make_finding(
 
 
 def transaction_as_json(history: TransactionHistory, transaction: int) -> dict[str, Any]:
-    """Return a transaction as findings have operations."""
+    """Convert a transaction to the format of `Finding.operations`."""
     returned = int(history.return_ns[transaction])
     return {
         "process": history.process_names[int(history.process[transaction])],

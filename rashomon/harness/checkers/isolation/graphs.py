@@ -16,24 +16,24 @@ from rashomon.harness.checkers.isolation.transactions import Flags, Numbers, Tra
 from rashomon.harness.checkers.limits import Budget
 
 BYTES_PER_COPIED_EDGE = 80
-"""The peak while edges are copied and their components are computed."""
+"""The peak memory use per edge while edges are copied and their strongly connected components are computed."""
 _BYTES_PER_EDGE = 130
-"""The peak while edges are copied and renumbered."""
+"""The peak memory use per edge while edges are copied and renumbered."""
 
 
 @dataclass(frozen=True)
 class Graph:
-    """Edges that lie on cycles, between nodes that are numbered from 0."""
+    """The part of a dependency graph that lies on cycles, with its nodes renumbered from 0."""
 
     history: TransactionHistory
     budget: Budget
     arrows: Arrows
     nodes: Numbers
-    """The number that each node has in the history, in ascending order. Helper nodes come after all transactions."""
+    """The original index of each node, in ascending order. Helper nodes come after all transactions."""
 
     @classmethod
     def of(cls, history: TransactionHistory, budget: Budget, arrows: Arrows, nodes: int) -> Graph:
-        """Return the graph of edges between the history's transactions and helper nodes, `nodes` in total."""
+        """Build a graph from the edges that lie on cycles. `nodes` is the total number of transactions and helper nodes."""
         is_inside = inside_components(arrows.source, arrows.target, nodes)
         budget.reserve(int(is_inside.sum()) * _BYTES_PER_EDGE)
         return cls(history, budget, *renumber(arrows.where(is_inside)))
@@ -50,16 +50,18 @@ class Graph:
         return replace(part, nodes=self.nodes[part.nodes])
 
     def certain(self) -> Graph:
-        """Return the graph of the edges that depend on no choice."""
+        """Return the subgraph of the edges that exist in every order of the writes."""
         return self.where(self.arrows.choice == 0)
 
     def with_order(self, order: int) -> Graph:
-        """Return the graph without the session and time edges that a model of this order ignores."""
+        """Return the graph without the session and real-time edges that the given variant of a level (see `ORDERS`)
+        ignores.
+        """
         ignored = [kind for kind in (SESSION, TIME) if kind not in ORDER_KINDS[order]]
         return self.where(~np.isin(self.arrows.kind, ignored)) if ignored else self
 
     def split(self, size: int) -> Iterator[Graph]:
-        """Yield independent parts of about `size` nodes. A larger component is a part of its own."""
+        """Yield groups of whole components with about `size` nodes each. A larger component forms its own group."""
         self.budget.reserve(len(self.arrows.source) * _BYTES_PER_EDGE)
         for arrows, nodes in split_components(self.arrows, len(self.nodes), size):
             yield replace(self, arrows=arrows, nodes=self.nodes[nodes])
@@ -69,7 +71,9 @@ class Graph:
         return has_cycle(self.arrows, len(self.nodes), shape, self.budget)
 
     def find_cycle(self, arrows: Arrows, shape: Shape, through: int = 0) -> list[CycleEdge]:
-        """Return a short forbidden cycle among `arrows`, which must have one. `through` is a choice that every cycle uses."""
+        """Return a short forbidden cycle in `edges`, which must contain one. `through` is a choice that every cycle
+        uses, or 0.
+        """
         called = self.history.called[self.nodes[: self.transactions]]
         links = shortest_cycle(arrows, self.transactions, called, shape, self.budget, through)
         # A cycle without rw edges is always forbidden, too.

@@ -1,4 +1,4 @@
-"""Decides which models a history fits, and finds the fewest transactions that show why not."""
+"""Decides which isolation levels a history satisfies, and finds small proofs for the levels that it violates."""
 
 from __future__ import annotations
 
@@ -33,17 +33,19 @@ from rashomon.harness.checkers.limits import Budget, Stopped
 
 _STRONGEST = MODELS[-1]
 _FEW_PAIRS = 5000
-"""With more unordered pairs of writes, stronger models are tried first, because real time makes them cheaper."""
+"""Above this number of unordered pairs of writes, stronger models are tried first, because real time prunes their search."""
 _MANY_PAIRS = 500_000
-"""With more, the complete search is the last resort: relaxed times and excerpts are tried before it."""
+"""Above this number of unordered pairs of writes, relaxed times and excerpts are tried before the complete search."""
 _MAX_RELAXATIONS = 6
 _EXCERPTS_PER_RELAXATION = 8
 _MARGIN = 16
-"""How far around a conflict times are relaxed and excerpts are taken. It doubles with each attempt."""
+"""The initial distance around a conflict within which times are relaxed and excerpts are taken. It doubles on each
+attempt.
+"""
 _MAX_EXCERPT = 2000
-"""Transactions. Larger excerpts are not searched for a violation."""
+"""The maximum number of transactions in an excerpt that is searched for a violation."""
 _MAX_EXPLAINED = 200
-"""Transactions. In a larger proof, the orders of writes that follow from real time are not explained one by one."""
+"""The maximum number of transactions in a proof that explains each write order that follows from real time."""
 _MAX_PROOF_SECONDS = 10.0
 _BYTES_PER_STEP = 90
 
@@ -52,9 +54,9 @@ class LevelChecker:
     """Checks one history against isolation models."""
 
     def __init__(self, history: TransactionHistory, budget: Budget, uses_heuristics: bool = True) -> None:
-        """Raises `BadHistory` if the history can't be checked, and `Stopped` if it is too large for the memory limit.
+        """Raises `BadHistory` if the history cannot be checked, and `Stopped` if it is too large for the memory limit.
 
-        Without `uses_heuristics`, only the complete search is used.
+        If `uses_heuristics` is false, only the complete search is used.
         """
         self.history = history
         self.budget = budget
@@ -72,21 +74,21 @@ class LevelChecker:
         self._conflicts_by_model: dict[IsolationModel, list[Conflict]] = {}
         self._undecided: set[IsolationModel] = set()
         self.stopped: Stopped | None = None
-        """Why some models are undecided."""
+        """The limit that left some models undecided, if any."""
 
     def contradiction(self, model: IsolationModel) -> Found | None:
-        """Return what the model forbids even without a cycle."""
+        """Return an anomaly that is not a cycle and that the model forbids, or None if the history has none."""
         forbidden = [kind for level in LEVELS[: model.level + 1] for kind in level.contradictions]
         return next((found for found in self.contradictions if found.kind in forbidden), None)
 
     def fits(self, model: IsolationModel) -> bool:
-        """Whether the history fits the model. Raises `Stopped` if a limit was reached."""
+        """Return whether the history satisfies the model. Raises `Stopped` if a limit is reached."""
         return self.contradiction(model) is None and not self._conflicts(model)
 
     def prove(self, model: IsolationModel) -> IsolationProof:
-        """Return a short proof that the history doesn't fit the model. `fits` or `judge_all` must have said so.
+        """Return a short proof that the history violates the model. An earlier check must have found the violation.
 
-        Raises `Stopped` if a limit was reached.
+        Raises `Stopped` if a limit is reached.
         """
         if (found := self.contradiction(model)) is not None:
             proof = IsolationProof(found, is_minimal=True).with_witnesses(
@@ -103,11 +105,13 @@ class LevelChecker:
         return replace(proof, other_writers=self.other_writers(proof.transactions(self.history)))
 
     def other_writers(self, transactions: Iterable[int]) -> list[int]:
-        """Return the writers to show with these transactions so that each value read has its writer; none if there are many."""
+        """Return the writers of the values that these transactions read, to show with them. Empty if there are too many."""
         return self._witnesses.other_writers(transactions)
 
     def _conflicts(self, model: IsolationModel) -> list[Conflict]:
-        """Return cycles that violate the model, or none if it holds. The model must forbid none of the contradictions."""
+        """Return the conflicts that violate the model, if any. The history must have no non-cycle anomaly that the
+        model forbids.
+        """
         if model not in self._conflicts_by_model:
             try:
                 self._conflicts_by_model[model] = self._find_conflicts(model)
@@ -150,16 +154,19 @@ class LevelChecker:
         return find_conflicts(graph, LEVELS[model.level].cycles)
 
     def _fits_cheaply(self, model: IsolationModel) -> bool:
-        """Whether the history can be shown to fit a model that includes real time, within a part of the time limit."""
+        """Return whether the history can be shown to satisfy a model with real-time order within a fraction of the time
+        limit.
+        """
         if self.history.has_times and model not in self._undecided:
             with suppress(Stopped), self.budget.share(0.7):
                 return self.fits(model)
         return False
 
     def _decide_with_assumed_times(self, model: IsolationModel) -> list[Conflict] | None:
-        """Return the conflicts of a model without real time, or None if only the complete search can tell.
+        """Return the conflicts for a model that ignores real time, or None if only the complete search can decide.
 
-        An order of the writes that works with assumed times proves the model, and a violation in an excerpt refutes it.
+        An order of the writes that is valid under assumed times proves that the model holds. A violation in an excerpt
+        refutes it.
         """
         has_many_pairs = self._dependencies.versions.unordered_pairs > _MANY_PAIRS
         if has_many_pairs and (conflicts := self._conflicts(model._replace(level=CAUSAL))):
@@ -227,10 +234,11 @@ class LevelChecker:
 
 
 def judge_all(judge: LevelChecker, models: Iterable[IsolationModel] = MODELS) -> dict[IsolationModel, bool | None]:
-    """Return for each model whether the history fits it; None if a limit was reached before that was known.
+    """Return whether the history satisfies each model, or None for a model that is undecided because of a limit.
 
-    The strongest model comes first, because it usually holds and implies all others. The levels that need no search come next.
-    No model gets all of the remaining time, so that a hard one leaves time for the others and for the proofs.
+    The strongest model is checked first, because it usually holds and implies all others. The levels that need no
+    search come next. No model gets all of the remaining time, so that a hard model leaves time for the others and for
+    the proofs.
     """
     strongest_first = sorted(models, reverse=True)
     order = strongest_first[:1] + sorted(strongest_first[1:], key=lambda model: model.level >= FIRST_WITH_CHOICES)

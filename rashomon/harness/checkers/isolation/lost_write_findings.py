@@ -16,7 +16,7 @@ LOST_WRITE: Final = "lost write"
 
 
 def finding_from_lost_write(judge: LevelChecker, lost: LostWrite) -> Finding:
-    """Return the finding that shows the lost write, the read that lacks it, and the write that this read saw instead."""
+    """Return a finding that shows the lost write, the read that missed it, and the write that the read saw instead."""
     history = judge.history
     names = TransactionNames(history)
     writer, reader = (int(history.step_transaction[step]) for step in (lost.write, lost.read))

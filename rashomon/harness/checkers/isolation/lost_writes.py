@@ -1,14 +1,16 @@
-"""Finds writes that a history of transactions has lost, whatever isolation level it fits.
+"""Finds lost writes in a history of transactions, regardless of which isolation level the history satisfies.
 
-Isolation levels without a real-time order say nothing about durability: a read that misses an acknowledged write can always be
-placed before that write. Two patterns cannot be explained by a lagging replica:
+Isolation levels without real-time order say nothing about durability, because a read that misses an acknowledged write
+can always be ordered before that write. However, a lagging replica cannot explain these two patterns:
 
-- **A skipped append.** A list contains an element, but lacks another that was acknowledged before the first one was called.
-- **An own write that stays missing.** A process misses a write of its own that was acknowledged, and no read from then on
-  finds the write, or a value that may have replaced it. Values that were written or read before it cannot have.
+- **A skipped append.** A list contains element B but not element A, although A was acknowledged before B's append was
+  called.
+- **An own write that stays missing.** A process misses its own acknowledged write, and no later read finds that write
+  or a value that could have overwritten it. A value that was written or read before the write cannot have overwritten
+  it.
 
-A read that merely misses another process's write is a stale read. The second pattern needs a history that is complete, so runs
-use their final reads instead (`durability`).
+A read that merely misses the write of another process is a stale read. The second pattern requires a complete history,
+so runs use their final reads instead (see `durability`).
 """
 
 from __future__ import annotations
@@ -43,11 +45,11 @@ class LostWrite(NamedTuple):
     pattern: Literal["skipped append", "own write"]
     write: int
     read: int
-    """The read that lacks the write."""
+    """The read step that misses the write."""
     other_write: int = NOWHERE
-    """The later append that the list contains, or the older write whose value the register holds."""
+    """The later append that the list contains, or the older write whose value the read returned."""
     earlier_read: int = NOWHERE
-    """The read that shows that the register's value is older, if the order of the two writers does not."""
+    """A read that proves that the returned value is older than the lost write. Set only if the writers' order does not."""
 
 
 class _Order(NamedTuple):
@@ -62,14 +64,14 @@ class _Sightings:
     """The earliest reads of each value of a register. A value that was read before a write is older than that write."""
 
     def __init__(self, history: TransactionHistory, orders: Sequence[_Order], reads: Numbers, source: Numbers) -> None:
-        """`source` has the write that each of the `reads` saw, at the number of that read."""
+        """`source` is indexed by step, and gives the write that each of the `reads` observed."""
         of_step, steps = history.step_transaction, np.arange(len(history.step_kind))
         self._orders = [_Order(*(column[of_step] for column in order)) for order in orders]
-        """The orders of steps instead of transactions."""
+        """The partial orders, converted from transactions to their steps."""
         self._orders.append(_Order(of_step, steps, steps))
         self._domains = len(history)
         self._earliest: list[tuple[Numbers, Numbers]] = []
-        """For each order: the sorted codes of value and domain, and the read of each that ended first."""
+        """For each order, the sorted (write, domain) codes, and for each code the read that ended first."""
         for order in self._orders:
             by_end = reads[np.argsort(order.end[reads], kind="stable")]
             codes, first = np.unique(source[by_end] * self._domains + order.domain[by_end], return_index=True)
@@ -115,7 +117,7 @@ class LostWrites:
         return min(found, key=lambda lost: self._lists.element_of[lost.write] != NOWHERE, default=None)
 
     def missing_own_write(self) -> LostWrite | None:
-        """Return a write that its own process misses for good. Raises `Stopped` at a limit."""
+        """Return a write that its own process misses and that never reappears. Raises `Stopped` if a limit is reached."""
         return self._missing_own_append() or self._missing_own_value()
 
     def _skipped_in(self, order: _Order) -> LostWrite | None:
@@ -161,7 +163,8 @@ class LostWrites:
 
     def _missing_own_append(self) -> LostWrite | None:
         history, lists = self._history, self._lists
-        # If the lists of a key contradict each other, which is a violation anyway, their lengths do not tell what they contain.
+        # If a key's lists contradict each other, which is already a violation, their lengths do not identify their
+        # contents.
         is_contradicted = np.isin(history.step_key, lists.contradictory_keys)
         reads = np.flatnonzero(lists.is_read & self._is_acknowledged & ~is_contradicted)
         appends, last_reads = self._with_last_own_read(APPEND, reads)
@@ -178,7 +181,7 @@ class LostWrites:
         history = self._history
         reads = np.flatnonzero(np.isin(history.step_kind, (READ_VALUE, READ_NULL)) & self._is_acknowledged)
         source = np.full(len(history.step_kind), NOWHERE)
-        """For each read of a register, the write that it saw."""
+        """For each step that read a register, the write step that it observed."""
         values = reads[history.step_kind[reads] == READ_VALUE]
         source[values] = self._writers.find(history.step_key[values], history.step_value[values])
 
@@ -205,9 +208,9 @@ class LostWrites:
         return None
 
     def _with_last_own_read(self, kind: int, reads: Numbers) -> tuple[Numbers, Numbers]:
-        """Return the acknowledged writes whose process reads their key afterwards, and the last such read of each.
+        """Return the acknowledged writes whose process later reads the same key, and the last such read for each write.
 
-        If a process misses its write for good, then its last read misses the write too.
+        Checking the last read is enough, because it also misses any write that never reappears.
         """
         history = self._history
         writes = np.flatnonzero((history.step_kind == kind) & self._is_acknowledged)
@@ -226,9 +229,11 @@ class LostWrites:
         return writes[found], last[found]
 
     def _suspects(self, writes: Numbers, misses: Numbers, reads: Numbers) -> Iterator[tuple[int, int, Numbers]]:
-        """Yield each of the `misses` with the last of its `writes`, and all reads of the key that do not precede it.
+        """Yield a tuple for each read in `misses`: the newest write it missed, the read, and the key's reads that do
+        not precede it.
 
-        The writes are sorted from old to new. A read that finds the newest one shows that the older ones survived too.
+        `writes` must be sorted from oldest to newest. A read that finds the newest write shows that the older writes
+        survived too.
         """
         history = self._history
         reads = reads[np.argsort(history.step_key[reads], kind="stable")]

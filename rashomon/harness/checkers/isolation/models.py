@@ -1,18 +1,20 @@
-"""The isolation levels, in one table: what each forbids.
+"""Defines the isolation levels and the anomalies that each level forbids.
 
-Levels are no ladder. Each of `LEVELS` comes in three strengths, by the order that transactions have to keep besides:
+Each entry in `LEVELS` has three variants, which differ in the additional order that transactions must respect:
 
-    serializable                    none: a transaction may see an old state
-    strong-session-serializable     that of each process: it sees what it did before
-    strict-serializable             that of time: everybody sees what had returned before
+    serializable                    none: a transaction may see a stale state
+    strong-session-serializable     session order: a transaction sees the earlier transactions of its process
+    strict-serializable             real-time order: a transaction sees all transactions that returned before it began
 
-Read uncommitted and read committed allow stale reads in all three strengths: there the order constrains only the writes, and
-forbids reads from the future.
+Read uncommitted and read committed allow stale reads in all three variants. For them, the additional order only
+constrains the writes and forbids reads from the future.
 
-So a history may fit two models of which neither is stronger, such as `serializable` and `strong-snapshot-isolation`.
+The models are therefore only partially ordered. For example, a history can satisfy both `serializable` and
+`strong-snapshot-isolation`, and neither of these implies the other.
 
-What a level forbids is told by cycles of arrows (Adya, "Weak consistency", 1999; Cerone and Gotsman, "Analysing snapshot
-isolation", 2018). Reads by a condition are not judged, so that repeatable read equals serializable here.
+A level is defined by the cycles that it forbids in the dependency graph (Adya, "Weak consistency", 1999; Cerone and
+Gotsman, "Analysing snapshot isolation", 2018). Predicate reads are not checked, so repeatable read is the same as
+serializable here.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ RW: Final = 2
 SESSION: Final = 3
 TIME: Final = 4
 ONWARD: Final = 5
-"""The kinds of arrows. `rashomon.harness.checkers.isolation.arrows` explains them."""
+"""The kind of an edge that leaves a helper node. The `edges` module explains this and the other kinds of edges above."""
 
 Contradiction = Literal[
     "element twice",
@@ -39,16 +41,16 @@ Contradiction = Literal[
     "own write missed",
     "read changed",
 ]
-"""What is wrong without a cycle."""
+"""The names of the isolation anomalies that are not dependency cycles."""
 
 
 class Shape(NamedTuple):
-    """Which cycles are meant, as a small machine that walks along their arrows."""
+    """A class of dependency cycles, defined by a small finite automaton that reads the kinds of the edges along a cycle."""
 
     next_state: tuple[tuple[int, ...], ...]
-    """By state and kind of arrow (ww, wr, rw, session, time, onward) the next state; -1: the arrow must not come here."""
+    """The transition table, indexed by state and edge kind (ww, wr, rw, session, time, onward). -1 rejects the edge."""
     last_state: int
-    """In which state the cycle closes. It begins in state 0."""
+    """The state in which the automaton must be when the cycle closes. It starts in state 0."""
 
 
 WRITES_ONLY: Final = Shape(((0, -1, -1, 0, 0, 0),), 0)
@@ -59,14 +61,14 @@ ANY: Final = Shape(((0, 0, 0, 0, 0, 0),), 0)
 
 
 class Level(NamedTuple):
-    """What a level forbids besides all that weaker levels forbid."""
+    """An isolation level, with the cycles and other anomalies that it forbids in addition to those of weaker levels."""
 
     name: str
     promise: str
     cycles: Shape
     contradictions: tuple[Contradiction, ...] = ()
     also: str = ""
-    """What databases call it."""
+    """The names that databases use for this level, if they differ."""
 
 
 LEVELS: Final = (
@@ -105,18 +107,18 @@ LEVELS: Final = (
     ),
     Level("serializable", "all is as if transactions ran one after the other", ANY),
 )
-"""From weak to strong. Each keeps also the promises of those before it."""
+"""The isolation levels from weakest to strongest. Each level includes the guarantees of the levels before it."""
 READ_ATOMIC: Final = 2
 CAUSAL: Final = 3
-"""Levels that forbid more than cycles: who saw a transaction must not miss what it wrote. See `visibility`."""
+"""The index of `causal` in `LEVELS`. This level and read atomic need the `visibility` check in addition to a cycle check."""
 ORDERS: Final = ("", "strong-session-", "strong-")
-"""From weak to strong."""
+"""The name prefixes of the three variants of a level: no additional order, session order, and real-time order."""
 ORDER_KINDS: Final = ((), (SESSION,), (SESSION, TIME))
-"""The arrows that count for each order."""
+"""For each variant in `ORDERS`, the additional kinds of edges that its dependency graph includes."""
 
 
 class IsolationModel(NamedTuple):
-    """An isolation level with the order that it keeps, both by their place in the tables."""
+    """An isolation level and its variant, as indexes into `LEVELS` and `ORDERS`."""
 
     level: int
     order: int
@@ -127,7 +129,7 @@ class IsolationModel(NamedTuple):
         return "strict-serializable" if name == "strong-serializable" else name
 
     def implies(self, other: IsolationModel) -> bool:
-        """Whether each history that fits this model fits the other one."""
+        """Return whether every history that satisfies this model also satisfies `other`."""
         return self.level >= other.level and self.order >= other.order
 
 
@@ -139,16 +141,16 @@ MODEL_OF: Final = {
     "monotonic-atomic-view": IsolationModel(1, 0),
     "cursor-stability": IsolationModel(1, 0),
 }
-"""The model that a history must fit, for each name that can be demanded."""
+"""Maps each level name that a user can require to the model that a history must then satisfy."""
 SUFFICIENT_MODEL_OF: Final = {
     "monotonic-atomic-view": MODEL_OF["read-atomic"],
     "cursor-stability": MODEL_OF["parallel-snapshot-isolation"],
 }
-"""Levels of Elle that are not checked directly. Each lies between read committed and this model."""
+"""Maps each Elle level that is not checked directly to a model that implies it. Each of them implies read committed."""
 
 
 def implied_verdict(verdicts: Mapping[IsolationModel, bool | None], model: IsolationModel) -> bool | None:
-    """Return whether a history fits the model, if that follows from its verdicts for other models; else None."""
+    """Return whether a history satisfies `model`, if that follows from its verdicts for other models, and otherwise None."""
     for other, fits in verdicts.items():
         if fits is not None and (other.implies(model) if fits else model.implies(other)):
             return fits
@@ -156,19 +158,19 @@ def implied_verdict(verdicts: Mapping[IsolationModel, bool | None], model: Isola
 
 
 def strongest(models: Iterable[IsolationModel]) -> list[IsolationModel]:
-    """Return those that no other one implies."""
+    """Return the models that no other model in the collection implies."""
     models = list(models)
     return [one for one in models if not any(other != one and other.implies(one) for other in models)]
 
 
 def weakest(models: Iterable[IsolationModel]) -> list[IsolationModel]:
-    """Return those that imply no other one."""
+    """Return the models that imply no other model in the collection."""
     models = list(models)
     return [one for one in models if not any(other != one and one.implies(other) for other in models)]
 
 
 def describe_models() -> Iterator[tuple[str, str, None]]:
-    """Yield name and description of the levels, for `rashomon list models`."""
+    """Yield the name and description of each isolation level, for `rashomon list models`."""
     yield (
         "isolation",
         "transactions: at least read-committed and no lost write; names the strongest level that they fit",

@@ -1,4 +1,4 @@
-"""The checker `isolation`: judges the transactions of a run."""
+"""The `isolation` checker for runs, which checks the isolation level and the durability of the run's transactions."""
 
 from __future__ import annotations
 
@@ -57,6 +57,13 @@ class IsolationOptions(LevelOptions):
 
 
 class Isolation(Checker):
+    """Checks that the transactions satisfy an isolation level, and that no acknowledged write was lost.
+
+    Like Elle, the checker looks for cycles in the dependency graph of list-append or read-write register transactions.
+    It reports the strongest levels that hold. Anomalies that the required `level` permits, such as write skew under
+    snapshot isolation, are listed as allowed and do not affect the verdict.
+    """
+
     name = "isolation"
     question = "Which isolation level do the transactions fit, and was an acknowledged write lost?"
     Options: ClassVar[type[LevelOptions]] = IsolationOptions
@@ -81,7 +88,10 @@ class Isolation(Checker):
 
 
 def with_lost_writes_of_run(result: CheckResult, path: Path) -> CheckResult:
-    """Return the result of checking a run's history as a file, with what its final reads show: that holds at every level."""
+    """Add the lost writes that a run's final reads reveal to the result of checking the run's history as a file.
+
+    A lost write is a violation at every isolation level.
+    """
     try:
         history = read_history(path)
         missing = find_missing_writes(history)
@@ -94,7 +104,7 @@ def with_lost_writes_of_run(result: CheckResult, path: Path) -> CheckResult:
 
 
 def _with_missing_writes(result: CheckResult, missing: Sequence[MissingWrite], silent: Sequence[str]) -> CheckResult:
-    """Return the result, with the writes that the final reads found on no replica. It is never `valid` if there are any."""
+    """Add the writes that the final reads found on no replica to a result. If there are any, the verdict is not `valid`."""
     lost = [write for write in missing if write.is_lost]
     if not lost:
         doubtful = next((write for write in missing if write.may_be_lost), None)
@@ -148,7 +158,7 @@ def _finding(write: MissingWrite, silent: Sequence[str]) -> Finding:
 
 
 def _as_recorded(history: Sequence[Event], end: int) -> dict[str, Any]:
-    """Return what the events of a transaction say of it. `end` is the position of its last one."""
+    """Return the fields of a transaction as its history events recorded them. `end` is the position of its last event."""
     last = history[end]
     begin = next(
         place

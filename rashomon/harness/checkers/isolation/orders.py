@@ -1,6 +1,7 @@
-"""Looks for an order of writes where the history doesn't tell it.
+"""Uses a SAT solver to search for an order of the writes whose order the history does not determine.
 
-A solver proposes an order, and each cycle in it becomes a clause, until there is no cycle or no order is left.
+The solver proposes an order, and each forbidden cycle in that order becomes a new clause. This repeats until an order
+has no forbidden cycle or the clauses are unsatisfiable.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from rashomon.harness.checkers.isolation.transactions import Flags, Numbers
 from rashomon.harness.checkers.limits import Budget
 
 _MOST_CYCLES = 200
-"""How many cycles are looked for in one proposed order."""
+"""The maximum number of cycles with one rw edge to extract from a batch of components in one proposed order."""
 _BATCH_NODES = 1000
 _CONFLICTS_PER_CHECK = 2000
 """The solver is interrupted after this many conflicts, so that the limits of time and memory apply to it."""
@@ -29,18 +30,19 @@ _BYTES_PER_CLAUSE = 300
 def order_without_cycle(
     arrows: Arrows, nodes: int, transactions: int, shape: Shape, conflicts: Numbers, budget: Budget
 ) -> tuple[bool, Flags]:
-    """Return whether the choices can be made so that there is no cycle of the shape, and which arrows the last try had.
+    """Return whether some order of the writes avoids all cycles of the shape, and a mask of the edges in the last order
+    tried.
 
-    `conflicts` are pairs of choices that are known to close a cycle.
+    `conflicts` lists pairs of choices that are already known to form a cycle together.
     """
     from pysat.solvers import Solver  # slow to import
 
     probable = _probable_sides(arrows, nodes, transactions, budget)
-    is_made = np.zeros(2 * len(probable) + 1, np.bool_)  # negative numbers count from the end
+    is_made = np.zeros(2 * len(probable) + 1, np.bool_)  # negative sides index from the end
     is_made[0] = True
     is_made[probable] = True
     variable_of: dict[int, int] = {}
-    """By choice, if the solver knows it: true means its probable side."""
+    """The solver variable for each choice that occurs in a clause. True selects the more probable side of the choice."""
     budget.reserve(len(conflicts) * _BYTES_PER_CLAUSE)
     clauses: list[list[int]] = (-conflicts).tolist()
     with Solver(name="cadical195") as solver:
@@ -63,7 +65,7 @@ def order_without_cycle(
                 return False, is_made[arrows.choice]
             sides = probable[np.array(list(variable_of)) - 1] * np.sign(solver.get_model())
             is_made[-sides], is_made[sides] = False, True
-            # The choices that the solver doesn't know yet follow those that it has made.
+            # Set the choices that are not in any clause yet to agree with the solver's assignment.
             others = _probable_sides(with_choices(arrows, sides), nodes, transactions, budget)
             others = others[~np.isin(np.abs(others), np.abs(sides))]
             is_made[-others], is_made[others] = False, True
@@ -72,9 +74,10 @@ def order_without_cycle(
 
 
 def topological_places(arrows: Arrows, nodes: int, transactions: int, budget: Budget) -> Numbers:
-    """Return the place of each node in an order in which no certain edge leads backwards, unless it lies on a cycle.
+    """Return the position of each node in a topological order of the fixed edges. Only edges on cycles may point
+    backwards.
 
-    Transactions with low numbers come early, because they returned first.
+    Ties favor transactions with low indexes, because they returned first.
     """
     certain = arrows.where(arrows.choice == 0)
     budget.reserve((len(certain.source) + nodes) * BYTES_PER_PYTHON_EDGE)
@@ -100,7 +103,7 @@ def topological_places(arrows: Arrows, nodes: int, transactions: int, budget: Bu
 
 
 def _probable_sides(arrows: Arrows, nodes: int, transactions: int, budget: Budget) -> Numbers:
-    """Return for each choice, from the first one on, the side that fits best to a topological order of all transactions."""
+    """Return, for each choice starting at 1, the side that has fewer backward edges in a topological order of the graph."""
     place = topological_places(arrows, nodes, transactions, budget)
     is_back = place[arrows.source] > place[arrows.target]
     size = int(np.abs(arrows.choice).max(initial=0))
@@ -110,7 +113,7 @@ def _probable_sides(arrows: Arrows, nodes: int, transactions: int, budget: Budge
 
 
 def _cycles(arrows: Arrows, chosen: Flags, nodes: int, shape: Shape, budget: Budget) -> list[list[int]]:
-    """Return some cycles of the shape among the chosen arrows, each as the numbers of its arrows; none if there is none."""
+    """Return some cycles of the shape among the chosen edges, each as a list of edge indexes. Empty if there is no cycle."""
     numbered = arrows._replace(step=np.arange(len(arrows.source))).where(chosen)
     if not shape.last_state:
         return _plain_cycles(unfold(numbered, shape, budget), nodes * len(shape.next_state), budget)
@@ -123,7 +126,7 @@ def _cycles(arrows: Arrows, chosen: Flags, nodes: int, shape: Shape, budget: Bud
 
 
 def _plain_cycles(arrows: Arrows, nodes: int, budget: Budget) -> list[list[int]]:
-    """Return the shortest cycles through some of the nodes, so that each node that is part of a cycle is on one of these."""
+    """Return a set of shortest cycles that together cover every node that lies on a cycle."""
     found = []
     for batch, _ in split_components(arrows, nodes, _BATCH_NODES):
         ways, passed = _Ways(batch, budget), set[int]()
@@ -137,7 +140,7 @@ def _plain_cycles(arrows: Arrows, nodes: int, budget: Budget) -> list[list[int]]
 
 
 def _cycles_with_one_rw(arrows: Arrows, nodes: int, budget: Budget) -> list[list[int]]:
-    """Return some cycles with exactly one rw arrow. There is none without."""
+    """Return some cycles with exactly one rw edge. The graph must have no cycle without an rw edge."""
     is_rw = arrows.kind == RW
     misses, others = arrows.where(is_rw), arrows.where(~is_rw)
     graph = Reach(nodes, 1, 0, budget)
@@ -153,20 +156,20 @@ def _cycles_with_one_rw(arrows: Arrows, nodes: int, budget: Budget) -> list[list
 
 
 class _Ways:
-    """Finds short ways along arrows. Sets of nodes are the bits of numbers: there may be an arrow between each two nodes."""
+    """Finds shortest paths. Sets of nodes are stored as bit masks, because the graph can be dense."""
 
     def __init__(self, arrows: Arrows, budget: Budget) -> None:
-        """The `step` of an arrow is its number."""
+        """The `step` column of `edges` must hold the index of each edge."""
         self._nodes = 1 + int(max(arrows.source.max(initial=0), arrows.target.max(initial=0)))
         budget.reserve(self._nodes * self._nodes * 2 // 7 + len(arrows.source) * 2 * BYTES_PER_PYTHON_EDGE)
         self.after = self._neighbours(arrows.source, arrows.target)
         self._before = self._neighbours(arrows.target, arrows.source)
-        is_certain_last = np.argsort(arrows.choice == 0, kind="stable")  # it replaces others between the same nodes
+        is_certain_last = np.argsort(arrows.choice == 0, kind="stable")  # a fixed edge overrides parallel edges
         places = (arrows.source * self._nodes + arrows.target)[is_certain_last]
         self._number = dict(zip(places.tolist(), arrows.step[is_certain_last].tolist(), strict=True))
 
     def _neighbours(self, nodes: Numbers, others: Numbers) -> dict[int, int]:
-        """Return for each of `nodes` the set of `others` that arrows join it with."""
+        """Return the bit mask of adjacent nodes for each node, given the edges as pairs from `nodes` and `others`."""
         by_node = np.argsort(nodes, kind="stable")
         names, starts = np.unique(nodes[by_node], return_index=True)
         found = {}
@@ -177,7 +180,7 @@ class _Ways:
         return found
 
     def shortest(self, first: int, last: int) -> list[int]:
-        """Return the numbers of the arrows of the shortest way between two nodes. There must be one."""
+        """Return the edge indexes of a shortest path between two nodes. Such a path must exist."""
         reached, seen = [1 << first], 0
         while not reached[-1] & self._before[last]:
             found = 0
@@ -194,7 +197,7 @@ class _Ways:
 
 
 def _bits(number: int) -> Iterator[int]:
-    """Yield the places of the bits that are set."""
+    """Yield the positions of the bits that are set."""
     while number:
         lowest = number & -number
         yield lowest.bit_length() - 1

@@ -1,4 +1,4 @@
-"""Proves that a history doesn't fit a model: a cycle, and why the writes on it had no other order."""
+"""Proofs that a history violates an isolation level: a dependency cycle, and the reasons for the order of its writes."""
 
 from __future__ import annotations
 
@@ -20,33 +20,37 @@ _MAX_TRACED_CHOICES = 40
 
 
 class Lemma(NamedTuple):
-    """An order of two writes that is impossible."""
+    """An order of two writes that is impossible because it would create a forbidden cycle."""
 
     order: CycleEdge
     cycle: list[CycleEdge]
-    """What it would lead to."""
+    """The forbidden cycle that this order would create."""
 
 
 @dataclass
 class IsolationProof:
-    """Why a history doesn't fit a model."""
+    """A proof that a history violates an isolation level."""
 
     contradiction: Found | None = None
-    """Steps that contradict each other; then there is no cycle."""
+    """The steps that contradict each other, if the anomaly is not a cycle."""
     cycle: list[CycleEdge] = field(default_factory=list)
     lemmas: list[Lemma] = field(default_factory=list)
-    """They exclude the other orders of the writes on the cycle. Each may use those before it."""
+    """The arguments that rule out other orders of the writes on the cycle. Each argument may rely on earlier ones."""
     is_example: bool = False
-    """Whether the cycle assumes one order of the writes. All other orders have cycles too, but the proof doesn't list them."""
+    """Whether the cycle is just an example for one order of the writes. All other orders have cycles too, which are not
+    listed.
+    """
     witnesses: list[int] = field(default_factory=list)
-    """Further transactions without which those named above would not violate the model."""
+    """Additional transactions, not on any cycle of the proof, that are needed for the violation."""
     other_writers: list[int] = field(default_factory=list)
     """Transactions that are shown only because they wrote a value that a shown transaction read."""
     is_minimal: bool = False
-    """Whether the named transactions and the witnesses are known to be a violation on their own, and all to be needed."""
+    """Whether the proof's transactions and witnesses are known to violate the level on their own, and to all be needed."""
 
     def transactions(self, history: TransactionHistory) -> list[int]:
-        """Return the transactions that the proof needs: those that it names, then the witnesses."""
+        """Return the transactions that the proof needs: those in its cycles or contradicting steps, followed by the
+        witnesses.
+        """
         steps = self.contradiction.steps if self.contradiction else ()
         cycles = [self.cycle, *(lemma.cycle for lemma in self.lemmas)]
         named = [int(history.step_transaction[step]) for step in steps]
@@ -55,11 +59,11 @@ class IsolationProof:
         return list(dict.fromkeys([*named, *self.witnesses]))
 
     def with_witnesses(self, history: TransactionHistory, members: Iterable[int]) -> IsolationProof:
-        """Return the proof with those of `members` as further witnesses that it doesn't contain yet."""
+        """Return a copy of the proof in which each of the `members` that it does not mention yet is added as a witness."""
         return replace(self, witnesses=[*self.witnesses, *sorted(set(members) - set(self.transactions(history)))])
 
     def renumbered(self, transactions: Numbers, steps: Numbers | None = None) -> IsolationProof:
-        """Return the proof with the numbers that its transactions, and optionally its steps, have in a larger history."""
+        """Translate the proof's transaction indexes, and optionally its step indexes, to those of a larger history."""
 
         def renumber_step(step: int) -> int:
             return step if steps is None or step == NOWHERE else int(steps[step])
@@ -81,14 +85,16 @@ class IsolationProof:
 def prove_by_cycles(
     arrows: Arrows, made: Mapping[int, int], find_cycle: Callable[[Arrows, int], list[CycleEdge]]
 ) -> IsolationProof:
-    """Return the proof that follows from choices, as `settle` made them.
+    """Build a proof from the write orders that constraint propagation forced. `made` maps each forced side to its
+    round.
 
-    `find_cycle` returns the shortest cycle. It gets a choice that every cycle has, or 0.
+    `find_cycle` must return a shortest cycle in the given edges. Its second argument is a choice that every cycle uses,
+    or 0.
     """
     size = int(np.abs(arrows.choice).max(initial=0))
     round_of = np.full(2 * size + 1, np.iinfo(np.int64).max)
     round_of[0] = 0
-    round_of[list(made)] = list(made.values())  # negative numbers count from the end
+    round_of[list(made)] = list(made.values())  # negative sides index from the end
     rounds = round_of[arrows.choice]
     cycle = find_cycle(arrows.where(rounds <= max(made.values(), default=0)), 0)
     reasons: dict[int, list[CycleEdge]] = {}

@@ -1,4 +1,4 @@
-"""Builds `TransactionHistory` from a file or a list, which `rashomon.harness.history.formats` reads like any other history."""
+"""Builds a `TransactionHistory` from a file or a list, using the readers in `rashomon.harness.history.formats`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from rashomon.harness.history.operations import HistoryOperation, PairedOperatio
 def read_file(
     reader: HistoryReader, report: Callable[[int], None], whole: bool = True, initial: Any = None
 ) -> TransactionHistory:
-    """Return the transactions in a file. `initial` is what registers hold at first. For the rest, see `HistoryReader.read`."""
+    """Read the transactions in a file. `initial` is the initial value of registers. See `HistoryReader.read` for the rest."""
     recorder = Recorder()
     with garbage_collection_paused():
         record = reader.read(report, whole, recorder)
@@ -35,9 +35,9 @@ def read_file(
 def read_list(
     items: Iterable[Mapping[str, Any] | HistoryOperation], is_run: bool = False, initial: Any = None
 ) -> TransactionHistory:
-    """Return the transactions in a list of operations or events. Raises `BadInput` as `record_from` does.
+    """Read the transactions in a list of operations or events. Raises `BadInput` if the list is malformed.
 
-    The history of a run is never rejected for its times, and its transactions are named by process and time.
+    If `is_run` is true, timestamps may be out of order, and findings identify transactions by process and time.
     """
     rest = iter(items)
     first = list(islice(rest, 1))

@@ -1,7 +1,7 @@
-"""Turns the steps of transactions into columns of numbers while a history is read.
+"""Converts the steps of transactions into integer arrays while a history is being read.
 
-All reads of one key should return prefixes of the same list. The recorder therefore keeps only the longest list of each key,
-and the lengths of the others. A million transactions would otherwise take gigabytes.
+All reads of one key should return prefixes of the same list. The recorder therefore stores only the longest list of
+each key, and the lengths of the others. A million transactions would otherwise take gigabytes.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ _KINDS = {
 _OUTCOMES = {"ok": OK, "info": INFO, "fail": FAIL}
 _NULL = canonical(None)
 _MOST_OTHER_LISTS = 1000
-"""How many lists are kept that contradict others. In a broken history there may be thousands."""
+"""The maximum number of stored lists that contradict the longest list of their key. A broken history can have thousands."""
 
 
 class Recorder:
@@ -63,7 +63,7 @@ class Recorder:
         """Forget all transactions."""
         self._operations: list[HistoryOperation] = []
         self._numbers = array("q")
-        """For each transaction, the number of its last event or of its row."""
+        """For each transaction, the index of its last event, or of its row in a table."""
         self._first_step = array("q", [0])
         self._kind = bytearray()
         self._key, self._value = array("q"), array("q")
@@ -78,7 +78,7 @@ class Recorder:
         self._codes: dict[Hashable, int] = {}
         self._coded: list[Any] = []
         self._has_computed_writes = False
-        """Whether a write was invoked with null and completed with its value."""
+        """Whether any write had the value null in its invocation and got its real value only in the completion."""
         self._has_added_writes = False
         """Whether a completion has a write that its invocation lacks."""
 
@@ -90,7 +90,7 @@ class Recorder:
         return next(sizes, None) == 0 and not any(sizes)
 
     def add(self, operation: HistoryOperation, number: int) -> None:
-        """Take the steps out of an operation whose outcome is known. Raises `BadHistory` if they are not steps."""
+        """Move the steps of a finished operation into the arrays. Raises `BadHistory` if they are malformed."""
         steps, result = operation.value, operation.result
         requested, steps = (None, steps) if result is None else (steps, result)
         if type(steps) is not list and not isinstance(steps, list | tuple):
@@ -112,7 +112,7 @@ class Recorder:
     def _compare_with_invocation(self, requested: Any, completed: Sequence[Any]) -> None:
         """Raise `BadHistory` if a completion lacks a write of its invocation, or changes its value unless that was null."""
         if not isinstance(requested, list | tuple) or _differ_only_in_results(requested, completed):
-            return  # if it is no list, the value is an argument of the client's own
+            return  # a value that is not a list is a client-specific argument
         invoked, done = _count_writes(requested), _count_writes(completed)
         missing = invoked - done
         added = Counter((kind, key, _NULL) for kind, key, _ in (done - invoked).elements())
@@ -125,10 +125,10 @@ class Recorder:
         self._has_added_writes |= bool(added - missing)
 
     def resolve_unrecorded_writes(self, initial: Any) -> None:
-        """Account for writes that only a completion would have shown, in transactions that are not known to have committed.
+        """Handle writes whose values appear only in completions, for transactions that are not known to have committed.
 
-        Their null is a placeholder, so it gets a code that no read has. Raises `BadHistory` if a value that nobody wrote may
-        come from such a transaction.
+        The null value of such a write is a placeholder, so it gets a code that matches no read. Raises `BadHistory` if
+        a value that was read has no recorded writer and could have come from such a transaction.
         """
         if not self._has_computed_writes and not self._has_added_writes:
             return
@@ -233,7 +233,7 @@ class Recorder:
         return length
 
     def _code(self, value: Any) -> int:
-        """Return the code of a value: the same for equal JSON values, and for no others."""
+        """Return the integer code of a value. Two values have the same code exactly if they are equal as JSON."""
         if type(value) is int and -FIRST_CODE < value < FIRST_CODE:
             return value
         value = _plain(value)
@@ -245,9 +245,9 @@ class Recorder:
         return code
 
     def finish(self, record: PairedOperations, line_name: str) -> TransactionHistory:
-        """Return all transactions, after the reader has returned their `record`.
+        """Return the collected transactions. `record` is the result of the history reader.
 
-        If the record has no lines, events or rows are counted from 1.
+        If the record has no line numbers, events or rows are numbered from 1 instead.
         """
         operations = self._operations
         first_step = _numbers(self._first_step)
@@ -299,7 +299,7 @@ def _times(column: Sequence[int | None]) -> Numbers:
 
 
 def _plain(value: Any) -> Any:
-    """Return a value as `json_value` does. Raises `TypeError` or `RecursionError` if that is impossible."""
+    """Convert a value to plain JSON types. Raises `TypeError` or `RecursionError` if that is impossible."""
     if type(value) in PLAIN_TYPES:
         return value
     plain = json_value(value)
@@ -339,7 +339,7 @@ def _count_writes(steps: Sequence[Any]) -> Counter[tuple[int, Hashable, Hashable
 
 
 def _parse_step(step: Any, is_committed: bool) -> tuple[int, Any, Any, int | None]:
-    """Return the kind, key, value and version of a step. Raises `BadHistory` if it is no step."""
+    """Return the kind, key, value and version of a transaction step. Raises `BadHistory` if the step is malformed."""
     is_pair = isinstance(step, list | tuple) and len(step) == 2
     if is_pair and not is_committed and _KINDS.get(str(step[0]).lower()) == READ_VALUE:
         return READ_VALUE, step[1], None, None

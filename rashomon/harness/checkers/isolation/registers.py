@@ -1,4 +1,4 @@
-"""Registers: which write each read saw. The module `versions` derives the order of the writes from that."""
+"""Finds the write that each read of a register observed. The `versions` module derives the order of the writes from this."""
 
 from __future__ import annotations
 
@@ -33,14 +33,16 @@ class Registers:
         self.history = history
         self.reads = np.flatnonzero(np.isin(history.step_kind, (READ_VALUE, READ_NULL)))
         self.source = writers.find(history.step_key[self.reads], history.step_value[self.reads])
-        """For each of the reads, the write that it saw. `NOWHERE`: it saw the initial value, or one that nobody wrote."""
+        """For each read, the write step that it observed. `NOWHERE` if it read the initial value or a value that was
+        never written.
+        """
         self.source[history.step_kind[self.reads] == READ_NULL] = NOWHERE
         self.is_last_write = self._last_writes()
         self.version_by_write = self._find_versions()
-        """By write, the store's own number of its value."""
+        """Maps each write step to the version number that the database reported for its value."""
 
     def _find_versions(self) -> dict[int, int]:
-        """Raises `BadHistory` if a value has two versions."""
+        """Return the reported version of each write. Raises `BadHistory` if one value has two different versions."""
         history = self.history
         source = dict(zip(self.reads.tolist(), self.source.tolist(), strict=True)) if history.step_version else {}
         versions: dict[int, int] = {}
@@ -54,7 +56,7 @@ class Registers:
         return versions
 
     def known_orders(self, happened: Flags) -> Arrows:
-        """Return the ww arrows between writes whose versions are known."""
+        """Return the ww edges between writes whose version numbers are known."""
         history = self.history
         writes = [
             write
@@ -69,7 +71,7 @@ class Registers:
         return make_arrows(history.step_transaction[earlier], history.step_transaction[later], WW, later)
 
     def _last_writes(self) -> Flags:
-        """Return by step whether it is the last write of its transaction to its key."""
+        """Return, for each step, whether it is its transaction's last write to its key."""
         history = self.history
         writes = np.flatnonzero(history.step_kind == WRITE)
         codes = history.step_transaction[writes] * len(history.key_names) + history.step_key[writes]
@@ -79,7 +81,7 @@ class Registers:
         return is_last
 
     def seen(self) -> Numbers:
-        """Return the transactions of which somebody saw a write."""
+        """Return the transactions that wrote a value that was read."""
         transactions: Numbers = self.history.step_transaction[self.source[self.source != NOWHERE]]
         return transactions
 
@@ -125,7 +127,7 @@ class Registers:
             yield Found("read changed", (int(steps[changed[0]]), int(steps[changed[0] + 1])))
 
     def read_arrows(self, happened: Flags) -> Arrows:
-        """Return the wr edges from the transactions that happened."""
+        """Return the wr edges whose source is a committed transaction."""
         history, has_source = self.history, self.source != NOWHERE
         reads, source = self.reads[has_source], self.source[has_source]
         edges = make_arrows(history.step_transaction[source], history.step_transaction[reads], WR, source)

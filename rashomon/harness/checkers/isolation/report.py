@@ -1,6 +1,6 @@
-"""Decides the verdict on a history of transactions, and reports the strongest isolation levels that it fits.
+"""Computes the verdict for a history of transactions, and reports the strongest isolation levels that it satisfies.
 
-Anomalies that violate the demanded level are the `findings` of the result. The others are its `allowed` anomalies.
+Anomalies that violate the required level become the result's `findings`. Other anomalies are listed in `allowed`.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ from rashomon.harness.history.events import BadHistory
 def check_transactions(
     history: TransactionHistory, level: str, limits: Limits, initial: Any = None, is_run: bool = False
 ) -> CheckResult:
-    """Return whether a history fits `level`. For `isolation`, it must be read committed and must not have lost a write.
+    """Check whether a history satisfies `level`. The level `isolation` requires read committed and no lost writes.
 
-    `initial` is what registers hold at first. For a run, `of_runs` adds what the final reads show, and what was demanded.
-    Raises `BadInput` if the history cannot be checked.
+    `initial` is the initial value of the registers. If `is_run` is true, the caller (`of_runs`) adds the lost writes
+    from the final reads and describes the required level. Raises `BadInput` if the history cannot be checked.
     """
     demand = Demand.of(level)
     counts = {name: int((history.outcome == code).sum()) for code, name in OUTCOME_NAMES.items()}
@@ -61,22 +61,22 @@ def check_transactions(
     result = _IsolationCheck(judge, budget, demand, statistics, is_run).result()
     if is_run:
         return result
-    # Programs find the anomalies of a valid history in `findings`, too.
+    # For a valid history, programs expect the allowed anomalies in `findings` too.
     findings = result.allowed if result.verdict == "valid" else result.findings
     return replace(result, sentence=f"{result.sentence}; {demand.describe()}", findings=findings)
 
 
 class _Outcome(NamedTuple):
-    """The verdict on what was demanded."""
+    """The verdict and findings for the required isolation level."""
 
     verdict: Verdict
     findings: list[Finding]
     problem: str
-    """Why the verdict is not `valid`."""
+    """The reason why the verdict is not `valid`, or an empty string."""
 
 
 class _IsolationCheck:
-    """One check. Levels that were not demanded never use up the time that the demanded one needs."""
+    """One check of a history. The required level is checked before the other levels can use up the time limit."""
 
     def __init__(
         self, judge: LevelChecker, budget: Budget, demand: Demand, statistics: dict[str, Any], is_run: bool
@@ -88,7 +88,7 @@ class _IsolationCheck:
         self._statistics = statistics
         self._is_run = is_run
         self._verdicts: dict[IsolationModel, bool | None] = {}
-        """Whether the history fits each model that was tried; None if a limit was reached."""
+        """Whether the history satisfies each model that was tried, or None if a limit was reached."""
 
     def result(self) -> CheckResult:
         models = [model for model in MODELS if self._history.has_times or model.order < 2]
@@ -116,7 +116,7 @@ class _IsolationCheck:
         problems: list[str] = []
         try:
             if not self._fits(model):
-                if self._demand.name:  # else the strongest level that holds says so
+                if self._demand.name:  # otherwise the summary of the levels reports the violation
                     problems.append(f"the transactions don't fit {name}")
                 findings.append(finding_from_proof(self._judge, self._judge.prove(model)))
             elif not self._fits(sufficient):
@@ -138,7 +138,7 @@ class _IsolationCheck:
         return None if lost is None else finding_from_lost_write(self._judge, lost)
 
     def _allowed(self, broken: Iterable[IsolationModel], has_lost_write: bool) -> Iterator[Finding]:
-        """Yield an anomaly for each broken model that was not demanded, as far as the limits permit."""
+        """Yield an anomaly for each violated model that was not required, as far as the limits permit."""
         for model in broken:
             if self._demand.model.implies(model):
                 continue
@@ -149,7 +149,7 @@ class _IsolationCheck:
                 continue
             if finding.anomaly != LOST_WRITE:
                 yield finding
-            elif not has_lost_write:  # nobody read the write, but that does not prove that it is lost
+            elif not has_lost_write:  # the write was never read, but that does not prove that it was lost
                 misses_write = any(link.kind == RW for link in proof.cycle)
                 yield replace(finding, anomaly="stale read" if misses_write else "writes out of order")
 
@@ -161,7 +161,7 @@ class _IsolationCheck:
             return False
 
     def _fits(self, model: IsolationModel) -> bool:
-        """Return whether the history fits the model. Raises `Stopped` if a limit is reached."""
+        """Return whether the history satisfies the model. Raises `Stopped` if a limit is reached."""
         fits = self._known(model)
         if fits is None:
             fits = self._verdicts[model] = self._judge.fits(model)

@@ -1,8 +1,9 @@
-"""Searches for an order of writes that leaves a graph without forbidden cycles.
+"""Searches for an order of the writes under which the dependency graph has no forbidden cycle.
 
-Strongly connected components are independent of each other, so they are searched in small batches. In each batch, `settle`
-first makes the choices that are forced, and the SAT solver in `orders` gets the rest. `settle` needs memory in proportion
-to the square of the nodes, so a large component is first settled in overlapping windows, which usually breaks it apart.
+Strongly connected components are independent of each other, so they are searched in small batches. In each batch,
+constraint propagation first fixes the write orders that are forced, and the SAT solver in `orders` decides the rest.
+Propagation needs memory quadratic in the number of nodes. A large component is therefore first processed in overlapping
+windows, which usually splits it into smaller components.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ _WINDOW_NODES = 2000
 _MAX_NODES_TO_SETTLE = 20_000
 
 Conflict = Callable[[], IsolationProof]
-"""A part of a graph that has a forbidden cycle in every order of its writes. Calling it computes the proof."""
+"""A subgraph that has a forbidden cycle in every order of its writes, represented by a function that computes the proof."""
 
 
 def find_conflicts(graph: Graph, shape: Shape) -> list[Conflict]:
@@ -50,14 +51,14 @@ def find_conflicts(graph: Graph, shape: Shape) -> list[Conflict]:
 
 
 def _certain_conflicts(graph: Graph, shape: Shape) -> list[Conflict]:
-    """Return a conflict for each component that has a forbidden cycle without any choice."""
+    """Return a conflict for each component that has a forbidden cycle consisting only of fixed edges."""
     batches = (batch for batch in graph.certain().split(_BATCH_NODES) if batch.has_cycle(shape))
     parts = (part for batch in batches for part in batch.split(1) if part.has_cycle(shape))
     return [partial(part.prove_cycle, shape) for part in islice(parts, _MAX_CONFLICTS)]
 
 
 def _search_large_component(graph: Graph, shape: Shape) -> list[Conflict]:
-    """Make the choices that are forced within windows of neighboring nodes, and search what remains."""
+    """Fix the write orders that are forced within windows of neighboring nodes, and then search the remaining graph."""
     made: dict[int, int] = {}
     for window in _windows(graph):
         arrows, choices = _renumber_choices(window.arrows)
@@ -86,7 +87,9 @@ def _windows(graph: Graph) -> Iterator[Graph]:
 
 
 def _search(graph: Graph, shape: Shape) -> list[Conflict]:
-    """Search a graph whose certain edges have no forbidden cycle."""
+    """Search for a write order in a graph whose fixed edges have no forbidden cycle. Returns the conflicts if there is
+    none.
+    """
     if not graph.arrows.choice.any():
         return []
     graph = replace(graph, arrows=_renumber_choices(graph.arrows)[0])
@@ -99,7 +102,7 @@ def _search(graph: Graph, shape: Shape) -> list[Conflict]:
     found, is_chosen = order_without_cycle(arrows, nodes, graph.transactions, shape, exclusions, graph.budget)
     if found:
         return []
-    if len(parts := list(graph.split(1))) > 1:  # find the component that is to blame
+    if len(parts := list(graph.split(1))) > 1:  # find the component that causes the conflict
         return next(filter(None, (_search(part, shape) for part in parts)))
     return [partial(_prove_exhausted, graph, arrows.where(is_chosen), shape)]
 

@@ -1,4 +1,4 @@
-"""Says in words why transactions contradict each other, with a reason for every arrow."""
+"""Writes the text of isolation findings, with a reason for every edge of a dependency cycle."""
 
 from __future__ import annotations
 
@@ -35,11 +35,11 @@ _CONTRADICTIONS: Final[dict[Contradiction, str]] = {
 """By kind, with the steps of the reader and of the writer."""
 _ACTIONS: Final = {"r": "read {value} in {key}", "w": "wrote {value} to {key}", "append": "appended {value} to {key}"}
 _MAX_DESCRIBED = 3
-"""How many witnesses a sentence describes, and how many steps of each."""
+"""The maximum number of witness transactions that a finding describes, and of steps for each witness."""
 
 
 def proof_name(history: TransactionHistory, proof: IsolationProof) -> str:
-    """Return what the literature calls such a cycle."""
+    """Return the name of the anomaly for a proof's dependency cycle, such as `write skew`."""
     kinds = [link.kind for link in proof.cycle]
     misses = kinds.count(RW)
     if SESSION in kinds or TIME in kinds:
@@ -60,7 +60,7 @@ def proof_name(history: TransactionHistory, proof: IsolationProof) -> str:
 
 
 class TransactionNames:
-    """Calls transactions T1, T2 and so on, and gives the place and the replica of each when it is first named."""
+    """Names transactions T1, T2 and so on. The first mention of a transaction also gives its location and replica."""
 
     def __init__(self, history: TransactionHistory) -> None:
         self._history = history
@@ -99,7 +99,7 @@ def explain_witnesses(history: TransactionHistory, proof: IsolationProof, names:
 
 
 def _describe_steps(history: TransactionHistory, transaction: int, keys: set[int]) -> str:
-    """Say what a transaction did to the keys, or to any key if it used none of them."""
+    """Describe a transaction's steps on the given keys, or its steps on any key if it used none of these keys."""
     steps = [step for step in history.steps_of(transaction) if history.step_kind[step] != READ_UNKNOWN]
     steps = [step for step in steps if history.step_key[step] in keys] or steps
     parts = [
@@ -114,7 +114,7 @@ def _enumerate(parts: Sequence[str]) -> str:
 
 
 def _explain_order(history: TransactionHistory, names: TransactionNames, lemma: Lemma) -> str:
-    """Say which of two writes came first, and why. In the other order there would be a cycle."""
+    """Say which of two writes came first, and why. The opposite order would create a cycle."""
     place = next(place for place, link in enumerate(lemma.cycle) if link.choice == lemma.order.choice)
     wrong, rest = lemma.cycle[place], [*lemma.cycle[place + 1 :], *lemma.cycle[:place]]
     key = show_key(history.as_written(lemma.order.step)[1])
@@ -158,7 +158,7 @@ def _reason(history: TransactionHistory, link: CycleEdge, one: str, other: str) 
 
 
 def _is_lost(history: TransactionHistory, link: CycleEdge) -> bool:
-    """Return whether a link leads to an append that was acknowledged, and that nobody has ever read."""
+    """Return whether an edge leads to an append that was acknowledged but never read."""
     if history.step_kind[link.step] != APPEND or history.outcome[link.target] != OK:
         return False
     key = history.step_key[link.step]
@@ -167,7 +167,7 @@ def _is_lost(history: TransactionHistory, link: CycleEdge) -> bool:
 
 
 def _read(history: TransactionHistory, link: CycleEdge) -> str:
-    """Return what the first transaction of a link read of its key."""
+    """Format the value that the source transaction of an edge read from the edge's key."""
     key = history.step_key[link.step]
     return show(
         next(history.as_written(step)[2] for step in history.steps_of(link.source) if history.step_key[step] == key)
@@ -185,7 +185,7 @@ def _last_write(history: TransactionHistory, link: CycleEdge) -> str:
 
 
 def show_key(name: Any) -> str:
-    """Return a key as sentences name it: `x`, or `key 7`."""
+    """Format a key for a finding: `x`, or `key 7` if it is not an identifier."""
     return name if isinstance(name, str) and name.isidentifier() else f"key {show(name)}"
 
 
@@ -212,7 +212,7 @@ def explain_contradiction(history: TransactionHistory, found: Found, names: Tran
 
 
 def _where_they_differ(one: Sequence[Any], other: Sequence[Any]) -> tuple[str, str]:
-    """Return two lists with the first element that differs and its neighbours."""
+    """Format two lists, showing only the first element at which they differ and its neighbors."""
     pairs = zip(map(canonical, one), map(canonical, other), strict=False)
     place = next((place for place, (mine, its) in enumerate(pairs) if mine != its), 0)
     first, end = max(0, place - 1), place + 2

@@ -16,18 +16,21 @@ _GUARANTEED_LEVELS: Final = {
     "snapshot": "snapshot-isolation",
     "serializable": "serializable",
 }
-"""The level that is demanded for a setting of this name, unless the system's description says otherwise."""
+"""The level that is required for each database setting, unless the system description overrides it under `levels`."""
 
 
 class DemandedLevel(NamedTuple):
     level: str
-    """Empty if the setting is unknown."""
+    """The name of the required isolation level, or an empty string if the setting is not recognized."""
     reason: str
-    """A clause that follows "because"."""
+    """The reason for requiring this level, as a clause that follows "because" in the output."""
 
 
 def level_of_setting(setting: str, levels: Mapping[str, str]) -> DemandedLevel:
-    """Return the level that a setting such as `REPEATABLE READ` stands for. `levels` is that key of the description."""
+    """Return the isolation level for a database setting such as `REPEATABLE READ`.
+
+    `levels` is the mapping from settings to levels in the system description. It takes precedence over the defaults.
+    """
     name = _normalize(setting)
     option = f"the system's option `isolation` is {show(setting)}"
     for known, level in levels.items():

@@ -1,4 +1,4 @@
-"""Makes the choices of which only one side is possible: the other one would close a cycle."""
+"""Constraint propagation for write orders: fixes each choice for which one side would create a forbidden cycle."""
 
 from __future__ import annotations
 
@@ -16,23 +16,25 @@ from rashomon.harness.checkers.isolation.transactions import Flags, Numbers
 from rashomon.harness.checkers.limits import Budget
 
 _MOST_COMPARED = 3000
-"""Arrows, of which each is compared with each."""
+"""The maximum number of edges that are compared pairwise to find conflicting choices."""
 _MOST_CONFLICTS = 500_000
 _ROWS_PER_COPY = 1024
 
 
 class Settled(NamedTuple):
     made: dict[int, int]
-    """The choices that had to be made, each with the number of its round: it follows from the certain arrows and the choices of
-    earlier rounds."""
+    """Maps each forced side of a choice to the round of propagation in which it was forced.
+
+    A side follows from the fixed edges and from the sides that were forced in earlier rounds.
+    """
     may_fit: bool
-    """Whether the others may still be possible. If not, the arrows that are certain now have a cycle of the shape."""
+    """Whether a valid order of the writes may still exist. If not, the fixed and forced edges form a forbidden cycle."""
     conflicts: Numbers = np.zeros((0, 2), np.int64)
-    """Pairs of the other choices that close a cycle together; not all, if there are many."""
+    """Pairs of undecided choices that would form a cycle together. The list is truncated if there are many."""
 
 
 def settle_bytes(arrows: Arrows, nodes: int, shape: Shape) -> int:
-    """Return an estimate of the memory that `settle` needs."""
+    """Return an estimate of the memory that `propagate` needs."""
     states = len(shape.next_state)
     compared = min(_MOST_COMPARED, int(np.count_nonzero(arrows.choice)) * states)
     comparison = compared * (nodes * states * 9 // 8 + 5 * compared)
@@ -45,7 +47,7 @@ def _closure_bytes(nodes: int) -> int:
 
 
 def settle(arrows: Arrows, nodes: int, shape: Shape, budget: Budget, with_conflicts: bool = True) -> Settled:
-    """Make all choices that follow from the certain arrows."""
+    """Fix all write orders that follow from the fixed edges, repeating until no more are forced."""
     graph = Reach(nodes * len(shape.next_state), len(shape.next_state), shape.last_state, budget)
     certain = unfold(arrows.where(arrows.choice == 0), shape, budget)
     graph.add(certain.source, certain.target)
@@ -55,7 +57,7 @@ def settle(arrows: Arrows, nodes: int, shape: Shape, budget: Budget, with_confli
     for number in count(1):
         if not graph.close():
             return Settled(made, False)
-        is_impossible = np.zeros(2 * size + 1, np.bool_)  # negative numbers count from the end
+        is_impossible = np.zeros(2 * size + 1, np.bool_)  # negative sides index from the end
         is_impossible[left.choice[graph.closes(left.source, left.target)]] = True
         choices = np.arange(1, size + 1)
         if (both := choices[is_impossible[choices] & is_impossible[-choices]]).size:
@@ -73,7 +75,7 @@ def settle(arrows: Arrows, nodes: int, shape: Shape, budget: Budget, with_confli
 
 
 def _conflicts(graph: Reach, arrows: Arrows) -> Numbers:
-    """Return pairs of choices of which one arrow each closes a cycle with the other one."""
+    """Return the pairs of choices for which an edge of the first and an edge of the second would form a cycle together."""
     some = arrows.where(np.arange(len(arrows.source)) < _MOST_COMPARED)
     one, other = np.nonzero(np.triu(graph.close_together(some.source, some.target)))
     pairs: Numbers = np.stack([some.choice[one], some.choice[other]], axis=1)
@@ -83,18 +85,18 @@ def _conflicts(graph: Reach, arrows: Arrows) -> Numbers:
 
 
 def with_choices(arrows: Arrows, made: Iterable[int]) -> Arrows:
-    """Return the arrows when these choices are made: some are certain now, and others gone."""
+    """Apply the chosen sides in `made`: their edges become fixed, and the edges of the opposite sides are removed."""
     size = int(np.abs(arrows.choice).max(initial=0))
     is_made = np.zeros(2 * size + 1, np.bool_)
-    is_made[list(made)] = True  # negative numbers count from the end
+    is_made[list(made)] = True  # negative sides index from the end
     kept = arrows.where(~is_made[-arrows.choice])
     return kept._replace(choice=np.where(is_made[kept.choice], 0, kept.choice))
 
 
 class Reach:
-    """A graph that knows for each node which others can be reached from it.
+    """A graph together with its transitive closure, for fast reachability queries.
 
-    Its nodes are those of the arrows, unfolded into the states of a shape.
+    Its nodes are those of the product of the dependency graph and the automaton of a `Shape` (see `unfold`).
     """
 
     def __init__(self, nodes: int, states: int, last_state: int, budget: Budget) -> None:
@@ -103,10 +105,10 @@ class Reach:
         self._states, self._last_state = states, last_state
         self._after: list[set[int]] = [set() for _ in range(nodes)]
         self._reached: NDArray[np.uint8] | None = None
-        """By node, a bit for each node that can be reached, itself included."""
+        """A bit matrix with one row per node, which marks all nodes that are reachable from it, including the node itself."""
 
     def add(self, source: Numbers, target: Numbers) -> None:
-        """Add arrows. Those that change nothing are left out."""
+        """Add edges, skipping those that the current transitive closure already implies."""
         if self._reached is not None:
             is_new = ~self.reaches(source, target)
             source, target = source[is_new], target[is_new]
@@ -115,13 +117,13 @@ class Reach:
             self._after[one].add(other)
 
     def close(self) -> bool:
-        """Find out what can be reached. Return False if there is a cycle of the shape."""
+        """Recompute the transitive closure. Returns False if the graph has a cycle of the shape."""
         waiting = [0] * len(self._after)
         for targets in self._after:
             for target in targets:
                 waiting[target] += 1
         order = [node for node, arrows in enumerate(waiting) if not arrows]
-        for node in order:  # grows
+        for node in order:  # the list grows during the loop
             for target in self._after[node]:
                 waiting[target] -= 1
                 if not waiting[target]:
@@ -146,29 +148,29 @@ class Reach:
         return not self.reaches(first, first + self._last_state).any()
 
     def reaches(self, source: Numbers, target: Numbers) -> Flags:
-        """Return for each pair of nodes whether the second one can be reached from the first one."""
+        """Return, for each pair of nodes, whether the target is reachable from the source."""
         assert self._reached is not None
         found: Flags = (self._reached[source, target >> 3] >> (target & 7) & 1).astype(np.bool_)
         return found
 
     def closes(self, source: Numbers, target: Numbers) -> Flags:
-        """Return for each arrow whether there would be a cycle with it."""
+        """Return, for each edge, whether adding it would create a cycle of the shape."""
         if not self._last_state:
             return self.reaches(target, source)
-        # A cycle may be begun at any of its transactions, so at the source of the arrow: there it is in state 0.
+        # A cycle can start at any of its transactions, so start it at the edge's source, in state 0.
         is_first = source % self._states == 0
         found: Flags = is_first & (self.reaches(target, source) | self.reaches(target, source + self._last_state))
         return found
 
     def close_together(self, source: Numbers, target: Numbers) -> Flags:
-        """Return for each two arrows whether there would be a cycle with both."""
+        """Return a matrix that says, for each pair of edges, whether adding both would create a cycle of the shape."""
         assert self._reached is not None
         rows = np.unpackbits(self._reached[target], axis=1, bitorder="little").view(np.bool_)
         leads_to: Flags = np.take(rows, source, axis=1)
-        """Whether a way leads from the end of the first arrow to the beginning of the second one."""
+        """For each pair of edges, whether a path leads from the target of the first edge to the source of the second."""
         if not self._last_state:
             return leads_to & leads_to.T
-        # The cycle is begun at the source of the first arrow.
+        # Start the cycle at the source of the first edge.
         leads_back = (leads_to | np.take(rows, source + self._last_state, axis=1, mode="clip")).T
         found: Flags = leads_to & leads_back & (source % self._states == 0)[:, None]
         return found | found.T

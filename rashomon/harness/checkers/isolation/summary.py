@@ -1,4 +1,4 @@
-"""Summarizes which isolation levels a history fits, starting with the levels that database users know."""
+"""Summarizes which isolation levels a history satisfies, starting with the levels that database users know."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ _WELL_KNOWN: Final = [
     MODEL_OF[name]
     for name in ("read-uncommitted", "read-committed", "snapshot-isolation", "serializable", "strict-serializable")
 ]
-"""From weak to strong."""
+"""The isolation levels that database users know, from weakest to strongest."""
 
 
 class Levels:
     """The verdicts on all models for one history."""
 
     def __init__(self, verdicts: Mapping[IsolationModel, bool | None]) -> None:
-        """`verdicts` says whether the history fits each model; None if a limit was reached."""
+        """`verdicts` says whether the history satisfies each model, or is None for a model if a limit was reached."""
         self._verdicts = verdicts
         self.fitting = strongest(model for model, fits in verdicts.items() if fits)
         self.broken = weakest(model for model, fits in verdicts.items() if fits is False)
@@ -32,7 +32,7 @@ class Levels:
         return {name: [model.name for model in models] for name, models in groups.items()}
 
     def describe(self, statistics: Mapping[str, Any], stopped: Stopped | None) -> str:
-        """Return `snapshot isolation, not serializable: all 3 transactions fit strong-snapshot-isolation (...)`."""
+        """Return a summary such as `snapshot isolation, not serializable: all 3 transactions satisfy snapshot-isolation`."""
         holding = [model for model in _WELL_KNOWN if self._verdicts.get(model)][-1:]
         failing = [model for model in _WELL_KNOWN if self._verdicts.get(model) is False][:1]
         parts = []
@@ -52,7 +52,7 @@ class Levels:
 
 
 def describe_count(statistics: Mapping[str, Any]) -> str:
-    """Return `all 12 transactions fit`."""
+    """Return the start of a summary, such as `all 12 transactions satisfy`."""
     count = statistics["ok"] + statistics["crashed"]
     return f"all {count:,} transactions fit" if count > 1 else "the one transaction fits"
 

@@ -1,13 +1,16 @@
-"""The transactions of a history as columns of numbers: there may be a million, too many for an object each.
+"""Stores the transactions of a history in integer arrays, because a million transactions are too many for one object
+each.
 
-A transaction is a list of steps, each on one key:
+A transaction is a list of steps (Elle's micro-operations), each on one key:
 
-    ["append", "x", 5]      adds 5 to the list x            ["r", "x", [3, 5]]      reads the list x
+    ["append", "x", 5]      appends 5 to the list x         ["r", "x", [3, 5]]      reads the list x
     ["w", "x", 5]           writes 5 to the register x      ["r", "x", 5]           reads the register x
 
-A step on a register may end with the store's own version of the value, a number that grows with each write: ["r", "x", 5, 17].
+A step on a register may end with the database's version number for the value, which must grow with each write, as in
+["r", "x", 5, 17].
 
-Transactions, steps, keys and processes are numbered from 0. Values have codes: small whole numbers are their own.
+Transactions, steps, keys and processes are numbered from 0. Each value is stored as an integer code, and the code of a
+small integer is the integer itself.
 """
 
 from __future__ import annotations
@@ -35,22 +38,22 @@ WRITE: Final = 1
 READ_LIST: Final = 2
 READ_VALUE: Final = 3
 READ_NULL: Final = 4
-"""An empty list, or the initial value of a register."""
+"""The kind of a step that read an empty list, or the initial value of a register."""
 READ_UNKNOWN: Final = 5
-"""A read in a transaction of unknown outcome."""
+"""The kind of a read step whose result is unknown, because its transaction failed or has an unknown outcome."""
 
 READ_KINDS: Final = (READ_LIST, READ_VALUE, READ_NULL, READ_UNKNOWN)
 
 NOWHERE: Final = -1
-"""In place of the number of a step: there is none."""
+"""The index that stands for a step, transaction or list element that does not exist."""
 OTHER_LIST: Final = -1
-"""In place of a length: this list contradicts the longest one of its key."""
+"""The length that is stored for a list read that is not a prefix of the longest list of its key."""
 FIRST_CODE: Final = 1 << 62
-"""Values that aren't small whole numbers have codes from here on."""
+"""The lowest code for values that are not small integers."""
 
 
 def own_code(value: Any) -> int | None:
-    """Return the code of a small whole number, which is that number. Other values have no code of their own."""
+    """Return the code of a small integer, which is the integer itself. Returns None for any other value."""
     is_whole = type(value) is int or (type(value) is float and value.is_integer())
     return int(value) if is_whole and abs(value) < FIRST_CODE else None
 
@@ -62,59 +65,63 @@ class TransactionHistory:
     outcome: Numbers
     process: Numbers
     called: Numbers
-    """When it was called: a position in the history, or a time. Only the order matters."""
+    """The call time of each transaction, as a position in the history or a timestamp. Only the order matters."""
     returned: Numbers
-    """When it returned; -1 if the outcome is unknown."""
+    """The return time of each transaction, or -1 if it was not acknowledged."""
     has_times: bool
-    """Whether these tell which transactions overlapped. Else they only order those of one process."""
+    """Whether `called` and `returned` show which transactions overlapped. If not, they give only the order within a
+    process.
+    """
     first_step: Numbers
-    """By transaction. One more entry marks the end of the last one."""
+    """The index of each transaction's first step. An additional entry marks the end of the last transaction."""
 
     step_transaction: Numbers
     step_kind: Numbers
     step_key: Numbers
     step_value: Numbers
-    """Of a write, an append, or a read of a register: the code of the value. Of a read of a list: how long that was."""
+    """For each step, the code of the value that it wrote, appended or read. For a read of a list, the length of the list."""
 
     step_version: dict[int, int]
-    """By step, the store's own number of the value that it wrote or read, if the history has that."""
+    """Maps a step to the database's version number for the value that it wrote or read, if the history records one."""
 
     first_element: Numbers
-    """By key: where its list begins in `element_value`. One more entry marks the end of the last one."""
+    """The index in `element_value` at which each key's list starts. An additional entry marks the end of the last list."""
     element_value: Numbers
-    """The longest list that was read of each key, one list behind the other."""
+    """The value codes of the longest list that was read for each key, concatenated."""
     other_lists: dict[int, list[int]]
-    """By step, the codes of what was read where the length is `OTHER_LIST`. If there are many, some are missing."""
+    """Maps each read that contradicts its key's longest list to the codes that it returned. Incomplete if there are many."""
 
     key_names: Sequence[Any]
     process_names: Sequence[int | str]
     coded_values: Sequence[Any]
     line: Numbers
-    """Where it stands in the history: the line of its end, or its number in a list."""
+    """The location of each transaction in the input: the line number of its completion, or its position in a list."""
     line_name: str
-    """What `line` counts: `line`, `event` or `operation`. Empty if processes and times say more, as in a run."""
+    """The unit of `line`: `line`, `event` or `operation`. Empty in a run, which identifies transactions by process and
+    time.
+    """
     call_ns: Numbers
     return_ns: Numbers
     replicas: Sequence[str | None] = ()
     """The replica that each transaction was sent to. Empty if the history names no replicas."""
     has_clock_times: bool = True
-    """Whether `call_ns` and `return_ns` are real times. If not, they count the events or rows, as seconds."""
+    """Whether `call_ns` and `return_ns` are real times. If not, each event or row counts as one second."""
     notes: str = ""
     """How the reader interpreted the columns and times of a table."""
     warning: str = ""
-    """Why the history may prove less than it seems."""
+    """A warning from the reader that the history may prove less than it seems to, or an empty string."""
     initial: Any = None
-    """The value that every register holds at first, and that a `READ_NULL` of a register returned."""
+    """The initial value of every register. A `READ_NULL` step on a register returned this value."""
 
     def __len__(self) -> int:
         return len(self.outcome)
 
     def steps_of(self, transaction: int) -> range:
-        """Return the numbers of its steps."""
+        """Return the indexes of a transaction's steps."""
         return range(int(self.first_step[transaction]), int(self.first_step[transaction + 1]))
 
     def place(self, transaction: int) -> str:
-        """Return where it stands in the history, such as `line 7`, or `p3 at 1.204 s`."""
+        """Format the location of a transaction in the history, such as `line 7` or `p3 at 1.204 s`."""
         if not self.line_name:
             name = self.process_names[int(self.process[transaction])]
             return f"{f'p{name}' if isinstance(name, int) else name} at {seconds(int(self.call_ns[transaction]))}"
@@ -129,9 +136,11 @@ class TransactionHistory:
         return code if code < FIRST_CODE else self.coded_values[code - FIRST_CODE]
 
     def set_initial(self, value: Any) -> None:
-        """Set the value that registers hold at first. Raises `BadHistory` if it is also written, which makes reads ambiguous.
+        """Set the initial value of the registers. Raises `BadHistory` if it is also written, which would make reads
+        ambiguous.
 
-        Reads of that value become `READ_NULL`. If it is not null, a read of null becomes a read of an ordinary value.
+        Reads of that value become `READ_NULL` steps. If the value is not null, a read of null becomes a read of an
+        ordinary value.
         """
         has_value = self.step_value == self._code_of(value)
         for step in np.flatnonzero(has_value & (self.step_kind == WRITE)).tolist():
@@ -153,7 +162,7 @@ class TransactionHistory:
         self.initial = value
 
     def _code_of(self, value: Any) -> int:
-        """Return the code of a value, and give it one if it does not occur in the history."""
+        """Return the code of a value, assigning a new code if the value does not occur in the history."""
         code = own_code(value)
         if code is not None:
             return code
@@ -165,7 +174,7 @@ class TransactionHistory:
         return FIRST_CODE + len(self.coded_values) - 1
 
     def as_written(self, step: int) -> list[Any]:
-        """Return a step as it stood in the history."""
+        """Return a step in its original form, such as `["append", "x", 5]`."""
         kind, key, code = int(self.step_kind[step]), int(self.step_key[step]), int(self.step_value[step])
         name = self.key_names[key]
         if kind in (APPEND, WRITE):

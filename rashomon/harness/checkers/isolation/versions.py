@@ -1,13 +1,14 @@
-"""The order of a register's versions: what is known about it, and which choices remain.
+"""Determines what is known about the version order of each register, and which choices remain.
 
-A read shows who wrote a value, but not what was written before and after it. If a transaction reads a version and then
-writes the next one, no other write can come between them, so such versions form a chain. Of two chains either may come
-first, unless one begins with the initial value. That is a choice, and the edges of both orders carry its number.
+A read shows which transaction wrote a value, but not which values came before and after it. If a transaction reads a
+version and then writes the key, no other write can come between the two versions. Such versions form a *chain*. Two
+chains can be in either order, unless one of them starts with the initial value. This decision is a *choice*, and the
+edges of both orders are labeled with its number.
 
-For models that include real time, the times decide most choices. If a transaction that wrote or read a version of chain A
-returned before a transaction that wrote or read a version of chain B was called, A comes first: the other order would close a
-cycle with at most one rw edge. (These are the zones of Gibbons and Korach, "Testing shared memories", 1997.) Only chains that
-overlap in time remain as choices.
+For models with real-time order, the times decide most choices. If a transaction that wrote or read a version of chain A
+returned before a transaction that wrote or read a version of chain B was called, then A comes first. The other order
+would create a cycle with at most one rw edge. (These are the zones of Gibbons and Korach, "Testing shared memories",
+1997.) Only chains that overlap in time remain as choices.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from rashomon.harness.checkers.isolation.transactions import NOWHERE, READ_NULL,
 from rashomon.harness.checkers.limits import Budget
 
 _INITIAL = -1
-"""Stands for the writer of the initial value."""
+"""A transaction index that stands for the writer of the initial value."""
 _MAX_DIRECT_EDGES = 64
 """If connecting a version's readers to its successors takes more edges, they are connected through a helper node."""
 _BYTES_PER_STEP = 400
@@ -41,11 +42,11 @@ class _Chain(NamedTuple):
     predecessors: list[int]
     """The transactions that must precede the next chain: the last writer, followed by its readers."""
     members: list[int]
-    """All writers and readers."""
+    """All transactions that wrote or read a version of the chain."""
 
 
 class VersionOrders:
-    """The orders of all registers' versions, for levels at which no update may be lost."""
+    """The version orders of all registers, for the isolation levels that forbid lost updates."""
 
     def __init__(self, registers: Registers, happened: Flags, budget: Budget) -> None:
         history = registers.history
@@ -56,7 +57,7 @@ class VersionOrders:
         """The number of pairs of chains whose order is a choice if times are ignored."""
         self._rows: list[tuple[int, int, int, int]] = []
         self._chains: list[_Chain] = []
-        """The chains of all keys that have choices, sorted by key."""
+        """The version chains of all keys whose version order is not fully known, sorted by key."""
         writes = np.flatnonzero(registers.is_last_write)
         writes = writes[happened[history.step_transaction[writes]]]
         budget.reserve((len(writes) + len(registers.reads)) * _BYTES_PER_STEP)
@@ -74,7 +75,7 @@ class VersionOrders:
             self._add_key(key, step_by_writer, readers_by_key.get(key, {}), [writer for _, writer in numbered])
         source, target, kind, steps = np.array(self._rows, np.int64).reshape(-1, 4).T
         self.known = join([Arrows(source, target, kind, steps, np.zeros(len(source), np.int64))])
-        """The ww and rw edges that depend on no choice."""
+        """The ww and rw edges that exist in every order of the writes."""
         self._rows = []
 
     def _add_key(
@@ -133,9 +134,10 @@ class VersionOrders:
         }
 
     def choices(self, times: Times | None) -> Arrows:
-        """Return the edges between chains: of both orders, or of the only order that `times` allow.
+        """Return the edges between version chains: for both orders of each pair, or for the only order that `times`
+        allow.
 
-        There must be unordered pairs. Raises `Stopped` if the edges would not fit into the memory limit.
+        There must be at least one unordered pair. Raises `Stopped` if the edges would exceed the memory limit.
         """
         keys = np.array([chain.key for chain in self._chains], np.int64)
         is_numbered = np.array([chain.is_numbered for chain in self._chains], np.bool_)
@@ -170,7 +172,8 @@ class VersionOrders:
         order = np.argsort(last_call, kind="stable")
         last_call, first_return = last_call[order], first_return[order]
         following = np.arange(1, len(keys) + 1)
-        # A chain precedes all chains of its key from `after` on. Those from `implied` on also follow one of these.
+        # A chain precedes all chains of its key from index `after` on. Edges to chains from index `implied` on follow
+        # by transitivity.
         after = np.maximum(following, np.searchsorted(last_call, first_return, side="right"))
         key_end = np.searchsorted(keys, keys, side="right")
         implied = np.minimum(key_end, np.append(np.minimum.accumulate(after[::-1])[::-1], len(keys))[after])
@@ -195,7 +198,7 @@ class VersionOrders:
 
 
 def _readers_by_key(registers: Registers, happened: Flags) -> dict[int, dict[int, dict[int, None]]]:
-    """Return, by key and version, the other transactions that read the version."""
+    """Return the transactions that read each version of each key, excluding the version's own writer."""
     history = registers.history
     reader = history.step_transaction[registers.reads]
     writer = np.where(registers.source == NOWHERE, _INITIAL, history.step_transaction[registers.source])

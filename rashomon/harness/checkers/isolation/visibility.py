@@ -1,15 +1,16 @@
-"""Judges `read-atomic` and `causal`: who saw a transaction must not miss what it wrote.
+"""Checks `read-atomic` and `causal`: a transaction that sees another transaction must not miss any of its writes.
 
-A transaction sees those from which it read, and those that come before it in the order that the model keeps. For `causal` it
-also sees all that these saw. If it read a version of x while it saw another writer of x, that one came first. So it is wrong if
+A transaction sees the transactions that it read from, and those that precede it in session or real-time order if the
+model includes that order. Under `causal`, visibility is also transitive. If a transaction read one version of x while
+it saw another writer of x, that other write must be the older one. The level is therefore violated if:
 
-- the version that it read is known to be the earlier one, or
-- all that came first in this way, together with what must come before what, goes in a circle.
+- the version that was read is known to be older than the other write, or
+- the write orders inferred in this way form a cycle with the other dependencies.
 
-(Biswas and Enea, "On the complexity of checking transactional consistency", 2019.)
+This follows Biswas and Enea, "On the complexity of checking transactional consistency", 2019.
 
-Of the writers that a transaction sees, only the latest ones need an edge: the others already precede one of those. Sets of
-transactions are the bits of Python integers. To bound the memory, each pass over the graph handles one block of writers.
+Only the latest writers that a transaction sees need an edge, because the others already precede one of them. Sets of
+transactions are stored as bit masks. To bound memory use, each pass over the graph handles one block of writers.
 """
 
 from __future__ import annotations
@@ -33,35 +34,35 @@ from rashomon.harness.checkers.isolation.transactions import APPEND, NOWHERE, RE
 from rashomon.harness.checkers.limits import Budget
 
 _INITIAL = -1
-"""In place of the transaction that wrote a version: nobody did."""
+"""A transaction index that stands for the writer of the initial value."""
 _OUTSIDE = -2
-"""The same, if it is no part of cycles."""
+"""A transaction index that stands for a writer outside the graph, because it lies on no cycle."""
 _BLOCK_SIZE = 16_384
 """How many writers one pass handles, if the memory limit allows it."""
 _MIN_BLOCK_SIZE = 256
 _BYTES_PER_ROW = 250
-"""An edge, a read or a write as a Python tuple."""
+"""The estimated memory use of an edge, a read or a write that is stored as a Python tuple."""
 _UNREAD = 1 << 62
-"""In place of an element: behind all that were read."""
+"""The element index for an append that was never read. It sorts after all elements that were read."""
 
 _Read = tuple[int, int, int, int]
 """A row of `Reads`."""
 _Writes = dict[int, dict[int, tuple[int, int]]]
-"""By key and transaction, its last write, and the element that it appended."""
+"""Maps a key and a transaction to the transaction's last write step on that key and the element that it appended."""
 
 
 class Reads(NamedTuple):
-    """What transactions read that they had not written themselves."""
+    """The external reads of transactions: reads of versions that the reading transaction did not write itself."""
 
     reader: Numbers
     key: Numbers
     writer: Numbers
-    """Who wrote the version, or `_INITIAL`."""
+    """For each read, the transaction that wrote the version, or `_INITIAL`."""
     end: Numbers
-    """Of a list, the element behind the last one that was read; of a register -1."""
+    """For each read of a list, the index just past the last element that it saw. -1 for a read of a register."""
 
     def of(self, transactions: Numbers) -> Reads:
-        """Return those of some transactions."""
+        """Return only the reads made by the given transactions."""
         chosen = np.isin(self.reader, transactions)
         return Reads(*(column[chosen] for column in self))
 
@@ -90,9 +91,9 @@ def find_reads(lists: Lists, registers: Registers, happened: Flags) -> Reads:
 
 
 def arrows_of_registers(registers: Registers, reads: Reads, happened: Flags, nodes: int) -> tuple[Arrows, int]:
-    """Return arrows that join all who wrote or read a register, since any order of its writes may be right.
+    """Return edges that connect all writers and readers of each register, since its writes could be in any order.
 
-    Also returns the number of all nodes: each key has one.
+    Each key gets one helper node. Also returns the new number of nodes.
     """
     history = registers.history
     writes = np.flatnonzero((history.step_kind == WRITE) & happened[history.step_transaction])
@@ -104,7 +105,7 @@ def arrows_of_registers(registers: Registers, reads: Reads, happened: Flags, nod
 
 
 class Visibility:
-    """Who sees whom, among the transactions of a graph. Its edges, apart from rw edges, must have no cycle."""
+    """Checks visibility among the transactions of a graph. Without its rw edges, the graph must be acyclic."""
 
     def __init__(self, graph: Graph, lists: Lists, reads: Reads, budget: Budget) -> None:
         self._graph, self._lists, self._budget = graph, lists, budget
@@ -129,7 +130,9 @@ class Visibility:
             return partial(proof.renumbered, self._graph.nodes)
         sight = _Sight(self._arrows, len(self._graph.nodes), self._graph.transactions, is_causal, self._budget)
         forced: dict[tuple[int, int], tuple[int, int, int]] = {}
-        """By two writers that must be in this order: who saw the first and read from the second, and their two writes."""
+        """Maps each forced pair (earlier writer, later writer) to the reader that forces the order, and the two write
+        steps.
+        """
         for (reader, key, writer, end), other in sight.latest_writers(reads, writes):
             step, element = writes[key][other]
             if writer == _INITIAL or 0 <= end <= element:
@@ -148,7 +151,7 @@ class Visibility:
         return partial(self._prove_cycle, arrows, readers, missed_steps, is_causal)
 
     def _prove_cycle(self, arrows: Arrows, readers: Numbers, missed_steps: Numbers, is_causal: bool) -> IsolationProof:
-        """Return a cycle with the reason for each forced order on it. The `choice` of such an edge counts them from 1."""
+        """Return a cycle, with the reason for each forced write order on it. `choice` numbers the forced orders from 1."""
         cycle = self._graph.find_cycle(arrows, WITHOUT_RW)
         sight = _Sight(self._arrows, len(self._graph.nodes), self._graph.transactions, is_causal, self._budget)
         lemmas = []
@@ -172,7 +175,9 @@ class Visibility:
         return writes
 
     def _prove_directly(self, reads: list[_Read], writes_by_key: _Writes) -> IsolationProof | None:
-        """Return a proof with two transactions, if one read from the other and missed another write of it."""
+        """Return a two-transaction proof of a fractured read, in which one reads a write of the other but misses
+        another write.
+        """
         sources: dict[int, set[int]] = {}
         for reader, _, writer, _ in self._budget.checking(reads):
             if writer >= 0:
@@ -191,16 +196,18 @@ class Visibility:
 
 
 class _Sight:
-    """Who sees whom by some arrows, which have no cycle."""
+    """Computes which transactions see which others, from an acyclic set of dependency edges."""
 
     def __init__(self, arrows: Arrows, nodes: int, transactions: int, is_causal: bool, budget: Budget) -> None:
-        """Nodes from `transactions` on only save arrows. `is_causal`: who sees a transaction sees also what that one saw."""
+        """Nodes with an index of `transactions` or higher are helper nodes. If `is_causal` is true, visibility is
+        transitive.
+        """
         self.transactions = transactions
         self._is_causal, self._budget = is_causal, budget
         arrows = arrows.where(arrows.kind != WW)
         budget.reserve((len(arrows.source) + nodes) * _BYTES_PER_ROW)
         self._before: list[list[CycleEdge]] = [[] for _ in range(nodes)]
-        """By node, the arrows that lead there."""
+        """The incoming edges of each node."""
         after: list[list[int]] = [[] for _ in range(nodes)]
         for link in budget.checking(map(CycleEdge, *(column.tolist() for column in arrows))):
             self._before[link.target].append(link)
@@ -208,7 +215,7 @@ class _Sight:
         waiting = list(map(len, self._before))
         self._order = [node for node, count in enumerate(waiting) if not count]
         """All nodes in topological order."""
-        for node in self._order:  # grows
+        for node in self._order:  # the list grows during the loop
             for target in after[node]:
                 waiting[target] -= 1
                 if not waiting[target]:
@@ -241,7 +248,7 @@ class _Sight:
             for key in keys_by_writer[writer]:
                 writers_by_key[key] = writers_by_key.get(key, 0) | bit
         past = [0] * len(self._order)
-        """By node, the node itself and the writers that it sees by transitive edges."""
+        """For each node, a bit mask of the writers in this block that it sees transitively, including the node itself."""
         for node in self._budget.checking(self._order[self._order.index(block[0]) :]):
             seen = bit_by_writer.get(node, 0)
             for link in self._before[node]:
@@ -266,7 +273,7 @@ class _Sight:
                 others ^= others & past[latest]
 
     def way(self, first: int, last: int) -> list[CycleEdge]:
-        """Return the way from a node to one that sees it which has the fewest transactions."""
+        """Return the path with the fewest transactions from the node `first` to the node `last`, which must see it."""
         direct = next((link for link in self._before[last] if link.source == first), None)
         if direct is not None:
             return [direct]

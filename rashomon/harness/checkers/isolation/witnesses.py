@@ -1,7 +1,7 @@
-"""Finds the transactions that a proof needs in addition to those on its cycle, so that it is a violation on its own.
+"""Finds the witnesses of a proof: the transactions outside its cycle that are needed to make the proof self-contained.
 
-An edge often depends on other transactions: on the reader that shows the order of two appends, on the writer of a value
-that was overwritten, or on the reader that shows that a transaction of unknown outcome took effect.
+An edge often depends on other transactions. Examples are the reader that shows the order of two appends, the writer of
+a value that was overwritten, and the reader that shows that a transaction with an unknown outcome committed.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from rashomon.harness.checkers.isolation.writers import Writers
 from rashomon.harness.checkers.limits import Stopped
 
 _MAX_OTHER_WRITERS = 5
-"""Writers of values that the shown transactions read, but that the proof does not need, are shown only up to this number."""
+"""The maximum number of transactions that a finding shows only because they wrote values that its transactions read."""
 
 
 class Witnesses:
@@ -65,7 +65,9 @@ class Witnesses:
             radius *= 4
 
     def with_related(self, members: set[int]) -> set[int]:
-        """Return the members, a reader of each of their writes, and the writers of the versions that all of these read."""
+        """Return the given transactions, one reader of each of their writes, and the writers of all versions that these
+        read.
+        """
         history, lists, registers = self._history, self._lists, self._registers
         steps = self._steps_of(members)
         elements = np.sort(lists.element_of[steps[history.step_kind[steps] == APPEND]])
@@ -109,7 +111,9 @@ class Witnesses:
         return sorted(added)
 
     def _writes_seen_by(self, step: int) -> Numbers:
-        """Return the steps that wrote what a step read, in the order of a list's elements. `NOWHERE` stands for nobody."""
+        """Return the steps that wrote the values that a step read, in list order. `NOWHERE` marks a value that was
+        never written.
+        """
         history, lists = self._history, self._lists
         key, length = history.step_key[step], history.step_value[step]
         if history.step_kind[step] == READ_VALUE:
@@ -138,9 +142,11 @@ class Witnesses:
 
 
 def minimize(members: set[int], preferred: set[int], violates: Callable[[set[int]], bool]) -> tuple[set[int], bool]:
-    """Return a subset of violating transactions that still violates, and whether every member of it is needed.
+    """Shrink a set of transactions that violates a level. Returns the subset, and whether each of its members is
+    needed.
 
-    The `preferred` transactions are removed last. If `violates` raises `Stopped`, the smallest subset so far is returned.
+    The `preferred` transactions are removed last. If `violates` raises `Stopped`, the smallest subset so far is
+    returned.
     """
 
     def remove_blocks(removable: list[int], size: int) -> bool:

@@ -1,4 +1,4 @@
-"""Finds the step that wrote a value. Every value of a key must be written only once: else nobody can tell whose it was."""
+"""Finds the step that wrote a value. Each value must be written to a key only once, or its writer would be ambiguous."""
 
 from __future__ import annotations
 
@@ -24,13 +24,15 @@ class Writers:
     """The writes and appends of a history, sorted by key and value."""
 
     def __init__(self, history: TransactionHistory) -> None:
-        """Raises `BadHistory` if a value was written twice to a key, or if a key is a list and a register."""
+        """Raises `BadHistory` if a value was written twice to one key, or if a key is used both as a list and as a
+        register.
+        """
         _refuse_mixed_keys(history)
         steps = np.flatnonzero((history.step_kind == APPEND) | (history.step_kind == WRITE))
         values = history.step_value[steps]
         self._values = np.unique(values)
         codes = self._join(history.step_key[steps], np.searchsorted(self._values, values))
-        # Of equal values, that of a failed transaction comes last: it was tried again with the same value, and is left out.
+        # Sort a failed write after other writes of the same value. It was retried with that value, and is dropped.
         has_failed = history.outcome[history.step_transaction[steps]] == FAIL
         order = np.lexsort((has_failed, codes))
         codes, steps, has_failed = codes[order], steps[order], has_failed[order]
@@ -44,7 +46,7 @@ class Writers:
         return keys * (len(self._values) + 1) + places
 
     def find(self, keys: Numbers, values: Numbers) -> Numbers:
-        """Return for each key and code of a value the step that wrote it, or `NOWHERE`."""
+        """Return the step that wrote each pair of a key and a value code, or `NOWHERE` if no step did."""
         if not len(self._codes):
             return np.full(len(keys), NOWHERE)
         places = np.searchsorted(self._values, values)
@@ -55,7 +57,9 @@ class Writers:
 
 
 def _refuse_mixed_keys(history: TransactionHistory) -> None:
-    """Raise `BadHistory` if a key is a list and a register. Reads of null are read as what their key is."""
+    """Raise `BadHistory` if a key is used both as a list and as a register. Also turns null reads of lists into empty
+    lists.
+    """
     is_list, is_register = (_keys_with(history, kinds) for kinds in ((APPEND, READ_LIST), (WRITE, READ_VALUE)))
     mixed = np.flatnonzero(is_list & is_register)
     if mixed.size:
