@@ -72,7 +72,7 @@ def make_arrows(
     source: Numbers, target: Numbers, kind: int, step: Numbers | int = NOWHERE, choice: Numbers | int = 0
 ) -> Arrows:
     """Return edges of a single kind, from each `source` to the corresponding `target`."""
-    columns = (np.broadcast_to(np.asarray(one, np.int64), source.shape) for one in (kind, step, choice))
+    columns = (np.broadcast_to(np.asarray(column, np.int64), source.shape) for column in (kind, step, choice))
     return Arrows(source, target, *columns)
 
 
@@ -94,14 +94,14 @@ def expand_ranges(starts: Numbers, ends: Numbers) -> tuple[Numbers, Numbers]:
 
 def reserve_choices(budget: Budget, pairs: int, edges: int) -> None:
     """Raise `Stopped` if the edges for both orders of `pairs` pairs of writes are too many."""
-    remedy = "read a key before you write it"
+    hint = "read a key before you write it"
     if edges > _MAX_CHOICE_EDGES:
-        raise Stopped("size", "too many writes have no known order", remedy)
+        raise Stopped("size", "too many writes have no known order", hint)
     if not budget.has_room(edges * _BYTES_PER_CHOICE_EDGE):
         raise Stopped(
             "memory",
             f"{pairs:,} pairs of writes have no known order, too many for the memory limit of {budget.limits.memory_mb} MB",
-            f"{remedy}, or raise the memory limit",
+            f"{hint}, or raise the memory limit",
         )
 
 
@@ -135,21 +135,21 @@ def list_arrows(lists: Lists, happened: Flags, nodes: int) -> tuple[Arrows, int]
         in_key = _same_key(key, last, key_of_step[unread])
         parts.append(make_arrows(writer[last[in_key]], history.step_transaction[unread][in_key], WW, unread[in_key]))
         reads_all = ~_same_key(key, after, key_of_step[reads])
-        more, nodes = _arrows_to_unread(history, reads[reads_all], unread, nodes)
+        more, nodes = _edges_to_unread_appends(history, reads[reads_all], unread, nodes)
         parts += more
     return join(parts), nodes
 
 
-def _same_key(key: Numbers, places: Numbers, wanted: Numbers) -> Flags:
+def _same_key(key: Numbers, indexes: Numbers, wanted: Numbers) -> Flags:
     """Return, for each of the `indexes`, whether it is within bounds and the element there belongs to the wanted key."""
     if not len(key):
-        return np.zeros(len(places), np.bool_)
-    is_inside = (places >= 0) & (places < len(key))
-    is_same: Flags = is_inside & (key[np.clip(places, 0, len(key) - 1)] == wanted)
+        return np.zeros(len(indexes), np.bool_)
+    is_inside = (indexes >= 0) & (indexes < len(key))
+    is_same: Flags = is_inside & (key[np.clip(indexes, 0, len(key) - 1)] == wanted)
     return is_same
 
 
-def _arrows_to_unread(
+def _edges_to_unread_appends(
     history: TransactionHistory, reads: Numbers, appends: Numbers, nodes: int
 ) -> tuple[list[Arrows], int]:
     """Return rw edges from the reads of a key's longest list to the appends that were never read, and the new node
@@ -169,16 +169,16 @@ def _arrows_to_unread(
     for of_readers, sources in ((False, reads), (True, reads[~has_appended])):
         targets = appends[has_read == of_readers]
         used, node_of = np.unique(history.step_key[targets], return_inverse=True)
-        place = np.searchsorted(used, history.step_key[sources])
-        is_used = _same_key(used, place, history.step_key[sources])
-        parts.append(make_arrows(history.step_transaction[sources[is_used]], nodes + place[is_used], RW))
+        index = np.searchsorted(used, history.step_key[sources])
+        is_used = _same_key(used, index, history.step_key[sources])
+        parts.append(make_arrows(history.step_transaction[sources[is_used]], nodes + index[is_used], RW))
         parts.append(make_arrows(nodes + node_of, history.step_transaction[targets], ONWARD, targets))
         nodes += len(used)
     both = appends[has_read]
     both = both[np.argsort(history.step_key[both], kind="stable")]
     follows = history.step_key[both][1:] == history.step_key[both][:-1]
-    one, other = both[:-1][follows], both[1:][follows]
-    for source, target in ((one, other), (other, one)):
+    first, second = both[:-1][follows], both[1:][follows]
+    for source, target in ((first, second), (second, first)):
         parts.append(make_arrows(history.step_transaction[source], history.step_transaction[target], RW, target))
     return parts, nodes
 
@@ -190,9 +190,11 @@ def session_arrows(history: TransactionHistory, happened: Flags) -> Arrows:
     is_ok = history.outcome[present] == OK
     latest = np.maximum.accumulate(np.where(is_ok, np.arange(len(present)), -1))
     before = np.concatenate([[-1], latest[:-1]])[: len(present)]
-    has_one = before >= 0
-    has_one[has_one] = history.process[present[before[has_one]]] == history.process[present[has_one]]
-    return make_arrows(present[before[has_one]], present[has_one], SESSION)
+    has_predecessor = before >= 0
+    has_predecessor[has_predecessor] = (
+        history.process[present[before[has_predecessor]]] == history.process[present[has_predecessor]]
+    )
+    return make_arrows(present[before[has_predecessor]], present[has_predecessor], SESSION)
 
 
 def time_arrows(times: Times, happened: Flags, nodes: int) -> tuple[Arrows, int]:
@@ -202,11 +204,11 @@ def time_arrows(times: Times, happened: Flags, nodes: int) -> tuple[Arrows, int]
     own_node = nodes + np.arange(len(done))
     present = np.flatnonzero(happened)
     before = np.searchsorted(times.returned[done], times.called[present]) - 1
-    has_one = before >= 0
+    has_predecessor = before >= 0
     parts = [
         make_arrows(done, own_node, TIME),
         make_arrows(own_node[:-1], own_node[1:], TIME),
-        make_arrows(nodes + before[has_one], present[has_one], TIME),
+        make_arrows(nodes + before[has_predecessor], present[has_predecessor], TIME),
     ]
     return join(parts), nodes + len(done)
 

@@ -55,19 +55,19 @@ def split_components(arrows: Arrows, nodes: int, size: int) -> Iterator[tuple[Ar
     batch = np.where(sizes < size, batch_of_small, nodes + np.arange(len(sizes)))[component[arrows.source]]
     inside = np.flatnonzero(component[arrows.source] == component[arrows.target])
     inside = inside[np.argsort(batch[inside], kind="stable")]
-    for edges in np.split(inside, np.flatnonzero(np.diff(batch[inside])) + 1):
-        if len(edges):
-            yield renumber(Arrows(*(column[edges] for column in arrows)))
+    for indexes in np.split(inside, np.flatnonzero(np.diff(batch[inside])) + 1):
+        if len(indexes):
+            yield renumber(Arrows(*(column[indexes] for column in arrows)))
 
 
-def unfold(arrows: Arrows, shape: Shape, budget: Budget) -> Arrows:
+def unfold(edges: Arrows, shape: Shape, budget: Budget) -> Arrows:
     """Return the product of the graph and the shape's automaton. Its nodes are numbered `node * states + state`."""
     states = len(shape.next_state)
-    budget.reserve(len(arrows.source) * states * _BYTES_PER_UNFOLDED_EDGE)
+    budget.reserve(len(edges.source) * states * _BYTES_PER_UNFOLDED_EDGE)
     parts = []
     for state, next_state in enumerate(shape.next_state):
-        new = np.array(next_state)[arrows.kind]
-        allowed = arrows.where(new >= 0)
+        new = np.array(next_state)[edges.kind]
+        allowed = edges.where(new >= 0)
         new = new[new >= 0]
         parts.append(allowed._replace(source=allowed.source * states + state, target=allowed.target * states + new))
     return Arrows(*(np.concatenate(columns) for columns in zip(*parts, strict=True)))
@@ -82,16 +82,16 @@ def has_cycle(arrows: Arrows, nodes: int, shape: Shape, budget: Budget) -> bool:
     return any(_has_cycle_with_one_rw(batch, len(members), budget) for batch, members in batches)
 
 
-def _has_cycle_with_one_rw(arrows: Arrows, nodes: int, budget: Budget) -> bool:
+def _has_cycle_with_one_rw(edges: Arrows, nodes: int, budget: Budget) -> bool:
     """Return whether there is a cycle with at most one rw edge: a path of other edges from its target back to its source."""
-    is_rw = arrows.kind == RW
-    others = arrows.where(~is_rw)  # only rw edges lead to the source of an onward edge
+    is_rw = edges.kind == RW
+    others = edges.where(~is_rw)  # only rw edges lead to the source of an onward edge
     if inside_components(others.source, others.target, nodes).any():
         return True
-    budget.reserve(len(arrows.source) * BYTES_PER_PYTHON_EDGE + nodes * min(nodes, _BITS) // 7)
+    budget.reserve(len(edges.source) * BYTES_PER_PYTHON_EDGE + nodes * min(nodes, _BITS) // 7)
     sources_of: dict[int, list[int]] = {}
     """Maps the target of each rw edge to the sources of the rw edges that lead there."""
-    for source, target in zip(arrows.source[is_rw].tolist(), arrows.target[is_rw].tolist(), strict=True):
+    for source, target in zip(edges.source[is_rw].tolist(), edges.target[is_rw].tolist(), strict=True):
         sources_of.setdefault(target, []).append(source)
     after: list[list[int]] = [[] for _ in range(nodes)]
     waiting = np.bincount(others.target, minlength=nodes).tolist()

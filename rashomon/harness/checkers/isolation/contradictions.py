@@ -72,7 +72,7 @@ def _other_lists(lists: Lists, writers: Writers) -> Iterator[Found]:
     length = lists.first[key + 1] - lists.first[key]
     longest = np.flatnonzero(lists.is_read & (history.step_key == key) & (history.step_value == length))[0]
     yield Found("lists differ", (int(longest), int(steps[0])))
-    found = set()
+    reported_kinds = set()
     for step, codes in history.other_lists.items():
         written = writers.find(np.full(len(codes), history.step_key[step]), np.array(codes, np.int64))
         is_written = written != NOWHERE
@@ -84,8 +84,8 @@ def _other_lists(lists: Lists, writers: Writers) -> Iterator[Found]:
             ("element twice", is_repeated),
         )
         for kind, wrong in kinds:
-            if kind not in found and wrong.any():
-                found.add(kind)
+            if kind not in reported_kinds and wrong.any():
+                reported_kinds.add(kind)
                 append = int(written[wrong][0])
                 yield Found(kind, (step, append) if append != NOWHERE else (step,))
 
@@ -122,8 +122,8 @@ def _within_transactions(lists: Lists) -> Iterator[Found]:
     """For each step, the length of the list that it read or produced. 0 for an append that was never read."""
     ends[steps] = history.step_value[steps]
     appends = steps[is_append[steps]]
-    places = lists.element_of[appends] + 1 - lists.first[history.step_key[appends]]
-    ends[appends] = np.where(lists.element_of[appends] == NOWHERE, 0, places)
+    lengths = lists.element_of[appends] + 1 - lists.first[history.step_key[appends]]
+    ends[appends] = np.where(lists.element_of[appends] == NOWHERE, 0, lengths)
     appended, read = is_append[before], ~is_append[after]
     latest = previous_writes(groups, is_append[steps])
     is_checked = (latest != NOWHERE) & ~is_append[steps]
@@ -146,13 +146,15 @@ def _within_transactions(lists: Lists) -> Iterator[Found]:
 def _future_reads(lists: Lists, steps: Numbers, groups: Numbers, ends: Numbers, is_append: Numbers) -> Iterator[Found]:
     """Yield the first read that saw an element that its own transaction appended only later."""
     number = np.cumsum(np.concatenate([[0], groups[1:] != groups[:-1]])) << 32  # keeps the groups apart
-    most_read = np.maximum.accumulate(np.where(is_append, 0, ends[steps]) + number[: len(steps)]) - number[: len(steps)]
-    wrong = np.flatnonzero(is_append & (ends[steps] > 0) & (most_read >= ends[steps]))
+    longest_read = (
+        np.maximum.accumulate(np.where(is_append, 0, ends[steps]) + number[: len(steps)]) - number[: len(steps)]
+    )
+    wrong = np.flatnonzero(is_append & (ends[steps] > 0) & (longest_read >= ends[steps]))
     if wrong.size:
-        place = int(wrong[0])
+        index = int(wrong[0])
         reads = [
             int(step)
-            for step in steps[groups == groups[place]]
-            if lists.is_read[step] and step < steps[place] and ends[step] >= ends[steps[place]]
+            for step in steps[groups == groups[index]]
+            if lists.is_read[step] and step < steps[index] and ends[step] >= ends[steps[index]]
         ]
-        yield Found("future read", (reads[0], int(steps[place])))
+        yield Found("future read", (reads[0], int(steps[index])))

@@ -13,7 +13,7 @@ from rashomon.harness.checkers.isolation.models import ONWARD, RW, Shape
 from rashomon.harness.checkers.isolation.transactions import Numbers
 from rashomon.harness.checkers.limits import Budget, Stopped
 
-_MOST_VISITS = 3_000_000
+_MAX_VISITS = 3_000_000
 """The number of edge visits after which the search settles for the shortest cycle found so far."""
 
 
@@ -40,48 +40,48 @@ def shortest_cycle(
     if not shape.last_state:
         size = states * (1 + int(max(arrows.source.max(), arrows.target.max())))
         unfolded = unfolded.where(inside_components(unfolded.source, unfolded.target, size))
-    if pair := _two_arrows(unfolded, transactions * states, states, shape.last_state):
-        return _links(unfolded, pair, states)
+    if pair := _find_two_edge_cycle(unfolded, transactions * states, states, shape.last_state):
+        return _as_cycle_edges(unfolded, pair, states)
     budget.reserve(len(unfolded.source) * 2 * BYTES_PER_PYTHON_EDGE)
     after: dict[int, list[tuple[int, int]]] = {}
     """The outgoing edges of each node of the product graph, as pairs of target and edge index."""
-    for number, (source, target) in enumerate(zip(unfolded.source.tolist(), unfolded.target.tolist(), strict=True)):
-        after.setdefault(source, []).append((target, number))
+    for edge_index, (source, target) in enumerate(zip(unfolded.source.tolist(), unfolded.target.tolist(), strict=True)):
+        after.setdefault(source, []).append((target, edge_index))
     best: list[int] = []
     best_length, visits = np.inf, 0
     try:
         for start in _starts(unfolded, transactions, called, states, not shape.last_state, through):
-            found, followed = _shortest_from(start, shape.last_state, after, transactions * states, states, best_length)
+            path, followed = _shortest_from(start, shape.last_state, after, transactions * states, states, best_length)
             visits += followed
-            if found:
-                best = found
+            if path:
+                best = path
                 best_length = _length(unfolded, best, transactions * states)
                 if best_length == 2:
                     break
-            if visits > _MOST_VISITS and best:
+            if visits > _MAX_VISITS and best:
                 break
             budget.check()
     except Stopped:
         if not best:
             raise
-    return _links(unfolded, best, states)
+    return _as_cycle_edges(unfolded, best, states)
 
 
-def _two_arrows(arrows: Arrows, end: int, states: int, last_state: int) -> list[int]:
+def _find_two_edge_cycle(edges: Arrows, end: int, states: int, last_state: int) -> list[int]:
     """Return the indexes of two edges that form a cycle between two transactions, or an empty list if there are none."""
-    size = max(end, int(arrows.source.max(initial=0)), int(arrows.target.max(initial=0))) + states
-    codes = arrows.source * size + arrows.target
-    back = arrows.target * size + arrows.source + last_state
-    can_begin = (arrows.source < end) & (arrows.target < end) & ((last_state == 0) | (arrows.source % states == 0))
-    found = np.flatnonzero(can_begin & np.isin(back, codes))
-    if not found.size:
+    size = max(end, int(edges.source.max(initial=0)), int(edges.target.max(initial=0))) + states
+    codes = edges.source * size + edges.target
+    back = edges.target * size + edges.source + last_state
+    can_begin = (edges.source < end) & (edges.target < end) & ((last_state == 0) | (edges.source % states == 0))
+    matches = np.flatnonzero(can_begin & np.isin(back, codes))
+    if not matches.size:
         return []
-    first = int(found[np.argmin(arrows.source[found])])
+    first = int(matches[np.argmin(edges.source[matches])])
     return [first, int(np.flatnonzero(codes == back[first])[0])]
 
 
-def _length(arrows: Arrows, path: list[int], end: int) -> int:
-    return sum(int(arrows.target[number]) < end for number in path)
+def _length(edges: Arrows, path: list[int], end: int) -> int:
+    return sum(int(edges.target[edge_index]) < end for edge_index in path)
 
 
 def _starts(
@@ -110,27 +110,27 @@ def _shortest_from(
     visits.
     """
     goal = start + last_state
-    came_by: dict[int, tuple[int, int]] = {}
+    parents: dict[int, tuple[int, int]] = {}
     distance = {start: 0}
     queue = deque([start])
     visits = 0
     while queue:
         node = queue.popleft()
         here = distance[node]
-        for target, number in after.get(node, ()):
+        for target, edge_index in after.get(node, ()):
             visits += 1
             length = here + (target < end)
             if length >= limit:
                 continue
             if target == goal:
-                path = [number]
+                path = [edge_index]
                 while node != start:
-                    node, number = came_by[node]
-                    path.append(number)
+                    node, edge_index = parents[node]
+                    path.append(edge_index)
                 return path[::-1], visits
             if length < distance.get(target, limit):
                 distance[target] = length
-                came_by[target] = node, number
+                parents[target] = node, edge_index
                 if target < end:
                     queue.append(target)
                 else:
@@ -138,27 +138,27 @@ def _shortest_from(
     return [], visits
 
 
-def _links(arrows: Arrows, path: list[int], states: int) -> list[CycleEdge]:
+def _as_cycle_edges(edges: Arrows, path: list[int], states: int) -> list[CycleEdge]:
     return [
         CycleEdge(
-            int(arrows.source[number]) // states,
-            int(arrows.target[number]) // states,
-            int(arrows.kind[number]),
-            int(arrows.step[number]),
-            int(arrows.choice[number]),
+            int(edges.source[edge_index]) // states,
+            int(edges.target[edge_index]) // states,
+            int(edges.kind[edge_index]),
+            int(edges.step[edge_index]),
+            int(edges.choice[edge_index]),
         )
-        for number in path
+        for edge_index in path
     ]
 
 
-def without_helpers(links: list[CycleEdge], transactions: int) -> list[CycleEdge]:
+def without_helpers(cycle_edges: list[CycleEdge], transactions: int) -> list[CycleEdge]:
     """Remove the helper nodes from a cycle, by merging each path through helper nodes into one edge between transactions."""
-    first = next(place for place, link in enumerate(links) if link.source < transactions)
+    first = next(index for index, edge in enumerate(cycle_edges) if edge.source < transactions)
     joined: list[CycleEdge] = []
-    for link in links[first:] + links[:first]:
-        if link.source < transactions:
-            joined.append(link)
+    for edge in cycle_edges[first:] + cycle_edges[:first]:
+        if edge.source < transactions:
+            joined.append(edge)
         else:
             before = joined[-1]
-            joined[-1] = before._replace(target=link.target, step=link.step if link.kind == ONWARD else before.step)
+            joined[-1] = before._replace(target=edge.target, step=edge.step if edge.kind == ONWARD else before.step)
     return joined

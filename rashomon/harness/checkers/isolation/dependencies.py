@@ -84,11 +84,11 @@ class Dependencies:
         # If the level forbids all cycles, any topological order is a valid order of the appends that were never read.
         if not len(graph.nodes) or LEVELS[model.level].cycles == ANY:
             return graph
-        arrows = graph.arrows
-        component = components(arrows.source, arrows.target, len(graph.nodes))
-        transactions, choice_count = graph.nodes[: graph.transactions], int(abs(arrows.choice).max())
+        edges = graph.arrows
+        component = components(edges.source, edges.target, len(graph.nodes))
+        transactions, choice_count = graph.nodes[: graph.transactions], int(abs(edges.choice).max())
         appends = undecided_orders(self._lists, transactions, component, choice_count, self._budget)
-        return replace(graph, arrows=join([arrows, appends]))
+        return replace(graph, arrows=join([edges, appends]))
 
     def _happened(self, level: int) -> Flags:
         """Return whether each transaction is known to have committed.
@@ -107,8 +107,8 @@ class Dependencies:
         history, happened = self._history, self._happened(level)
         nodes = self.versions.nodes if level == FIRST_WITH_CHOICES else len(history)
         self._budget.reserve((len(history.step_kind) + len(history)) * _BYTES_PER_STEP)
-        arrows, nodes = list_arrows(self._lists, happened, nodes)
-        parts = [arrows, session_arrows(history, happened)] if has_sessions else [arrows]
+        edges, nodes = list_arrows(self._lists, happened, nodes)
+        parts = [edges, session_arrows(history, happened)] if has_sessions else [edges]
         parts.append(self._registers.known_orders(happened))
         if level:
             parts.append(self._registers.read_arrows(happened))
@@ -116,12 +116,12 @@ class Dependencies:
             parts += [self.versions.known, *extra]
         if level == READ_ATOMIC:
             reads = find_reads(self._lists, self._registers, happened)
-            arrows, nodes = arrows_of_registers(self._registers, reads, happened, nodes)
-            parts.append(arrows)
+            edges, nodes = arrows_of_registers(self._registers, reads, happened, nodes)
+            parts.append(edges)
         if times is not None:
-            arrows, nodes = time_arrows(times, happened, nodes)
-            parts.append(arrows)
+            edges, nodes = time_arrows(times, happened, nodes)
+            parts.append(edges)
         self._budget.reserve(sum(len(part.source) for part in parts) * BYTES_PER_COPIED_EDGE)
-        arrows = join(parts)
+        edges = join(parts)
         parts.clear()
-        return Graph.of(history, self._budget, arrows, nodes)
+        return Graph.of(history, self._budget, edges, nodes)

@@ -65,8 +65,8 @@ def make_excerpt(lists: Lists, registers: Registers, members: Iterable[int], lev
         step_key=key,
         step_value=value,
         step_version={
-            place: history.step_version[step]
-            for place, step in enumerate(steps.tolist())
+            index: history.step_version[step]
+            for index, step in enumerate(steps.tolist())
             if step in history.step_version
         },
         first_element=np.concatenate([[0], np.cumsum(lengths)]),

@@ -24,9 +24,9 @@ NAME: Final = "isolation"
 OUTCOME_NAMES: Final = {OK: "ok", INFO: "info", FAIL: "fail"}
 
 
-def finding_from_proof(judge: LevelChecker, proof: IsolationProof) -> Finding:
+def finding_from_proof(checker: LevelChecker, proof: IsolationProof) -> Finding:
     """Return the finding that shows a proof: its anomaly, its explanation and its transactions."""
-    history = judge.history
+    history = checker.history
     names = TransactionNames(history)
     if proof.contradiction is not None:
         name: str = proof.contradiction.kind
@@ -51,8 +51,8 @@ def make_finding(
     for transaction in transactions:
         names(transaction)  # assigns a name if the text does not mention the transaction
     before: dict[int, list[str]] = {}
-    for link in cycle:
-        before.setdefault(link.source, []).append(f"T{names.numbers[link.target]}")
+    for edge in cycle:
+        before.setdefault(edge.source, []).append(f"T{names.numbers[edge.target]}")
     shown = [
         {
             **transaction_as_json(history, transaction),

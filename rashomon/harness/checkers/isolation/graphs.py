@@ -63,8 +63,8 @@ class Graph:
     def split(self, size: int) -> Iterator[Graph]:
         """Yield groups of whole components with about `size` nodes each. A larger component forms its own group."""
         self.budget.reserve(len(self.arrows.source) * _BYTES_PER_EDGE)
-        for arrows, nodes in split_components(self.arrows, len(self.nodes), size):
-            yield replace(self, arrows=arrows, nodes=self.nodes[nodes])
+        for edges, nodes in split_components(self.arrows, len(self.nodes), size):
+            yield replace(self, arrows=edges, nodes=self.nodes[nodes])
 
     def has_cycle(self, shape: Shape) -> bool:
         """Whether the edges form a cycle of the shape."""
@@ -75,10 +75,10 @@ class Graph:
         uses, or 0.
         """
         called = self.history.called[self.nodes[: self.transactions]]
-        links = shortest_cycle(arrows, self.transactions, called, shape, self.budget, through)
+        cycle = shortest_cycle(arrows, self.transactions, called, shape, self.budget, through)
         # A cycle without rw edges is always forbidden, too.
-        links = links or shortest_cycle(arrows, self.transactions, called, WITHOUT_RW, self.budget, through)
-        return without_helpers(links, self.transactions)
+        cycle = cycle or shortest_cycle(arrows, self.transactions, called, WITHOUT_RW, self.budget, through)
+        return without_helpers(cycle, self.transactions)
 
     def prove_cycle(self, shape: Shape) -> IsolationProof:
         """Return the proof that consists of a short cycle of the shape. There must be such a cycle."""

@@ -79,7 +79,7 @@ class LevelChecker:
     def contradiction(self, model: IsolationModel) -> Found | None:
         """Return an anomaly that is not a cycle and that the model forbids, or None if the history has none."""
         forbidden = [kind for level in LEVELS[: model.level + 1] for kind in level.contradictions]
-        return next((found for found in self.contradictions if found.kind in forbidden), None)
+        return next((contradiction for contradiction in self.contradictions if contradiction.kind in forbidden), None)
 
     def fits(self, model: IsolationModel) -> bool:
         """Return whether the history satisfies the model. Raises `Stopped` if a limit is reached."""
@@ -90,9 +90,9 @@ class LevelChecker:
 
         Raises `Stopped` if a limit is reached.
         """
-        if (found := self.contradiction(model)) is not None:
-            proof = IsolationProof(found, is_minimal=True).with_witnesses(
-                self.history, self._witnesses.of_contradiction(found)
+        if (contradiction := self.contradiction(model)) is not None:
+            proof = IsolationProof(contradiction, is_minimal=True).with_witnesses(
+                self.history, self._witnesses.of_contradiction(contradiction)
             )
         else:
             weaker = (
@@ -197,15 +197,15 @@ class LevelChecker:
         return LevelChecker(excerpt.history, self.budget, uses_heuristics=False), excerpt
 
     def _conflicts_in_excerpt(self, model: IsolationModel, members: set[int]) -> list[Conflict]:
-        judge, excerpt = self._excerpt(model, members)
-        if judge.fits(model):
+        checker, excerpt = self._excerpt(model, members)
+        if checker.fits(model):
             return []
-        return [lambda: judge._explain(model).renumbered(excerpt.transactions, excerpt.steps)]
+        return [lambda: checker._explain(model).renumbered(excerpt.transactions, excerpt.steps)]
 
     def _explain(self, model: IsolationModel) -> IsolationProof:
         """Return the first proof of a violation. In a small history, it also explains the orders that follow from real time."""
-        if (found := self.contradiction(model)) is not None:
-            return IsolationProof(found)
+        if (contradiction := self.contradiction(model)) is not None:
+            return IsolationProof(contradiction)
         is_timed_search = model.level >= FIRST_WITH_CHOICES and TIME in ORDER_KINDS[model.order]
         if is_timed_search and len(self.history) <= _MAX_EXPLAINED:
             times = Times(self.history.called, self.history.returned)
@@ -228,12 +228,12 @@ class LevelChecker:
         members, is_minimal = minimize(members, named, violates)
         if not is_minimal:
             return proof.with_witnesses(self.history, members) if len(members) <= _MAX_EXPLAINED else proof
-        judge, excerpt = self._excerpt(model, members)
-        proof = judge._explain(model).renumbered(excerpt.transactions, excerpt.steps)
+        checker, excerpt = self._excerpt(model, members)
+        proof = checker._explain(model).renumbered(excerpt.transactions, excerpt.steps)
         return replace(proof, witnesses=[], is_minimal=True).with_witnesses(self.history, members)
 
 
-def judge_all(judge: LevelChecker, models: Iterable[IsolationModel] = MODELS) -> dict[IsolationModel, bool | None]:
+def judge_all(checker: LevelChecker, models: Iterable[IsolationModel] = MODELS) -> dict[IsolationModel, bool | None]:
     """Return whether the history satisfies each model, or None for a model that is undecided because of a limit.
 
     The strongest model is checked first, because it usually holds and implies all others. The levels that need no
@@ -248,11 +248,11 @@ def judge_all(judge: LevelChecker, models: Iterable[IsolationModel] = MODELS) ->
         verdicts[model] = implied_verdict(verdicts, model)
         if verdicts[model] is None:
             try:
-                with judge.budget.share(0.8):
-                    verdicts[model] = judge.fits(model)
+                with checker.budget.share(0.8):
+                    verdicts[model] = checker.fits(model)
             except Stopped as stopped:
                 reasons[model] = stopped
     verdicts = {model: implied_verdict(verdicts, model) for model in strongest_first}
     if undecided := [model for model, fits in verdicts.items() if fits is None]:
-        judge.stopped = reasons[min(undecided)]
+        checker.stopped = reasons[min(undecided)]
     return verdicts

@@ -15,9 +15,9 @@ from rashomon.harness.checkers.result import Finding
 LOST_WRITE: Final = "lost write"
 
 
-def finding_from_lost_write(judge: LevelChecker, lost: LostWrite) -> Finding:
+def finding_from_lost_write(checker: LevelChecker, lost: LostWrite) -> Finding:
     """Return a finding that shows the lost write, the read that missed it, and the write that the read saw instead."""
-    history = judge.history
+    history = checker.history
     names = TransactionNames(history)
     writer, reader = (int(history.step_transaction[step]) for step in (lost.write, lost.read))
     f, key, value = history.as_written(lost.write)
@@ -45,4 +45,4 @@ def finding_from_lost_write(judge: LevelChecker, lost: LostWrite) -> Finding:
             sentence += " earlier" if witness is None else f" and {names(witness)} had read before that write"
         sentence += f", and no read from then on found the {seen(value)}"
     mentioned = list(names.numbers)
-    return make_finding(history, LOST_WRITE, sentence, names, [*mentioned, *judge.other_writers(mentioned)])
+    return make_finding(history, LOST_WRITE, sentence, names, [*mentioned, *checker.other_writers(mentioned)])

@@ -60,15 +60,15 @@ class _Order(NamedTuple):
     end: Numbers
 
 
-class _Sightings:
+class _EarliestReads:
     """The earliest reads of each value of a register. A value that was read before a write is older than that write."""
 
     def __init__(self, history: TransactionHistory, orders: Sequence[_Order], reads: Numbers, source: Numbers) -> None:
         """`source` is indexed by step, and gives the write that each of the `reads` observed."""
-        of_step, steps = history.step_transaction, np.arange(len(history.step_kind))
-        self._orders = [_Order(*(column[of_step] for column in order)) for order in orders]
+        transaction_by_step, steps = history.step_transaction, np.arange(len(history.step_kind))
+        self._orders = [_Order(*(column[transaction_by_step] for column in order)) for order in orders]
         """The partial orders, converted from transactions to their steps."""
-        self._orders.append(_Order(of_step, steps, steps))
+        self._orders.append(_Order(transaction_by_step, steps, steps))
         self._domains = len(history)
         self._earliest: list[tuple[Numbers, Numbers]] = []
         """For each order, the sorted (write, domain) codes, and for each code the read that ended first."""
@@ -79,14 +79,14 @@ class _Sightings:
 
     def before(self, older_writes: Numbers, writes: Numbers | int) -> Numbers:
         """Return for each pair a read of the first write's value that precedes the second write, or `NOWHERE`."""
-        found = np.full(len(older_writes), NOWHERE)
+        result = np.full(len(older_writes), NOWHERE)
         for order, (codes, reads) in zip(self._orders, self._earliest, strict=True):
             if len(codes):
                 wanted = older_writes * self._domains + order.domain[writes]
                 position = np.minimum(np.searchsorted(codes, wanted), len(codes) - 1)
                 is_earlier = (codes[position] == wanted) & (order.end[reads[position]] < order.begin[writes])
-                found = np.where(is_earlier, reads[position], found)
-        return found
+                result = np.where(is_earlier, reads[position], result)
+        return result
 
 
 class LostWrites:
@@ -113,8 +113,8 @@ class LostWrites:
 
     def skipped_append(self) -> LostWrite | None:
         """Return an append that a list skips, preferably one that no list contains. Raises `Stopped` at a limit."""
-        found = [lost for order in self._orders if (lost := self._skipped_in(order)) is not None]
-        return min(found, key=lambda lost: self._lists.element_of[lost.write] != NOWHERE, default=None)
+        candidates = [lost for order in self._orders if (lost := self._skipped_in(order)) is not None]
+        return min(candidates, key=lambda lost: self._lists.element_of[lost.write] != NOWHERE, default=None)
 
     def missing_own_write(self) -> LostWrite | None:
         """Return a write that its own process misses and that never reappears. Raises `Stopped` if a limit is reached."""
@@ -185,13 +185,13 @@ class LostWrites:
         values = reads[history.step_kind[reads] == READ_VALUE]
         source[values] = self._writers.find(history.step_key[values], history.step_value[values])
 
-        sightings = _Sightings(history, self._orders, values[source[values] != NOWHERE], source)
+        earliest_reads = _EarliestReads(history, self._orders, values[source[values] != NOWHERE], source)
 
         def was_written_before(steps: Numbers, writes: Numbers | int) -> Flags:
             return self._precedes(history.step_transaction[source[steps]], history.step_transaction[writes])
 
         def saw_older_value(steps: Numbers, writes: Numbers | int) -> Flags:
-            was_read_before = (sightings.before(source[steps], writes) != NOWHERE) & (source[steps] != writes)
+            was_read_before = (earliest_reads.before(source[steps], writes) != NOWHERE) & (source[steps] != writes)
             is_older = was_written_before(steps, writes) | was_read_before
             result: Flags = (history.step_kind[steps] == READ_NULL) | ((source[steps] != NOWHERE) & is_older)
             return result
@@ -203,8 +203,8 @@ class LostWrites:
             if saw_older_value(later_reads, write).all():
                 steps = np.array([read])
                 is_evident = source[read] == NOWHERE or was_written_before(steps, write)[0]
-                sighting = NOWHERE if is_evident else int(sightings.before(source[steps], write)[0])
-                return LostWrite("own write", write, read, int(source[read]), sighting)
+                earlier_read = NOWHERE if is_evident else int(earliest_reads.before(source[steps], write)[0])
+                return LostWrite("own write", write, read, int(source[read]), earlier_read)
         return None
 
     def _with_last_own_read(self, kind: int, reads: Numbers) -> tuple[Numbers, Numbers]:
@@ -225,8 +225,8 @@ class LostWrites:
         reads = reads[np.lexsort((self._rank[history.step_transaction[reads]], session(reads)))]
         last = reads[np.searchsorted(session(reads), session(writes), side="right") - 1]
         is_later = self._rank[history.step_transaction[last]] > self._rank[history.step_transaction[writes]]
-        found = (session(last) == session(writes)) & is_later
-        return writes[found], last[found]
+        has_later_read = (session(last) == session(writes)) & is_later
+        return writes[has_later_read], last[has_later_read]
 
     def _suspects(self, writes: Numbers, misses: Numbers, reads: Numbers) -> Iterator[tuple[int, int, Numbers]]:
         """Yield a tuple for each read in `misses`: the newest write it missed, the read, and the key's reads that do
@@ -241,8 +241,12 @@ class LostWrites:
         for read, write in dict(zip(misses.tolist(), writes.tolist(), strict=True)).items():
             self._budget.check()
             key = history.step_key[read]
-            of_key = reads[np.searchsorted(keys, key) : np.searchsorted(keys, key, side="right")]
-            yield write, read, of_key[~self._precedes(history.step_transaction[of_key], history.step_transaction[read])]
+            reads_of_key = reads[np.searchsorted(keys, key) : np.searchsorted(keys, key, side="right")]
+            yield (
+                write,
+                read,
+                reads_of_key[~self._precedes(history.step_transaction[reads_of_key], history.step_transaction[read])],
+            )
 
     def _precedes(self, first: Numbers, second: Numbers) -> Flags:
         """Return for each pair of transactions whether the first was acknowledged before the second was called."""

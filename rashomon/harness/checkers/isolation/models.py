@@ -160,13 +160,13 @@ def implied_verdict(verdicts: Mapping[IsolationModel, bool | None], model: Isola
 def strongest(models: Iterable[IsolationModel]) -> list[IsolationModel]:
     """Return the models that no other model in the collection implies."""
     models = list(models)
-    return [one for one in models if not any(other != one and other.implies(one) for other in models)]
+    return [model for model in models if not any(other != model and other.implies(model) for other in models)]
 
 
 def weakest(models: Iterable[IsolationModel]) -> list[IsolationModel]:
     """Return the models that imply no other model in the collection."""
     models = list(models)
-    return [one for one in models if not any(other != one and one.implies(other) for other in models)]
+    return [model for model in models if not any(other != model and model.implies(other) for other in models)]
 
 
 def describe_models() -> Iterator[tuple[str, str, None]]:

@@ -81,9 +81,11 @@ class Isolation(Checker):
                 operation.update(_as_recorded(history, operation["index"] - 1))
         result = _with_missing_writes(result, missing, silent_replicas(history))
         reason = (self.options.reason or "the campaign names that level") if level else _NO_LEVEL_NAMED
-        demand = Demand.of(level).describe(reason, is_run=True)
+        requirement = Demand.of(level).describe(reason, is_run=True)
         return replace(
-            result, sentence=f"{result.sentence}; {demand}", statistics={**result.statistics, "demand": demand}
+            result,
+            sentence=f"{result.sentence}; {requirement}",
+            statistics={**result.statistics, "demand": requirement},
         )
 
 
@@ -117,7 +119,7 @@ def _with_missing_writes(result: CheckResult, missing: Sequence[MissingWrite], s
     by_key: dict[str, list[HistoryOperation]] = {}
     for write in lost:
         by_key.setdefault(write.key, []).append(structs.replace(write.transaction, f=_NOUNS[write.f]))
-    gone = [Gone(key, len(writes), writes) for key, writes in by_key.items()]
+    losses = [Gone(key, len(writes), writes) for key, writes in by_key.items()]
     writers = {write.transaction.index for write in lost}
     return replace(
         result,
@@ -125,8 +127,8 @@ def _with_missing_writes(result: CheckResult, missing: Sequence[MissingWrite], s
         sentence=f"the final reads show that acknowledged writes were lost; {result.sentence}",
         findings=[_finding(lost[0], silent), *result.findings],
         allowed=[other for other in result.allowed if writers.isdisjoint(shown["index"] for shown in other.operations)],
-        statistics={**result.statistics, "gone": gone_statistics(gone)},
-        gone=describe_gone(gone),
+        statistics={**result.statistics, "gone": gone_statistics(losses)},
+        gone=describe_gone(losses),
     )
 
 
@@ -135,12 +137,12 @@ def _finding(write: MissingWrite, silent: Sequence[str]) -> Finding:
     transactions = [write.transaction, *(read.transaction for read in write.reads), *write.older_writers]
     names = {transaction: f"T{number}" for number, transaction in enumerate(transactions, 1)}
 
-    def place(transaction: HistoryOperation) -> str:
+    def location(transaction: HistoryOperation) -> str:
         return f"{who(transaction)} at {called(transaction)}"
 
     def introduce(transaction: HistoryOperation) -> str:
         replica = f", on {transaction.replica}" if transaction.replica else ""
-        return f"{names[transaction]} ({place(transaction)}{replica})"
+        return f"{names[transaction]} ({location(transaction)}{replica})"
 
     reads = " and ".join(f"{introduce(read.transaction)} read {seen(read.result)}" for read in write.reads)
     where = f"none of the replicas that answered ({', '.join(silent)} did not)" if silent else "no replica"
@@ -151,7 +153,7 @@ def _finding(write: MissingWrite, silent: Sequence[str]) -> Finding:
     if write.older_writers:
         sentence += f"; {' and '.join(map(introduce, write.older_writers))} had written that before"
     shown = [
-        {**transaction.as_json(), "name": names[transaction], "before": [], "place": round_times(place(transaction))}
+        {**transaction.as_json(), "name": names[transaction], "before": [], "place": round_times(location(transaction))}
         for transaction in sorted(transactions, key=lambda transaction: transaction.began)
     ]
     return Finding(Isolation.name, "lost write", sentence, None, shown, max(operation["return"] for operation in shown))
@@ -161,9 +163,9 @@ def _as_recorded(history: Sequence[Event], end: int) -> dict[str, Any]:
     """Return the fields of a transaction as its history events recorded them. `end` is the position of its last event."""
     last = history[end]
     begin = next(
-        place
-        for place in range(end, -1, -1)
-        if history[place]["type"] == "invoke" and history[place]["process"] == last["process"]
+        position
+        for position in range(end, -1, -1)
+        if history[position]["type"] == "invoke" and history[position]["process"] == last["process"]
     )
-    found = {"f": last["f"], "value": last["value"], "result": last.get("result"), "replica": last.get("replica")}
-    return {**found, "index": begin, **({"error": last["error"]} if "error" in last else {})}
+    fields = {"f": last["f"], "value": last["value"], "result": last.get("result"), "replica": last.get("replica")}
+    return {**fields, "index": begin, **({"error": last["error"]} if "error" in last else {})}

@@ -19,7 +19,7 @@ from rashomon.harness.checkers.isolation.settle import Reach, with_choices
 from rashomon.harness.checkers.isolation.transactions import Flags, Numbers
 from rashomon.harness.checkers.limits import Budget
 
-_MOST_CYCLES = 200
+_MAX_CYCLES = 200
 """The maximum number of cycles with one rw edge to extract from a batch of components in one proposed order."""
 _BATCH_NODES = 1000
 _CONFLICTS_PER_CHECK = 2000
@@ -47,12 +47,16 @@ def order_without_cycle(
     clauses: list[list[int]] = (-conflicts).tolist()
     with Solver(name="cadical195") as solver:
         while cycles := _cycles(arrows, is_made[arrows.choice], nodes, shape, budget):
-            clauses += [[-int(arrows.choice[one]) for one in set(cycle) if arrows.choice[one]] for cycle in cycles]
+            clauses += [
+                [-int(arrows.choice[index]) for index in set(cycle) if arrows.choice[index]] for cycle in cycles
+            ]
             known = len(variable_of)
             for clause in budget.checking(clauses):
                 variables = [variable_of.setdefault(abs(side), len(variable_of) + 1) for side in clause]
                 is_probable = [side == probable[abs(side) - 1] for side in clause]
-                solver.add_clause([one if agrees else -one for one, agrees in zip(variables, is_probable, strict=True)])
+                solver.add_clause(
+                    [variable if agrees else -variable for variable, agrees in zip(variables, is_probable, strict=True)]
+                )
             clauses = []
             with suppress(NotImplementedError):  # old versions of python-sat
                 solver.set_phases(list(range(known + 1, len(variable_of) + 1)))
@@ -87,28 +91,30 @@ def topological_places(arrows: Arrows, nodes: int, transactions: int, budget: Bu
     waiting = np.bincount(certain.target, minlength=nodes).tolist()
     free = [(node < transactions, node) for node in range(nodes) if not waiting[node]]
     heapify(free)
-    place = np.zeros(nodes, np.int64)
+    position = np.zeros(nodes, np.int64)
     left = dict.fromkeys(range(nodes))
     for number in range(nodes):
         while free and free[0][1] not in left:
             heappop(free)
         node = heappop(free)[1] if free else next(iter(left))  # levels below serializable allow some cycles
         del left[node]
-        place[node] = number
+        position[node] = number
         for target in after[node]:
             waiting[target] -= 1
             if not waiting[target]:
                 heappush(free, (target < transactions, target))
-    return place
+    return position
 
 
-def _probable_sides(arrows: Arrows, nodes: int, transactions: int, budget: Budget) -> Numbers:
+def _probable_sides(edges: Arrows, nodes: int, transactions: int, budget: Budget) -> Numbers:
     """Return, for each choice starting at 1, the side that has fewer backward edges in a topological order of the graph."""
-    place = topological_places(arrows, nodes, transactions, budget)
-    is_back = place[arrows.source] > place[arrows.target]
-    size = int(np.abs(arrows.choice).max(initial=0))
-    one, other = (np.bincount(np.maximum(side, 0), is_back, size + 1)[1:] for side in (arrows.choice, -arrows.choice))
-    sides: Numbers = np.where(one > other, -1, 1) * np.arange(1, size + 1)
+    position = topological_places(edges, nodes, transactions, budget)
+    is_back = position[edges.source] > position[edges.target]
+    size = int(np.abs(edges.choice).max(initial=0))
+    positive, negative = (
+        np.bincount(np.maximum(side, 0), is_back, size + 1)[1:] for side in (edges.choice, -edges.choice)
+    )
+    sides: Numbers = np.where(positive > negative, -1, 1) * np.arange(1, size + 1)
     return sides
 
 
@@ -125,75 +131,75 @@ def _cycles(arrows: Arrows, chosen: Flags, nodes: int, shape: Shape, budget: Bud
     ]
 
 
-def _plain_cycles(arrows: Arrows, nodes: int, budget: Budget) -> list[list[int]]:
+def _plain_cycles(edges: Arrows, nodes: int, budget: Budget) -> list[list[int]]:
     """Return a set of shortest cycles that together cover every node that lies on a cycle."""
-    found = []
-    for batch, _ in split_components(arrows, nodes, _BATCH_NODES):
-        ways, passed = _Ways(batch, budget), set[int]()
+    cycles = []
+    for batch, _ in split_components(edges, nodes, _BATCH_NODES):
+        paths, passed = _PathFinder(batch, budget), set[int]()
         source_of = dict(zip(batch.step.tolist(), batch.source.tolist(), strict=True))
-        for node in ways.after:
+        for node in paths.after:
             if node not in passed:
                 budget.check()
-                found.append(ways.shortest(node, node))
-                passed.update(source_of[number] for number in found[-1])
-    return found
+                cycles.append(paths.shortest(node, node))
+                passed.update(source_of[number] for number in cycles[-1])
+    return cycles
 
 
-def _cycles_with_one_rw(arrows: Arrows, nodes: int, budget: Budget) -> list[list[int]]:
+def _cycles_with_one_rw(edges: Arrows, nodes: int, budget: Budget) -> list[list[int]]:
     """Return some cycles with exactly one rw edge. The graph must have no cycle without an rw edge."""
-    is_rw = arrows.kind == RW
-    misses, others = arrows.where(is_rw), arrows.where(~is_rw)
+    is_rw = edges.kind == RW
+    rw_edges, others = edges.where(is_rw), edges.where(~is_rw)
     graph = Reach(nodes, 1, 0, budget)
     graph.add(others.source, others.target)
     graph.close()
-    misses = misses.where(graph.closes(misses.source, misses.target))
-    ways = _Ways(others, budget)
-    columns = (column[:_MOST_CYCLES].tolist() for column in (misses.source, misses.target, misses.step))
+    rw_edges = rw_edges.where(graph.closes(rw_edges.source, rw_edges.target))
+    paths = _PathFinder(others, budget)
+    columns = (column[:_MAX_CYCLES].tolist() for column in (rw_edges.source, rw_edges.target, rw_edges.step))
     return [
-        [number, *ways.shortest(target, source)]
+        [number, *paths.shortest(target, source)]
         for source, target, number in budget.checking(zip(*columns, strict=True))
     ]
 
 
-class _Ways:
+class _PathFinder:
     """Finds shortest paths. Sets of nodes are stored as bit masks, because the graph can be dense."""
 
-    def __init__(self, arrows: Arrows, budget: Budget) -> None:
+    def __init__(self, edges: Arrows, budget: Budget) -> None:
         """The `step` column of `edges` must hold the index of each edge."""
-        self._nodes = 1 + int(max(arrows.source.max(initial=0), arrows.target.max(initial=0)))
-        budget.reserve(self._nodes * self._nodes * 2 // 7 + len(arrows.source) * 2 * BYTES_PER_PYTHON_EDGE)
-        self.after = self._neighbours(arrows.source, arrows.target)
-        self._before = self._neighbours(arrows.target, arrows.source)
-        is_certain_last = np.argsort(arrows.choice == 0, kind="stable")  # a fixed edge overrides parallel edges
-        places = (arrows.source * self._nodes + arrows.target)[is_certain_last]
-        self._number = dict(zip(places.tolist(), arrows.step[is_certain_last].tolist(), strict=True))
+        self._nodes = 1 + int(max(edges.source.max(initial=0), edges.target.max(initial=0)))
+        budget.reserve(self._nodes * self._nodes * 2 // 7 + len(edges.source) * 2 * BYTES_PER_PYTHON_EDGE)
+        self.after = self._neighbours(edges.source, edges.target)
+        self._before = self._neighbours(edges.target, edges.source)
+        is_certain_last = np.argsort(edges.choice == 0, kind="stable")  # a fixed edge overrides parallel edges
+        codes = (edges.source * self._nodes + edges.target)[is_certain_last]
+        self._number = dict(zip(codes.tolist(), edges.step[is_certain_last].tolist(), strict=True))
 
     def _neighbours(self, nodes: Numbers, others: Numbers) -> dict[int, int]:
         """Return the bit mask of adjacent nodes for each node, given the edges as pairs from `nodes` and `others`."""
         by_node = np.argsort(nodes, kind="stable")
         names, starts = np.unique(nodes[by_node], return_index=True)
-        found = {}
+        masks = {}
         for node, group in zip(names.tolist(), np.split(others[by_node], starts[1:]), strict=False):
             is_joined = np.zeros(self._nodes, np.bool_)
             is_joined[group] = True
-            found[node] = int.from_bytes(np.packbits(is_joined, bitorder="little").tobytes(), "little")
-        return found
+            masks[node] = int.from_bytes(np.packbits(is_joined, bitorder="little").tobytes(), "little")
+        return masks
 
     def shortest(self, first: int, last: int) -> list[int]:
         """Return the edge indexes of a shortest path between two nodes. Such a path must exist."""
         reached, seen = [1 << first], 0
         while not reached[-1] & self._before[last]:
-            found = 0
+            frontier = 0
             for node in _bits(reached[-1]):
-                found |= self.after.get(node, 0)
-            reached.append(found & ~seen)
-            seen |= found
-        way, node = [], last
+                frontier |= self.after.get(node, 0)
+            reached.append(frontier & ~seen)
+            seen |= frontier
+        path, node = [], last
         for nodes in reversed(reached):
             before = next(_bits(nodes & self._before[node]))
-            way.append(self._number[before * self._nodes + node])
+            path.append(self._number[before * self._nodes + node])
             node = before
-        return way
+        return path
 
 
 def _bits(number: int) -> Iterator[int]:

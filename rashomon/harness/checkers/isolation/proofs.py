@@ -14,7 +14,7 @@ from rashomon.harness.checkers.isolation.cycles import CycleEdge
 from rashomon.harness.checkers.isolation.models import WW
 from rashomon.harness.checkers.isolation.transactions import NOWHERE, Numbers, TransactionHistory
 
-_MOST_LEMMAS = 8
+_MAX_EXCLUDED_ORDERS = 8
 _MAX_TRACED_CHOICES = 40
 """How many forced choices are traced back to find the transactions that a proof depends on."""
 
@@ -52,10 +52,10 @@ class IsolationProof:
         witnesses.
         """
         steps = self.contradiction.steps if self.contradiction else ()
-        cycles = [self.cycle, *(lemma.cycle for lemma in self.lemmas)]
+        cycles = [self.cycle, *(excluded.cycle for excluded in self.lemmas)]
         named = [int(history.step_transaction[step]) for step in steps]
-        named += [link.source for cycle in cycles for link in cycle]
-        named += [member for lemma in self.lemmas for member in (lemma.order.source, lemma.order.target)]
+        named += [edge.source for cycle in cycles for edge in cycle]
+        named += [member for excluded in self.lemmas for member in (excluded.order.source, excluded.order.target)]
         return list(dict.fromkeys([*named, *self.witnesses]))
 
     def with_witnesses(self, history: TransactionHistory, members: Iterable[int]) -> IsolationProof:
@@ -68,14 +68,16 @@ class IsolationProof:
         def renumber_step(step: int) -> int:
             return step if steps is None or step == NOWHERE else int(steps[step])
 
-        def renumber(link: CycleEdge) -> CycleEdge:
-            source, target = int(transactions[link.source]), int(transactions[link.target])
-            return link._replace(source=source, target=target, step=renumber_step(link.step))
+        def renumber(edge: CycleEdge) -> CycleEdge:
+            source, target = int(transactions[edge.source]), int(transactions[edge.target])
+            return edge._replace(source=source, target=target, step=renumber_step(edge.step))
 
-        found = self.contradiction
+        contradiction = self.contradiction
         return replace(
             self,
-            contradiction=None if found is None else Found(found.kind, tuple(map(renumber_step, found.steps))),
+            contradiction=None
+            if contradiction is None
+            else Found(contradiction.kind, tuple(map(renumber_step, contradiction.steps))),
             cycle=list(map(renumber, self.cycle)),
             lemmas=[Lemma(renumber(order), list(map(renumber, cycle))) for order, cycle in self.lemmas],
             witnesses=[int(transactions[witness]) for witness in self.witnesses],
@@ -98,18 +100,18 @@ def prove_by_cycles(
     rounds = round_of[arrows.choice]
     cycle = find_cycle(arrows.where(rounds <= max(made.values(), default=0)), 0)
     reasons: dict[int, list[CycleEdge]] = {}
-    waiting = {link.choice for link in cycle if link.choice}
+    waiting = {edge.choice for edge in cycle if edge.choice}
     while waiting and len(reasons) < _MAX_TRACED_CHOICES:
         side = max(waiting, key=made.__getitem__)
         waiting.remove(side)
         reasons[side] = find_cycle(arrows.where((rounds < made[side]) | (arrows.choice == -side)), -side)
-        waiting |= {link.choice for link in reasons[side] if link.choice not in (0, -side)} - reasons.keys()
-    lemmas = []
+        waiting |= {edge.choice for edge in reasons[side] if edge.choice not in (0, -side)} - reasons.keys()
+    excluded_orders = []
     for side in sorted(reasons, key=made.__getitem__):
         # In a window of a larger graph, the ww edge of a choice may be missing.
-        for place in np.flatnonzero((arrows.choice == -side) & (arrows.kind == WW))[:1]:
-            lemmas.append(Lemma(CycleEdge(*(int(column[place]) for column in arrows)), reasons[side]))
-    if len(reasons) > _MOST_LEMMAS or len(lemmas) < len(reasons):
-        witnesses = {link.source for reason in reasons.values() for link in reason} - {link.source for link in cycle}
+        for index in np.flatnonzero((arrows.choice == -side) & (arrows.kind == WW))[:1]:
+            excluded_orders.append(Lemma(CycleEdge(*(int(column[index]) for column in arrows)), reasons[side]))
+    if len(reasons) > _MAX_EXCLUDED_ORDERS or len(excluded_orders) < len(reasons):
+        witnesses = {edge.source for reason in reasons.values() for edge in reason} - {edge.source for edge in cycle}
         return IsolationProof(cycle=cycle, is_example=True, witnesses=sorted(witnesses))
-    return IsolationProof(cycle=cycle, lemmas=lemmas)
+    return IsolationProof(cycle=cycle, lemmas=excluded_orders)

@@ -49,7 +49,7 @@ _KINDS = {
 }
 _OUTCOMES = {"ok": OK, "info": INFO, "fail": FAIL}
 _NULL = canonical(None)
-_MOST_OTHER_LISTS = 1000
+_MAX_OTHER_LISTS = 1000
 """The maximum number of stored lists that contradict the longest list of their key. A broken history can have thousands."""
 
 
@@ -86,7 +86,9 @@ class Recorder:
     def are_all_committed_empty(self) -> bool:
         """Whether transactions have committed, but none of them has a step."""
         ends = self._first_step
-        sizes = (ends[at + 1] - ends[at] for at, operation in enumerate(self._operations) if operation.type == "ok")
+        sizes = (
+            ends[index + 1] - ends[index] for index, operation in enumerate(self._operations) if operation.type == "ok"
+        )
         return next(sizes, None) == 0 and not any(sizes)
 
     def add(self, operation: HistoryOperation, number: int) -> None:
@@ -193,7 +195,7 @@ class Recorder:
         self._first_step.append(len(kinds))
 
     def _key_number(self, name: Any) -> int:
-        name = _plain(name)
+        name = _as_json_value(name)
         key = self._keys.setdefault(canonical(name), len(self._key_names))
         if key == len(self._key_names):
             self._key_names.append(name)
@@ -220,13 +222,13 @@ class Recorder:
                 agrees = _are_equal_in_json(read, known, agrees)
                 break
         if not agrees:
-            if len(self._other_lists) < _MOST_OTHER_LISTS:
-                self._other_lists[len(self._value)] = _plain(elements)
+            if len(self._other_lists) < _MAX_OTHER_LISTS:
+                self._other_lists[len(self._value)] = _as_json_value(elements)
             return OTHER_LIST
         if length > known_length:
             for element in elements[known_length:]:
                 if type(element) is not int or 0 <= element <= 1:
-                    element = _plain(element)
+                    element = _as_json_value(element)
                     if element in (0, 1) or element != element or type(element) not in PLAIN_TYPES:
                         self._lookalikes[key].append(len(longest))
                 longest.append(element)
@@ -236,7 +238,7 @@ class Recorder:
         """Return the integer code of a value. Two values have the same code exactly if they are equal as JSON."""
         if type(value) is int and -FIRST_CODE < value < FIRST_CODE:
             return value
-        value = _plain(value)
+        value = _as_json_value(value)
         code = own_code(value)
         if code is None:
             code = self._codes.setdefault(canonical(value), FIRST_CODE + len(self._coded))
@@ -298,7 +300,7 @@ def _times(column: Sequence[int | None]) -> Numbers:
         return np.array(column, object)
 
 
-def _plain(value: Any) -> Any:
+def _as_json_value(value: Any) -> Any:
     """Convert a value to plain JSON types. Raises `TypeError` or `RecursionError` if that is impossible."""
     if type(value) in PLAIN_TYPES:
         return value
@@ -334,7 +336,11 @@ def _count_writes(steps: Sequence[Any]) -> Counter[tuple[int, Hashable, Hashable
         if isinstance(step, list | tuple) and len(step) > 1 and isinstance(step[0], str):
             kind = _KINDS.get(step[0].lower(), READ_VALUE)
             if kind != READ_VALUE:
-                writes[kind, canonical(_plain(step[1])), canonical(_plain(step[2])) if len(step) > 2 else _NULL] += 1
+                writes[
+                    kind,
+                    canonical(_as_json_value(step[1])),
+                    canonical(_as_json_value(step[2])) if len(step) > 2 else _NULL,
+                ] += 1
     return writes
 
 
@@ -348,7 +354,7 @@ def _parse_step(step: Any, is_committed: bool) -> tuple[int, Any, Any, int | Non
     f, name, value, *rest = step
     if not isinstance(f, str) or f.lower() not in _KINDS:
         raise BadHistory(f"a transaction has the step {show(step)}, but only append, w and r are known")
-    version = _plain(rest[0]) if rest else None
+    version = _as_json_value(rest[0]) if rest else None
     if version is not None and type(version) is not int:
         raise BadHistory(f"the version in the step {show(step)} is no whole number")
     return _KINDS[f.lower()], name, value, version

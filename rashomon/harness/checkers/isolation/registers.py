@@ -76,8 +76,8 @@ class Registers:
         writes = np.flatnonzero(history.step_kind == WRITE)
         codes = history.step_transaction[writes] * len(history.key_names) + history.step_key[writes]
         is_last = np.zeros(len(history.step_kind), np.bool_)
-        places: Numbers = np.unique(codes[::-1], return_index=True)[1]
-        is_last[writes[len(writes) - 1 - places]] = True
+        indexes: Numbers = np.unique(codes[::-1], return_index=True)[1]
+        is_last[writes[len(writes) - 1 - indexes]] = True
         return is_last
 
     def seen(self) -> Numbers:
@@ -102,9 +102,9 @@ class Registers:
         )
         for kind, wrong in kinds:
             if wrong.any():
-                place = int(np.flatnonzero(wrong)[0])
+                index = int(np.flatnonzero(wrong)[0])
                 yield Found(
-                    kind, (int(reads[place]), int(source[place])) if has_source[place] else (int(reads[place]),)
+                    kind, (int(reads[index]), int(source[index])) if has_source[index] else (int(reads[index]),)
                 )
         yield from self._within_transactions()
 

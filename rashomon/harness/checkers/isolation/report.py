@@ -33,37 +33,37 @@ def check_transactions(
     `initial` is the initial value of the registers. If `is_run` is true, the caller (`of_runs`) adds the lost writes
     from the final reads and describes the required level. Raises `BadInput` if the history cannot be checked.
     """
-    demand = Demand.of(level)
+    required = Demand.of(level)
     counts = {name: int((history.outcome == code).sum()) for code, name in OUTCOME_NAMES.items()}
     statistics: dict[str, Any] = {
         "operations": len(history),
         "ok": counts["ok"],
         "crashed": counts["info"],
         "failed": counts["fail"],
-        "model": demand.model.name if demand.name else NAME,
-        "demanded": demand.model.name,
+        "model": required.model.name if required.name else NAME,
+        "demanded": required.model.name,
     }
-    if demand.model.order == 2 and not history.has_times:
+    if required.model.order == 2 and not history.has_times:
         raise BadInput(
-            f"{demand.model.name} can't be checked, since nothing tells which transactions overlapped: add the times of calls "
+            f"{required.model.name} can't be checked, since nothing tells which transactions overlapped: add the times of calls "
             "and returns, or demand a model without `strict` or `strong`"
         )
     budget = Budget(limits)
     try:
         history.set_initial(initial)
-        judge = LevelChecker(history, budget)
+        checker = LevelChecker(history, budget)
     except BadHistory as error:
         raise BadInput(f"not a history that can be judged: {error}") from error
     except Stopped as stopped:
         return CheckResult(NAME, "unknown", f"{stopped.sentence}: {stopped.remedy}", statistics=statistics)
     if not counts["ok"]:  # as for all other histories, callers treat `ok: 0` as undecided
         return CheckResult(NAME, "valid", "no transaction succeeded, so there is nothing to check", [], statistics)
-    result = _IsolationCheck(judge, budget, demand, statistics, is_run).result()
+    result = _IsolationCheck(checker, budget, required, statistics, is_run).result()
     if is_run:
         return result
     # For a valid history, programs expect the allowed anomalies in `findings` too.
     findings = result.allowed if result.verdict == "valid" else result.findings
-    return replace(result, sentence=f"{result.sentence}; {demand.describe()}", findings=findings)
+    return replace(result, sentence=f"{result.sentence}; {required.describe()}", findings=findings)
 
 
 class _Outcome(NamedTuple):
@@ -79,12 +79,12 @@ class _IsolationCheck:
     """One check of a history. The required level is checked before the other levels can use up the time limit."""
 
     def __init__(
-        self, judge: LevelChecker, budget: Budget, demand: Demand, statistics: dict[str, Any], is_run: bool
+        self, checker: LevelChecker, budget: Budget, required: Demand, statistics: dict[str, Any], is_run: bool
     ) -> None:
-        self._judge = judge
-        self._history = judge.history
+        self._judge = checker
+        self._history = checker.history
         self._budget = budget
-        self._demand = demand
+        self._demand = required
         self._statistics = statistics
         self._is_run = is_run
         self._verdicts: dict[IsolationModel, bool | None] = {}
@@ -150,7 +150,7 @@ class _IsolationCheck:
             if finding.anomaly != LOST_WRITE:
                 yield finding
             elif not has_lost_write:  # the write was never read, but that does not prove that it was lost
-                misses_write = any(link.kind == RW for link in proof.cycle)
+                misses_write = any(edge.kind == RW for edge in proof.cycle)
                 yield replace(finding, anomaly="stale read" if misses_write else "writes out of order")
 
     def _fits_within_half_the_time(self, model: IsolationModel) -> bool:

@@ -61,11 +61,11 @@ def _search_large_component(graph: Graph, shape: Shape) -> list[Conflict]:
     """Fix the write orders that are forced within windows of neighboring nodes, and then search the remaining graph."""
     made: dict[int, int] = {}
     for window in _windows(graph):
-        arrows, choices = _renumber_choices(window.arrows)
-        settled = settle(arrows, len(window.nodes), shape, graph.budget, with_conflicts=False)
-        if not settled.may_fit:
-            return [partial(_prove_settled, replace(window, arrows=arrows), settled.made, shape)]
-        for side in settled.made:
+        edges, choices = _renumber_choices(window.arrows)
+        propagated = settle(edges, len(window.nodes), shape, graph.budget, with_conflicts=False)
+        if not propagated.may_fit:
+            return [partial(_prove_settled, replace(window, arrows=edges), propagated.made, shape)]
+        for side in propagated.made:
             original = int(choices[abs(side)]) * (1 if side > 0 else -1)
             # If two windows force opposite sides, the first side closes a cycle in the second window, which is found below.
             made.setdefault(abs(original), original)
@@ -77,13 +77,13 @@ def _search_large_component(graph: Graph, shape: Shape) -> list[Conflict]:
 
 def _windows(graph: Graph) -> Iterator[Graph]:
     """Yield the subgraphs of overlapping ranges of a topological order."""
-    place = topological_places(graph.arrows, len(graph.nodes), graph.transactions, graph.budget)
-    source, target = place[graph.arrows.source], place[graph.arrows.target]
+    position = topological_places(graph.arrows, len(graph.nodes), graph.transactions, graph.budget)
+    source, target = position[graph.arrows.source], position[graph.arrows.target]
     lower, upper = np.minimum(source, target), np.maximum(source, target)
     for start in range(0, len(graph.nodes), _WINDOW_NODES - _WINDOW_NODES // 4):
-        arrows, nodes = renumber(graph.arrows.where((lower >= start) & (upper < start + _WINDOW_NODES)))
-        if arrows.choice.any():
-            yield replace(graph, arrows=arrows, nodes=graph.nodes[nodes])
+        edges, nodes = renumber(graph.arrows.where((lower >= start) & (upper < start + _WINDOW_NODES)))
+        if edges.choice.any():
+            yield replace(graph, arrows=edges, nodes=graph.nodes[nodes])
 
 
 def _search(graph: Graph, shape: Shape) -> list[Conflict]:
@@ -93,18 +93,18 @@ def _search(graph: Graph, shape: Shape) -> list[Conflict]:
     if not graph.arrows.choice.any():
         return []
     graph = replace(graph, arrows=_renumber_choices(graph.arrows)[0])
-    arrows, nodes, exclusions = graph.arrows, len(graph.nodes), np.zeros((0, 2), np.int64)
-    if nodes <= _MAX_NODES_TO_SETTLE and graph.budget.has_room(settle_bytes(arrows, nodes, shape)):
-        made, may_fit, exclusions = settle(arrows, nodes, shape, graph.budget)
+    edges, nodes, exclusions = graph.arrows, len(graph.nodes), np.zeros((0, 2), np.int64)
+    if nodes <= _MAX_NODES_TO_SETTLE and graph.budget.has_room(settle_bytes(edges, nodes, shape)):
+        made, may_fit, exclusions = settle(edges, nodes, shape, graph.budget)
         if not may_fit:
             return [partial(_prove_settled, graph, made, shape)]
-        arrows = with_choices(arrows, made)
-    found, is_chosen = order_without_cycle(arrows, nodes, graph.transactions, shape, exclusions, graph.budget)
-    if found:
+        edges = with_choices(edges, made)
+    has_order, is_chosen = order_without_cycle(edges, nodes, graph.transactions, shape, exclusions, graph.budget)
+    if has_order:
         return []
     if len(parts := list(graph.split(1))) > 1:  # find the component that causes the conflict
         return next(filter(None, (_search(part, shape) for part in parts)))
-    return [partial(_prove_exhausted, graph, arrows.where(is_chosen), shape)]
+    return [partial(_prove_exhausted, graph, edges.where(is_chosen), shape)]
 
 
 def _renumber_choices(arrows: Arrows) -> tuple[Arrows, Numbers]:
@@ -114,7 +114,7 @@ def _renumber_choices(arrows: Arrows) -> tuple[Arrows, Numbers]:
 
 
 def _prove_settled(graph: Graph, made: dict[int, int], shape: Shape) -> IsolationProof:
-    proof = prove_by_cycles(graph.arrows, made, lambda arrows, through: graph.find_cycle(arrows, shape, through))
+    proof = prove_by_cycles(graph.arrows, made, lambda edges, through: graph.find_cycle(edges, shape, through))
     return proof.renumbered(graph.nodes)
 
 

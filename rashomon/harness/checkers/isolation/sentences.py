@@ -40,23 +40,23 @@ _MAX_DESCRIBED = 3
 
 def proof_name(history: TransactionHistory, proof: IsolationProof) -> str:
     """Return the name of the anomaly for a proof's dependency cycle, such as `write skew`."""
-    kinds = [link.kind for link in proof.cycle]
-    misses = kinds.count(RW)
+    kinds = [edge.kind for edge in proof.cycle]
+    rw_count = kinds.count(RW)
     if SESSION in kinds or TIME in kinds:
-        if misses <= 1 and any(link.kind in (WW, RW) and _is_lost(history, link) for link in proof.cycle):
+        if rw_count <= 1 and any(edge.kind in (WW, RW) and _is_lost(history, edge) for edge in proof.cycle):
             return "lost write"
-        is_order_forced_by_read = any(link.kind == RW for lemma in proof.lemmas for link in lemma.cycle)
-        if misses == 1 or (not misses and is_order_forced_by_read):
+        is_order_forced_by_read = any(edge.kind == RW for excluded in proof.lemmas for edge in excluded.cycle)
+        if rw_count == 1 or (not rw_count and is_order_forced_by_read):
             return "stale read"
-        if not misses:
+        if not rw_count:
             return "read from the future" if WR in kinds else "writes out of order"
-    if not misses and not proof.lemmas:
+    if not rw_count and not proof.lemmas:
         return "circular information flow" if WR in kinds else "dirty write"
-    if misses <= 1:
-        is_of_one_key = set(kinds) == {RW, WW} and len({history.step_key[link.step] for link in proof.cycle}) == 1
+    if rw_count <= 1:
+        is_of_one_key = set(kinds) == {RW, WW} and len({history.step_key[edge.step] for edge in proof.cycle}) == 1
         return "lost update" if is_of_one_key else "read skew"
-    has_neighbours = any(one == other == RW for one, other in zip(kinds, kinds[1:] + kinds[:1], strict=True))
-    return "write skew" if has_neighbours else "long fork"
+    has_adjacent_rw = any(kind == next_kind == RW for kind, next_kind in zip(kinds, kinds[1:] + kinds[:1], strict=True))
+    return "write skew" if has_adjacent_rw else "long fork"
 
 
 class TransactionNames:
@@ -70,8 +70,8 @@ class TransactionNames:
         if transaction in self.numbers:
             return f"T{self.numbers[transaction]}"
         self.numbers[transaction] = len(self.numbers) + 1
-        place, replica = self._history.place(transaction), self._history.replica(transaction)
-        return f"T{self.numbers[transaction]} ({place}{f', on {replica}' if replica else ''})"
+        location, replica = self._history.place(transaction), self._history.replica(transaction)
+        return f"T{self.numbers[transaction]} ({location}{f', on {replica}' if replica else ''})"
 
 
 def explain_proof(history: TransactionHistory, proof: IsolationProof, names: TransactionNames) -> str:
@@ -80,7 +80,7 @@ def explain_proof(history: TransactionHistory, proof: IsolationProof, names: Tra
         return (
             f"Every order of the writes leads to a cycle. In one order, {_explain_cycle(history, names, proof.cycle)}"
         )
-    orders = [f"{_explain_order(history, names, lemma)}. " for lemma in proof.lemmas]
+    orders = [f"{_explain_order(history, names, excluded)}. " for excluded in proof.lemmas]
     return "".join([*orders, "So " if orders else "", _explain_cycle(history, names, proof.cycle)])
 
 
@@ -88,7 +88,7 @@ def explain_witnesses(history: TransactionHistory, proof: IsolationProof, names:
     """Return the text that follows the explanation of a proof and introduces its witnesses. It is empty if there are none."""
     if not proof.witnesses:
         return ""
-    steps = proof.contradiction.steps if proof.contradiction else [link.step for link in proof.cycle]
+    steps = proof.contradiction.steps if proof.contradiction else [edge.step for edge in proof.cycle]
     keys = {int(history.step_key[step]) for step in steps if step != NOWHERE}
     described, others = proof.witnesses[:_MAX_DESCRIBED], proof.witnesses[_MAX_DESCRIBED:]
     parts = [f"{names(witness)}, which {_describe_steps(history, witness, keys)}" for witness in described]
@@ -113,72 +113,72 @@ def _enumerate(parts: Sequence[str]) -> str:
     return " and ".join(filter(None, [", ".join(parts[:-1]), *parts[-1:]]))
 
 
-def _explain_order(history: TransactionHistory, names: TransactionNames, lemma: Lemma) -> str:
+def _explain_order(history: TransactionHistory, names: TransactionNames, excluded: Lemma) -> str:
     """Say which of two writes came first, and why. The opposite order would create a cycle."""
-    place = next(place for place, link in enumerate(lemma.cycle) if link.choice == lemma.order.choice)
-    wrong, rest = lemma.cycle[place], [*lemma.cycle[place + 1 :], *lemma.cycle[:place]]
-    key = show_key(history.as_written(lemma.order.step)[1])
-    order = f"{names(lemma.order.target)} wrote {key} before {names(lemma.order.source)} did"
+    index = next(index for index, edge in enumerate(excluded.cycle) if edge.choice == excluded.order.choice)
+    wrong, rest = excluded.cycle[index], [*excluded.cycle[index + 1 :], *excluded.cycle[:index]]
+    key = show_key(history.as_written(excluded.order.step)[1])
+    order = f"{names(excluded.order.target)} wrote {key} before {names(excluded.order.source)} did"
     reasons = [
-        f"{_process(history, link.source)} ran {names(link.source)} before {names(link.target)}"
-        if link.kind == SESSION
-        else _reason(history, link, names(link.source), names(link.target))
-        for link in rest
+        f"{_process(history, edge.source)} ran {names(edge.source)} before {names(edge.target)}"
+        if edge.kind == SESSION
+        else _reason(history, edge, names(edge.source), names(edge.target))
+        for edge in rest
     ]
     if wrong.kind == RW:
         reasons.append(f"{names(wrong.source)} still read {_read(history, wrong)} in {key}")
     return f"{order}, because {' and '.join(reasons)}"
 
 
-def _explain_cycle(history: TransactionHistory, names: TransactionNames, links: Sequence[CycleEdge]) -> str:
+def _explain_cycle(history: TransactionHistory, names: TransactionNames, cycle: Sequence[CycleEdge]) -> str:
     parts = []
-    for link in links:
-        first = f"{names(link.source)} must come before {names(link.target)}"
-        parts.append(f"{first}, because {_reason(history, link, names(link.source), names(link.target))}")
+    for edge in cycle:
+        first = f"{names(edge.source)} must come before {names(edge.target)}"
+        parts.append(f"{first}, because {_reason(history, edge, names(edge.source), names(edge.target))}")
     return f"{'; '.join(parts[:-1])}; but {parts[-1]}"
 
 
-def _reason(history: TransactionHistory, link: CycleEdge, one: str, other: str) -> str:
-    if link.kind == SESSION:
-        return f"{_process(history, link.source)} ran them in this order"
-    if link.kind == TIME:
-        return f"{one} had returned when {other} was called"
-    f, name, value = history.as_written(link.step)
+def _reason(history: TransactionHistory, edge: CycleEdge, source: str, target: str) -> str:
+    if edge.kind == SESSION:
+        return f"{_process(history, edge.source)} ran them in this order"
+    if edge.kind == TIME:
+        return f"{source} had returned when {target} was called"
+    f, name, value = history.as_written(edge.step)
     key, written = show_key(name), show(value)
-    if link.kind == WR:
-        return f"{other} read the {written} that {one} wrote to {key}"
-    if link.kind == RW and f == "append":
-        ever = ", and nobody ever read that" if _is_lost(history, link) else ""
-        return f"{one} read {key} without the {written} that {other} wrote there{ever}"
-    if link.kind == RW:
-        return f"{one} read {_read(history, link)} in {key}, which {other} replaced by {written}"
-    if _is_lost(history, link):
-        return f"{key} was read with the {_last_write(history, link)} of {one}, and never with the {written} of {other}"
-    return f"{other} wrote {written} to {key} after the {_last_write(history, link)} of {one}"
+    if edge.kind == WR:
+        return f"{target} read the {written} that {source} wrote to {key}"
+    if edge.kind == RW and f == "append":
+        ever = ", and nobody ever read that" if _is_lost(history, edge) else ""
+        return f"{source} read {key} without the {written} that {target} wrote there{ever}"
+    if edge.kind == RW:
+        return f"{source} read {_read(history, edge)} in {key}, which {target} replaced by {written}"
+    if _is_lost(history, edge):
+        return f"{key} was read with the {_last_write(history, edge)} of {source}, and never with the {written} of {target}"
+    return f"{target} wrote {written} to {key} after the {_last_write(history, edge)} of {source}"
 
 
-def _is_lost(history: TransactionHistory, link: CycleEdge) -> bool:
+def _is_lost(history: TransactionHistory, edge: CycleEdge) -> bool:
     """Return whether an edge leads to an append that was acknowledged but never read."""
-    if history.step_kind[link.step] != APPEND or history.outcome[link.target] != OK:
+    if history.step_kind[edge.step] != APPEND or history.outcome[edge.target] != OK:
         return False
-    key = history.step_key[link.step]
+    key = history.step_key[edge.step]
     read = history.element_value[history.first_element[key] : history.first_element[key + 1]]
-    return history.step_value[link.step] not in read
+    return history.step_value[edge.step] not in read
 
 
-def _read(history: TransactionHistory, link: CycleEdge) -> str:
+def _read(history: TransactionHistory, edge: CycleEdge) -> str:
     """Format the value that the source transaction of an edge read from the edge's key."""
-    key = history.step_key[link.step]
+    key = history.step_key[edge.step]
     return show(
-        next(history.as_written(step)[2] for step in history.steps_of(link.source) if history.step_key[step] == key)
+        next(history.as_written(step)[2] for step in history.steps_of(edge.source) if history.step_key[step] == key)
     )
 
 
-def _last_write(history: TransactionHistory, link: CycleEdge) -> str:
-    key = history.step_key[link.step]
+def _last_write(history: TransactionHistory, edge: CycleEdge) -> str:
+    key = history.step_key[edge.step]
     steps = [
         step
-        for step in history.steps_of(link.source)
+        for step in history.steps_of(edge.source)
         if history.step_kind[step] in (APPEND, WRITE) and history.step_key[step] == key
     ]
     return show(history.as_written(steps[-1])[2])
@@ -211,14 +211,14 @@ def explain_contradiction(history: TransactionHistory, found: Found, names: Tran
     return sentence
 
 
-def _where_they_differ(one: Sequence[Any], other: Sequence[Any]) -> tuple[str, str]:
+def _where_they_differ(first_list: Sequence[Any], second_list: Sequence[Any]) -> tuple[str, str]:
     """Format two lists, showing only the first element at which they differ and its neighbors."""
-    pairs = zip(map(canonical, one), map(canonical, other), strict=False)
-    place = next((place for place, (mine, its) in enumerate(pairs) if mine != its), 0)
-    first, end = max(0, place - 1), place + 2
+    pairs = zip(map(canonical, first_list), map(canonical, second_list), strict=False)
+    index = next((index for index, (left, right) in enumerate(pairs) if left != right), 0)
+    first, end = max(0, index - 1), index + 2
 
     def show_part(values: Sequence[Any]) -> str:
         shown = ", ".join(map(shorten, values[first:end]))
         return f"[{'..., ' if first else ''}{shown}{', ...' if end < len(values) else ''}]"
 
-    return show_part(one), show_part(other)
+    return show_part(first_list), show_part(second_list)

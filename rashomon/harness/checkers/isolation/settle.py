@@ -15,9 +15,9 @@ from rashomon.harness.checkers.isolation.models import Shape
 from rashomon.harness.checkers.isolation.transactions import Flags, Numbers
 from rashomon.harness.checkers.limits import Budget
 
-_MOST_COMPARED = 3000
+_MAX_COMPARED_EDGES = 3000
 """The maximum number of edges that are compared pairwise to find conflicting choices."""
-_MOST_CONFLICTS = 500_000
+_MAX_CONFLICTS = 500_000
 _ROWS_PER_COPY = 1024
 
 
@@ -36,7 +36,7 @@ class Settled(NamedTuple):
 def settle_bytes(arrows: Arrows, nodes: int, shape: Shape) -> int:
     """Return an estimate of the memory that `propagate` needs."""
     states = len(shape.next_state)
-    compared = min(_MOST_COMPARED, int(np.count_nonzero(arrows.choice)) * states)
+    compared = min(_MAX_COMPARED_EDGES, int(np.count_nonzero(arrows.choice)) * states)
     comparison = compared * (nodes * states * 9 // 8 + 5 * compared)
     return _closure_bytes(nodes * states) + comparison + len(arrows.source) * states * BYTES_PER_PYTHON_EDGE
 
@@ -54,34 +54,34 @@ def settle(arrows: Arrows, nodes: int, shape: Shape, budget: Budget, with_confli
     left = unfold(arrows.where(arrows.choice != 0), shape, budget)
     size = int(np.abs(arrows.choice).max(initial=0))
     made: dict[int, int] = {}
-    for number in count(1):
+    for round_number in count(1):
         if not graph.close():
             return Settled(made, False)
         is_impossible = np.zeros(2 * size + 1, np.bool_)  # negative sides index from the end
         is_impossible[left.choice[graph.closes(left.source, left.target)]] = True
         choices = np.arange(1, size + 1)
         if (both := choices[is_impossible[choices] & is_impossible[-choices]]).size:
-            return Settled({**made, int(both[0]): number}, False)
-        settled = np.concatenate([-choices[is_impossible[choices]], choices[is_impossible[-choices]]])
-        if not settled.size:
+            return Settled({**made, int(both[0]): round_number}, False)
+        forced = np.concatenate([-choices[is_impossible[choices]], choices[is_impossible[-choices]]])
+        if not forced.size:
             break
-        made.update(dict.fromkeys(settled.tolist(), number))
-        is_settled = np.zeros(2 * size + 1, np.bool_)
-        is_settled[settled] = True
-        chosen = left.where(is_settled[left.choice])
+        made.update(dict.fromkeys(forced.tolist(), round_number))
+        is_forced = np.zeros(2 * size + 1, np.bool_)
+        is_forced[forced] = True
+        chosen = left.where(is_forced[left.choice])
         graph.add(chosen.source, chosen.target)
-        left = left.where(~is_settled[left.choice] & ~is_settled[-left.choice])
+        left = left.where(~is_forced[left.choice] & ~is_forced[-left.choice])
     return Settled(made, True, _conflicts(graph, left)) if with_conflicts else Settled(made, True)
 
 
 def _conflicts(graph: Reach, arrows: Arrows) -> Numbers:
     """Return the pairs of choices for which an edge of the first and an edge of the second would form a cycle together."""
-    some = arrows.where(np.arange(len(arrows.source)) < _MOST_COMPARED)
-    one, other = np.nonzero(np.triu(graph.close_together(some.source, some.target)))
-    pairs: Numbers = np.stack([some.choice[one], some.choice[other]], axis=1)
-    are_two: Flags = np.abs(pairs[:, 0]) != np.abs(pairs[:, 1])
-    found: Numbers = pairs[are_two]
-    return found[:_MOST_CONFLICTS]
+    compared = arrows.where(np.arange(len(arrows.source)) < _MAX_COMPARED_EDGES)
+    first, second = np.nonzero(np.triu(graph.close_together(compared.source, compared.target)))
+    pairs: Numbers = np.stack([compared.choice[first], compared.choice[second]], axis=1)
+    are_distinct: Flags = np.abs(pairs[:, 0]) != np.abs(pairs[:, 1])
+    conflicts: Numbers = pairs[are_distinct]
+    return conflicts[:_MAX_CONFLICTS]
 
 
 def with_choices(arrows: Arrows, made: Iterable[int]) -> Arrows:
@@ -113,8 +113,8 @@ class Reach:
             is_new = ~self.reaches(source, target)
             source, target = source[is_new], target[is_new]
         self._budget.reserve(len(source) * BYTES_PER_PYTHON_EDGE)
-        for one, other in zip(source.tolist(), target.tolist(), strict=True):
-            self._after[one].add(other)
+        for source_node, target_node in zip(source.tolist(), target.tolist(), strict=True):
+            self._after[source_node].add(target_node)
 
     def close(self) -> bool:
         """Recompute the transitive closure. Returns False if the graph has a cycle of the shape."""
@@ -122,7 +122,7 @@ class Reach:
         for targets in self._after:
             for target in targets:
                 waiting[target] += 1
-        order = [node for node, arrows in enumerate(waiting) if not arrows]
+        order = [node for node, in_degree in enumerate(waiting) if not in_degree]
         for node in order:  # the list grows during the loop
             for target in self._after[node]:
                 waiting[target] -= 1
@@ -150,8 +150,8 @@ class Reach:
     def reaches(self, source: Numbers, target: Numbers) -> Flags:
         """Return, for each pair of nodes, whether the target is reachable from the source."""
         assert self._reached is not None
-        found: Flags = (self._reached[source, target >> 3] >> (target & 7) & 1).astype(np.bool_)
-        return found
+        result: Flags = (self._reached[source, target >> 3] >> (target & 7) & 1).astype(np.bool_)
+        return result
 
     def closes(self, source: Numbers, target: Numbers) -> Flags:
         """Return, for each edge, whether adding it would create a cycle of the shape."""
@@ -159,8 +159,8 @@ class Reach:
             return self.reaches(target, source)
         # A cycle can start at any of its transactions, so start it at the edge's source, in state 0.
         is_first = source % self._states == 0
-        found: Flags = is_first & (self.reaches(target, source) | self.reaches(target, source + self._last_state))
-        return found
+        result: Flags = is_first & (self.reaches(target, source) | self.reaches(target, source + self._last_state))
+        return result
 
     def close_together(self, source: Numbers, target: Numbers) -> Flags:
         """Return a matrix that says, for each pair of edges, whether adding both would create a cycle of the shape."""
@@ -172,5 +172,5 @@ class Reach:
             return leads_to & leads_to.T
         # Start the cycle at the source of the first edge.
         leads_back = (leads_to | np.take(rows, source + self._last_state, axis=1, mode="clip")).T
-        found: Flags = leads_to & leads_back & (source % self._states == 0)[:, None]
-        return found | found.T
+        result: Flags = leads_to & leads_back & (source % self._states == 0)[:, None]
+        return result | result.T

@@ -182,7 +182,7 @@ class TransactionHistory:
         if kind == READ_LIST:
             first = int(self.first_element[key])
             codes = self.other_lists.get(step, []) if code == OTHER_LIST else self.element_value[first : first + code]
-            return ["r", name, [self.value(int(one)) for one in codes]]
+            return ["r", name, [self.value(int(element)) for element in codes]]
         if kind == READ_NULL:
             return ["r", name, self.initial]
         return ["r", name, self.value(code) if kind == READ_VALUE else None]

@@ -146,7 +146,7 @@ class VersionOrders:
             following = np.arange(1, len(keys) + 1)
             ends = np.where(is_numbered[order], following, np.searchsorted(keys, keys, side="right"))
             reserve_choices(self._budget, self.unordered_pairs, 2 * self.unordered_pairs)
-            first, second = (order[places] for places in expand_ranges(following, ends))
+            first, second = (order[indexes] for indexes in expand_ranges(following, ends))
             earlier = later = first[:0]
         else:
             first, second, earlier, later = self._order_by_time(keys, times)
@@ -191,10 +191,10 @@ class VersionOrders:
         sizes = np.array([len(chain.predecessors) for chain in self._chains], np.int64)
         reserve_choices(self._budget, int(choice.max(initial=0)), int(sizes[earlier].sum()))
         starts = (np.cumsum(sizes) - sizes)[earlier]
-        pair, place = expand_ranges(starts, starts + sizes[earlier])
+        pair, index = expand_ranges(starts, starts + sizes[earlier])
         targets, steps = np.array([(chain.first_writer, chain.first_step) for chain in self._chains], np.int64).T
-        kind = np.where(place == starts[pair], WW, RW)
-        return Arrows(sources[place], targets[later[pair]], kind, steps[later[pair]], choice[pair])
+        kind = np.where(index == starts[pair], WW, RW)
+        return Arrows(sources[index], targets[later[pair]], kind, steps[later[pair]], choice[pair])
 
 
 def _readers_by_key(registers: Registers, happened: Flags) -> dict[int, dict[int, dict[int, None]]]:

@@ -74,10 +74,10 @@ def find_reads(lists: Lists, registers: Registers, happened: Flags) -> Reads:
     known = np.flatnonzero((lists.writer != NOWHERE) & happened[lists.writer])
     end, key = lists.end_of_reads(steps), history.step_key[steps]
     last = np.searchsorted(known, end) - 1
-    has_one = last >= 0
-    has_one[has_one] = lists.key[known[last[has_one]]] == key[has_one]
+    has_writer = last >= 0
+    has_writer[has_writer] = lists.key[known[last[has_writer]]] == key[has_writer]
     writer = np.full(len(steps), _INITIAL)
-    writer[has_one] = lists.writer[known[last[has_one]]]
+    writer[has_writer] = lists.writer[known[last[has_writer]]]
     is_known = (registers.source != NOWHERE) | (history.step_kind[registers.reads] == READ_NULL)
     of_registers, source = registers.reads[is_known], registers.source[is_known]
     columns = (
@@ -128,16 +128,19 @@ class Visibility:
         reads = list(zip(*(column.tolist() for column in self._reads), strict=True))
         if (proof := self._prove_directly(reads, writes)) is not None:
             return partial(proof.renumbered, self._graph.nodes)
-        sight = _Sight(self._arrows, len(self._graph.nodes), self._graph.transactions, is_causal, self._budget)
+        visibility_graph = _VisibilityGraph(
+            self._arrows, len(self._graph.nodes), self._graph.transactions, is_causal, self._budget
+        )
         forced: dict[tuple[int, int], tuple[int, int, int]] = {}
         """Maps each forced pair (earlier writer, later writer) to the reader that forces the order, and the two write
         steps.
         """
-        for (reader, key, writer, end), other in sight.latest_writers(reads, writes):
+        for (reader, key, writer, end), other in visibility_graph.latest_writers(reads, writes):
             step, element = writes[key][other]
             if writer == _INITIAL or 0 <= end <= element:
                 cycle = without_helpers(
-                    [CycleEdge(reader, other, RW, step, 0), *sight.way(other, reader)], sight.transactions
+                    [CycleEdge(reader, other, RW, step, 0), *visibility_graph.way(other, reader)],
+                    visibility_graph.transactions,
                 )
                 return partial(IsolationProof(cycle=cycle).renumbered, self._graph.nodes)
             if end < 0 and writer != _OUTSIDE:
@@ -145,23 +148,28 @@ class Visibility:
         self._budget.reserve((len(forced) + len(self._arrows.source)) * _BYTES_PER_ROW)
         rows = np.array([(*pair, *reason) for pair, reason in forced.items()], np.int64).reshape(-1, 5)
         first, second, readers, missed_steps, steps = rows.T
-        arrows = join([self._arrows, make_arrows(first, second, WW, steps, np.arange(1, len(rows) + 1))])
-        if not has_cycle(arrows, len(self._graph.nodes), WITHOUT_RW, self._budget):
+        edges = join([self._arrows, make_arrows(first, second, WW, steps, np.arange(1, len(rows) + 1))])
+        if not has_cycle(edges, len(self._graph.nodes), WITHOUT_RW, self._budget):
             return None
-        return partial(self._prove_cycle, arrows, readers, missed_steps, is_causal)
+        return partial(self._prove_cycle, edges, readers, missed_steps, is_causal)
 
-    def _prove_cycle(self, arrows: Arrows, readers: Numbers, missed_steps: Numbers, is_causal: bool) -> IsolationProof:
+    def _prove_cycle(self, edges: Arrows, readers: Numbers, missed_steps: Numbers, is_causal: bool) -> IsolationProof:
         """Return a cycle, with the reason for each forced write order on it. `choice` numbers the forced orders from 1."""
-        cycle = self._graph.find_cycle(arrows, WITHOUT_RW)
-        sight = _Sight(self._arrows, len(self._graph.nodes), self._graph.transactions, is_causal, self._budget)
-        lemmas = []
-        for link in cycle:
-            if link.choice:
-                reader, step = int(readers[link.choice - 1]), int(missed_steps[link.choice - 1])
-                why = [CycleEdge(reader, link.source, RW, step, link.choice), *sight.way(link.source, reader)]
-                reversed_order = CycleEdge(link.target, link.source, WW, step, link.choice)
-                lemmas.append(Lemma(reversed_order, without_helpers(why, sight.transactions)))
-        return IsolationProof(cycle=cycle, lemmas=lemmas).renumbered(self._graph.nodes)
+        cycle = self._graph.find_cycle(edges, WITHOUT_RW)
+        visibility_graph = _VisibilityGraph(
+            self._arrows, len(self._graph.nodes), self._graph.transactions, is_causal, self._budget
+        )
+        excluded_orders = []
+        for edge in cycle:
+            if edge.choice:
+                reader, step = int(readers[edge.choice - 1]), int(missed_steps[edge.choice - 1])
+                reason = [
+                    CycleEdge(reader, edge.source, RW, step, edge.choice),
+                    *visibility_graph.way(edge.source, reader),
+                ]
+                reversed_order = CycleEdge(edge.target, edge.source, WW, step, edge.choice)
+                excluded_orders.append(Lemma(reversed_order, without_helpers(reason, visibility_graph.transactions)))
+        return IsolationProof(cycle=cycle, lemmas=excluded_orders).renumbered(self._graph.nodes)
 
     def _last_writes(self) -> _Writes:
         history, members = self._graph.history, self._graph.nodes[: self._graph.transactions]
@@ -195,23 +203,23 @@ class Visibility:
         return None
 
 
-class _Sight:
+class _VisibilityGraph:
     """Computes which transactions see which others, from an acyclic set of dependency edges."""
 
-    def __init__(self, arrows: Arrows, nodes: int, transactions: int, is_causal: bool, budget: Budget) -> None:
+    def __init__(self, edges: Arrows, nodes: int, transactions: int, is_causal: bool, budget: Budget) -> None:
         """Nodes with an index of `transactions` or higher are helper nodes. If `is_causal` is true, visibility is
         transitive.
         """
         self.transactions = transactions
         self._is_causal, self._budget = is_causal, budget
-        arrows = arrows.where(arrows.kind != WW)
-        budget.reserve((len(arrows.source) + nodes) * _BYTES_PER_ROW)
+        edges = edges.where(edges.kind != WW)
+        budget.reserve((len(edges.source) + nodes) * _BYTES_PER_ROW)
         self._before: list[list[CycleEdge]] = [[] for _ in range(nodes)]
         """The incoming edges of each node."""
         after: list[list[int]] = [[] for _ in range(nodes)]
-        for link in budget.checking(map(CycleEdge, *(column.tolist() for column in arrows))):
-            self._before[link.target].append(link)
-            after[link.source].append(link.target)
+        for edge in budget.checking(map(CycleEdge, *(column.tolist() for column in edges))):
+            self._before[edge.target].append(edge)
+            after[edge.source].append(edge.target)
         waiting = list(map(len, self._before))
         self._order = [node for node, count in enumerate(waiting) if not count]
         """All nodes in topological order."""
@@ -242,7 +250,7 @@ class _Sight:
         self, block: list[int], keys_by_writer: dict[int, list[int]], reads: list[_Read]
     ) -> Iterator[tuple[_Read, int]]:
         """Do the work of `latest_writers` for a block of writers, which are in topological order."""
-        bit_by_writer = {writer: 1 << place for place, writer in enumerate(block)}
+        bit_by_writer = {writer: 1 << index for index, writer in enumerate(block)}
         writers_by_key: dict[int, int] = {}
         for writer, bit in bit_by_writer.items():
             for key in keys_by_writer[writer]:
@@ -251,9 +259,9 @@ class _Sight:
         """For each node, a bit mask of the writers in this block that it sees transitively, including the node itself."""
         for node in self._budget.checking(self._order[self._order.index(block[0]) :]):
             seen = bit_by_writer.get(node, 0)
-            for link in self._before[node]:
-                if self._is_causal or link.kind != WR:
-                    seen |= past[link.source]
+            for edge in self._before[node]:
+                if self._is_causal or edge.kind != WR:
+                    seen |= past[edge.source]
             past[node] = seen
         last_reader, seen = NOWHERE, 0
         for read in self._budget.checking(reads):
@@ -262,8 +270,8 @@ class _Sight:
                 continue
             if reader != last_reader:
                 last_reader, seen = reader, past[reader] ^ bit_by_writer.get(reader, 0)
-                for link in () if self._is_causal else self._before[reader]:
-                    seen |= bit_by_writer.get(link.source, 0)
+                for edge in () if self._is_causal else self._before[reader]:
+                    seen |= bit_by_writer.get(edge.source, 0)
             others = seen & writers_by_key[key]
             if writer >= 0:
                 others ^= others & past[writer]
@@ -274,10 +282,10 @@ class _Sight:
 
     def way(self, first: int, last: int) -> list[CycleEdge]:
         """Return the path with the fewest transactions from the node `first` to the node `last`, which must see it."""
-        direct = next((link for link in self._before[last] if link.source == first), None)
+        direct = next((edge for edge in self._before[last] if edge.source == first), None)
         if direct is not None:
             return [direct]
-        came_by: dict[int, CycleEdge] = {}
+        next_edge: dict[int, CycleEdge] = {}
         distance, queue, done = {last: 0}, deque([last]), set()
         while queue:
             node = queue.popleft()
@@ -286,16 +294,16 @@ class _Sight:
             if node in done:
                 continue
             done.add(node)
-            for link in self._before[node]:
-                length = distance[node] + (link.source < self.transactions)
-                if (self._is_causal or link.kind != WR) and length < distance.get(link.source, length + 1):
-                    distance[link.source] = length
-                    came_by[link.source] = link
-                    if link.source < self.transactions:
-                        queue.append(link.source)
+            for edge in self._before[node]:
+                length = distance[node] + (edge.source < self.transactions)
+                if (self._is_causal or edge.kind != WR) and length < distance.get(edge.source, length + 1):
+                    distance[edge.source] = length
+                    next_edge[edge.source] = edge
+                    if edge.source < self.transactions:
+                        queue.append(edge.source)
                     else:
-                        queue.appendleft(link.source)
-        links = [came_by[first]]
-        while links[-1].target != last:
-            links.append(came_by[links[-1].target])
-        return links
+                        queue.appendleft(edge.source)
+        path = [next_edge[first]]
+        while path[-1].target != last:
+            path.append(next_edge[path[-1].target])
+        return path

@@ -72,20 +72,20 @@ class Witnesses:
         steps = self._steps_of(members)
         elements = np.sort(lists.element_of[steps[history.step_kind[steps] == APPEND]])
         last_elements = {int(lists.key[element]): element for element in elements[elements != NOWHERE].tolist()}
-        found = members | {self._list_reader(element) for element in last_elements.values()}
+        related = members | {self._list_reader(element) for element in last_elements.values()}
         is_reader = np.isin(registers.source, steps[history.step_kind[steps] == WRITE])
         reads, first = registers.reads[is_reader], np.unique(registers.source[is_reader], return_index=True)[1]
-        found |= self._transactions_of(reads[first])
+        related |= self._transactions_of(reads[first])
         numbered = {
             write: read
             for read, write in zip(reads.tolist(), registers.source[is_reader].tolist(), strict=True)
             if read in history.step_version and write not in history.step_version
         }
-        found |= self._transactions_of(np.array(list(numbered.values()), np.int64))
-        steps = self._steps_of(found)
+        related |= self._transactions_of(np.array(list(numbered.values()), np.int64))
+        steps = self._steps_of(related)
         list_reads = steps[lists.is_read[steps] & (history.step_value[steps] > 0)]
-        found |= self._transactions_of(lists.step[lists.end_of_reads(list_reads) - 1])
-        return found | self._transactions_of(registers.sources_of(steps[history.step_kind[steps] == READ_VALUE]))
+        related |= self._transactions_of(lists.step[lists.end_of_reads(list_reads) - 1])
+        return related | self._transactions_of(registers.sources_of(steps[history.step_kind[steps] == READ_VALUE]))
 
     def with_neighbors(self, members: set[int], radius: int) -> set[int]:
         """Return the members, and the `radius` transactions that were called before and after each of them."""
@@ -93,8 +93,8 @@ class Witnesses:
         order = np.argsort(history.called, kind="stable")
         order = order[history.outcome[order] != FAIL]
         is_near = np.zeros(len(order), np.bool_)
-        for place in np.flatnonzero(np.isin(order, list(members))).tolist():
-            is_near[max(0, place - radius) : place + radius + 1] = True
+        for index in np.flatnonzero(np.isin(order, list(members))).tolist():
+            is_near[max(0, index - radius) : index + radius + 1] = True
         return members | set(order[is_near].tolist())
 
     def other_writers(self, members: Iterable[int]) -> list[int]:

@@ -27,7 +27,7 @@ class Writers:
         """Raises `BadHistory` if a value was written twice to one key, or if a key is used both as a list and as a
         register.
         """
-        _refuse_mixed_keys(history)
+        _reject_mixed_keys(history)
         steps = np.flatnonzero((history.step_kind == APPEND) | (history.step_kind == WRITE))
         values = history.step_value[steps]
         self._values = np.unique(values)
@@ -42,21 +42,21 @@ class Writers:
             raise BadHistory(_written_twice(history, int(steps[twice[0] - 1]), int(steps[twice[0]])))
         self._codes, self._steps = codes[~is_repeated], steps[~is_repeated]
 
-    def _join(self, keys: Numbers, places: Numbers) -> Numbers:
-        return keys * (len(self._values) + 1) + places
+    def _join(self, keys: Numbers, indexes: Numbers) -> Numbers:
+        return keys * (len(self._values) + 1) + indexes
 
     def find(self, keys: Numbers, values: Numbers) -> Numbers:
         """Return the step that wrote each pair of a key and a value code, or `NOWHERE` if no step did."""
         if not len(self._codes):
             return np.full(len(keys), NOWHERE)
-        places = np.searchsorted(self._values, values)
-        is_written = self._values[np.minimum(places, len(self._values) - 1)] == values
-        wanted = self._join(keys, places)
-        found = np.minimum(np.searchsorted(self._codes, wanted), len(self._codes) - 1)
-        return np.where(is_written & (self._codes[found] == wanted), self._steps[found], NOWHERE)
+        indexes = np.searchsorted(self._values, values)
+        is_written = self._values[np.minimum(indexes, len(self._values) - 1)] == values
+        wanted = self._join(keys, indexes)
+        positions = np.minimum(np.searchsorted(self._codes, wanted), len(self._codes) - 1)
+        return np.where(is_written & (self._codes[positions] == wanted), self._steps[positions], NOWHERE)
 
 
-def _refuse_mixed_keys(history: TransactionHistory) -> None:
+def _reject_mixed_keys(history: TransactionHistory) -> None:
     """Raise `BadHistory` if a key is used both as a list and as a register. Also turns null reads of lists into empty
     lists.
     """
@@ -64,33 +64,33 @@ def _refuse_mixed_keys(history: TransactionHistory) -> None:
     mixed = np.flatnonzero(is_list & is_register)
     if mixed.size:
         key = int(mixed[0])
-        (one, other) = sorted(
+        (first, second) = sorted(
             int(np.flatnonzero((history.step_key == key) & np.isin(history.step_kind, kinds))[0])
             for kinds in ((APPEND, READ_LIST), (WRITE, READ_VALUE))
         )
         raise BadHistory(
-            f"{show(history.as_written(one))} ({_place(history, one)}) and {show(history.as_written(other))} "
-            f"({_place(history, other)}): a key is either a list, with append, or a register, with w"
+            f"{show(history.as_written(first))} ({_location(history, first)}) and {show(history.as_written(second))} "
+            f"({_location(history, second)}): a key is either a list, with append, or a register, with w"
         )
     is_empty = (history.step_kind == READ_NULL) & is_list[history.step_key]
     history.step_kind[is_empty] = READ_LIST
 
 
 def _keys_with(history: TransactionHistory, kinds: tuple[int, ...]) -> Flags:
-    found = np.zeros(len(history.key_names), np.bool_)
-    found[history.step_key[np.isin(history.step_kind, kinds)]] = True
-    return found
+    has_kind = np.zeros(len(history.key_names), np.bool_)
+    has_kind[history.step_key[np.isin(history.step_kind, kinds)]] = True
+    return has_kind
 
 
-def _written_twice(history: TransactionHistory, one: int, other: int) -> str:
-    first, second = sorted((one, other))
+def _written_twice(history: TransactionHistory, step: int, other_step: int) -> str:
+    first, second = sorted((step, other_step))
     _, key, value = history.as_written(first)
-    places = f"{_place(history, first)} and {_place(history, second)}"
+    places = f"{_location(history, first)} and {_location(history, second)}"
     return (
         f"{show(value)} is written to {show(key)} twice ({places}): write every value of a key only once, else nobody can tell "
         "whose it was"
     )
 
 
-def _place(history: TransactionHistory, step: int) -> str:
+def _location(history: TransactionHistory, step: int) -> str:
     return history.place(int(history.step_transaction[step]))
