@@ -73,7 +73,11 @@ def test_the_system_is_held_to_the_level_at_which_it_runs(
     ("description", "campaign", "demand"),
     [
         ("", "", snapshot("read-committed and no lost write, because neither the campaign nor the system's option")),
-        ("options: {isolation: repeatable read}", "", snapshot('"repeatable read", which is taken as read-committed')),
+        (
+            "options: {isolation: repeatable read}",
+            "",
+            snapshot('"repeatable read", which is treated as read-committed'),
+        ),
         (
             "options: {isolation: repeatable read}\nlevels: {repeatable read: snapshot-isolation}",
             "",
@@ -82,7 +86,7 @@ def test_the_system_is_held_to_the_level_at_which_it_runs(
         (
             "options: {isolation: serializable}",
             "checks: {options: {isolation: {level: repeatable-read}}}",
-            snapshot("because the campaign names that level; repeatable-read is taken as serializable"),
+            snapshot("because the campaign specifies that level; repeatable-read is treated as serializable"),
         ),
     ],
 )
@@ -153,7 +157,8 @@ def test_transactions_go_to_the_leader_if_somebody_knows_it(tmp_path: Path) -> N
             "",
             CLIENT,
             snapshot(
-                'campaign.yaml:2: ["pop", "x", null] is not a step of a transaction: write [r, x, null], [w, x, 1] or [append, x, 1]'
+                'campaign.yaml:2: ["pop", "x", null] is not a step of a transaction: write [r, x, null], [w, x, 1] '
+                "or [append, x, 1]"
             ),
         ),
         ("systems: mine.yaml", "levels: {serializable: best}", CLIENT, snapshot("unknown isolation level 'best'")),

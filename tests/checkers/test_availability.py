@@ -105,7 +105,7 @@ def test_a_service_that_never_recovers_is_told() -> None:
     )
     result = Availability().check(events, CheckOptions())
     assert result.statistics["recoveries"][0]["seconds"] is None
-    assert snapshot("after 1 of 1 healings none did") in wording(result.sentence)
+    assert snapshot("no operation succeeded after 1 of 1 faults were healed") in wording(result.sentence)
 
 
 def test_progress_during_a_fault_counts_successes_until_healing_begins() -> None:

@@ -45,7 +45,9 @@ def test_half_a_transfer_is_shown_with_that_transfer() -> None:
     (finding,) = result.findings
     assert [operation["process"] for operation in finding.operations] == [1, 2]
     assert finding.sentence == snapshot(
-        "p2 saw a total of 5 in a, b, not 0: it saw the 5 of p1's transfer in b, but not the -5 in a"
+        "A transaction saw only one half of a transfer.\n"
+        "p2 saw a total of 5 in a, b, but the total must be 0.\n"
+        "It saw the 5 of p1's transfer in b, but not the -5 in a."
     )
 
 
@@ -59,10 +61,10 @@ def test_a_wrong_total_that_no_transfer_explains_is_a_violation() -> None:
 
 def test_transfers_without_an_audit_prove_nothing() -> None:
     result = check(TRANSFER)
-    assert (result.verdict, result.sentence) == ("unknown", snapshot("nobody looked at all accounts"))
+    assert (result.verdict, result.sentence) == ("unknown", snapshot("no transaction read all accounts"))
 
 
 def test_an_account_that_is_not_a_number_gives_no_verdict() -> None:
     result = check(audit("five", None))
     assert result.verdict == "unknown"
-    assert wording(result.sentence).startswith(snapshot("an account is a number or a list of numbers"))
+    assert wording(result.sentence).startswith(snapshot("an account must be a number or a list of numbers:"))

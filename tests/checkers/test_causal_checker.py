@@ -98,8 +98,12 @@ def test_a_finding_tells_the_chain_of_causes() -> None:
     finding = next(one for one in result.findings if one.key == "x")
     assert finding.sentence == (
         snapshot(
-            "p1 wrote 1 to x; p2 read 1 in x and then wrote 2 to y; p3 read 2 in y, and so knew of 1 when it found nothing in x "
-            "at 0.016 s"
+            "A read missed a write that causally precedes it.\n"
+            "p1 wrote 1 to x.\n"
+            "p2 read 1 in x and then wrote 2 to y.\n"
+            "p3 read 2 in y.\n"
+            "p3 then found nothing in x at 0.016 s.\n"
+            "The write of 1 to x was in the causal past of that read."
         )
     )
     assert [(one["process"], one["f"]) for one in finding.operations] == [

@@ -77,12 +77,12 @@ def test_the_example_of_the_manual_does_what_it_says(capsys: pytest.CaptureFixtu
 def test_an_empty_history_is_valid_with_a_warning(tmp_path: Path) -> None:
     result = check([], "queue")
     assert result.verdict == "valid"
-    assert snapshot("nothing to judge") in wording(result.statistics["warning"])
+    assert snapshot("nothing to check") in wording(result.statistics["warning"])
     (tmp_path / "empty.edn").write_text("; nothing\n")
     told = rashomon("check", tmp_path / "empty.edn")
     assert (told.exit_code, told.stdout.split()[0]) == (2, "unknown")
     assert "warning" in told.stderr
-    assert snapshot("empty.edn holds no operation") in wording(told.stderr)
+    assert snapshot("empty.edn contains no successful operation") in wording(told.stderr)
 
 
 def test_a_result_is_true_only_if_something_was_judged_and_is_valid() -> None:
@@ -175,21 +175,21 @@ def test_the_model_is_found_by_the_functions(model: str, good: list[Any], bad: l
 @pytest.mark.parametrize(
     ("history", "model", "said"),
     [
-        (operations(("add", 1, None)), "auto", snapshot("functions add are those of the models counter and set")),
+        (operations(("add", 1, None)), "auto", snapshot("the operations add match the models counter and set:")),
         (
             operations(("barter", 1, None)),
             "auto",
-            snapshot("event 0 of the history: no model knows the function barter"),
+            snapshot("event 0 of the history: no built-in model supports the operation barter"),
         ),
         (
             operations(("enqueue", 1, None), ("push", 1, None)),
             "auto",
-            snapshot("no model knows all the functions enqueue, push"),
+            snapshot("no built-in model supports all of the operations enqueue, push"),
         ),
         (
             [*FRESH, {"f": "barter", "call": 60, "return": 70}],
             "auto",
-            snapshot("event 6 of the history: no model knows"),
+            snapshot("event 6 of the history: no built-in model"),
         ),
         (
             FRESH,
@@ -208,8 +208,8 @@ def test_the_model_is_found_by_the_functions(model: str, good: list[Any], bad: l
         (FRESH, "tests.support.models:ExitsWhenMade", snapshot(r"can't be made without arguments \(SystemExit: 5\)")),
         (FRESH, models.Demanding, snapshot("the model Demanding can't be made without arguments")),
         (FRESH, dict, snapshot("dict is not a model: derive the class")),
-        (FRESH, 5, snapshot("a model is a name, an object or its class, not 5")),
-        (None, "register", snapshot("a history is the path of a file, or a list of operations or events, not None")),
+        (FRESH, 5, snapshot("the model must be a name, a model class or a model object, not 5")),
+        (None, "register", snapshot("history must be a path or a list of operations or events, not None")),
         (5, "register", snapshot("a list of operations or events, not 5")),
         ([{"f": "read", "result": 1}], "register", snapshot("operation 0 of the history: it has no `call`")),
         ([*FRESH, {"f": "read", "return": 90}], "register", snapshot("operation 3 of the history: it has no `call`")),
@@ -322,7 +322,7 @@ def test_a_check_is_called_off_while_it_reads(tmp_path: Path) -> None:
 
     result = check(tmp_path / "writes.csv", "register", progress=look_on)
     assert (result.verdict, [one.phase for one in told]) == ("unknown", ["reading"])
-    assert snapshot("called off while") in wording(result.sentence)
+    assert snapshot("was canceled while") in wording(result.sentence)
 
 
 @pytest.mark.slow
@@ -515,7 +515,7 @@ def test_a_dash_is_standard_input(tmp_path: Path) -> None:
 def test_dev_null_is_an_empty_history() -> None:
     told = rashomon("check", "/dev/null")
     assert told.exit_code == 2
-    assert snapshot("/dev/null holds no operation that was answered") in wording(told.stderr)
+    assert snapshot("/dev/null contains no successful operation") in wording(told.stderr)
 
 
 def test_a_check_is_called_off_while_nothing_comes_through_the_pipe() -> None:
@@ -533,9 +533,9 @@ def test_a_function_that_no_model_knows_is_told_with_its_line(tmp_path: Path) ->
     table.write_text("f,value,result,call,return\nwrite,5,,0,1\nflub,,4,2,3\nflub,,4,4,5\n")
     told = rashomon("check", table)
     assert told.exit_code == 3
-    assert snapshot("operations.csv:3: no model knows the function flub (register: read, write, cas; ") in wording(
-        told.stderr
-    )
+    assert snapshot(
+        "operations.csv:3: no built-in model supports the operation flub (register: read, write, cas; "
+    ) in wording(told.stderr)
 
 
 def test_models_are_listed() -> None:
@@ -714,11 +714,11 @@ def test_reads_of_nil_are_reads_of_null_unless_they_are_said_to_be_unknown(tmp_p
     assert rashomon("check", log).exit_code == 0
     told = rashomon("check", log, "--initial", "0")
     assert told.exit_code == 1
-    assert snapshot("nil in 2 reads is taken for null") in wording(told.stderr)
+    assert snapshot("nil in 2 reads was interpreted as null:") in wording(told.stderr)
     assert "--nil-is-unknown" in told.stderr
     told = rashomon("check", log, "--initial", "0", "--nil-is-unknown")
     assert told.exit_code == 2  # no other operation is left
-    assert snapshot("2 reads of nil left out") in wording(" ".join(told.stdout.split()))
+    assert snapshot("2 reads of nil ignored") in wording(" ".join(told.stdout.split()))
     log.write_text(log.read_text() + "".join(ETCD.format(0, kind, "read", "7") for kind in ("invoke", "ok")))
     told = rashomon("check", log, "--initial", "0", "--nil-is-unknown")
     assert (told.exit_code, told.stderr) == (1, "")

@@ -115,7 +115,8 @@ def test_an_allowed_anomaly_is_printed_once(is_also_a_finding: bool) -> None:
     out = Console(width=500)
     with out.capture() as capture:
         _print_result(out, result, explain=False)
-    verdict, allowed, *operations = capture.get().splitlines()
+    verdict, allowed, first_edge, second_edge, *operations = capture.get().splitlines()
     assert verdict == snapshot("valid (isolation): it fits")
-    assert wording(allowed).startswith(snapshot("  allowed: write skew: T1"))
+    assert wording(allowed).startswith(snapshot("  allowed: write skew: Transactions missed"))
+    assert first_edge.strip().startswith("T1") and second_edge.strip().startswith("But T2")
     assert len(operations) == 2

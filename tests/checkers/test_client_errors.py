@@ -313,7 +313,7 @@ CALM = [*operation("read", "new"), *WRITTEN]
         ),
         (
             [*WRITTEN, *operation("read", "new", "RuntimeError: status 404")],
-            snapshot("`read` always fails for a key to which nothing"),
+            snapshot("`read` always fails for a key that has not been written"),
         ),
         (
             [*WRITTEN, *operation("read", "new", "RuntimeError: status 404", "fail")],
@@ -365,13 +365,13 @@ N1_CUT, N2_KILLED = cut("n1", 1, 10, 20), cut("n2", 2, 10, 20, "kill")
             N1_CUT,
             asked("n1", 11, 19),
             "valid",
-            "at least 1 operations meant for n1 succeeded while it could not be reached: ",
+            "at least 1 operations meant for n1 succeeded while that replica was unreachable. ",
         ),
         (
             N2_KILLED,
             asked("n2", 11, 19),
             "valid",
-            "at least 1 operations meant for n2 succeeded while it could not be reached: ",
+            "at least 1 operations meant for n2 succeeded while that replica was unreachable. ",
         ),
         (N2_KILLED, asked("n1", 11, 19), "valid", None),
         (N2_KILLED[:2], asked("n2", 11, 19), "valid", None),
@@ -385,7 +385,7 @@ def test_who_answers_while_no_replica_can_be_reached_is_the_client(
     history = [{"time": 0, **event} for event in CALM] + sorted([*faults, *read], key=lambda event: event["time"])
     result = ClientErrors().check([*history, progress], CheckOptions())
     assert result.verdict == verdict, result.sentence
-    assert verdict == "valid" or "the client answers by itself" in result.sentence
+    assert verdict == "valid" or "the client produces results itself" in result.sentence
     assert str(*result.statistics.get("note", [None])).startswith(str(note))
 
 
@@ -393,7 +393,7 @@ def test_who_answers_while_no_replica_can_be_reached_is_the_client(
     ("n1", "n2", "ignored"),
     [
         (400, 400, None),
-        (800, 0, "at least 400 operations meant for n2 succeeded without a request there: "),
+        (800, 0, "at least 400 operations meant for n2 succeeded without a request to that replica. "),
         (200, 200, None),
     ],
     ids=["both", "always n1", "two in a packet"],
@@ -409,12 +409,16 @@ def test_operations_without_a_request_to_their_replica_are_noted(n1: int, n2: in
 @pytest.mark.parametrize(
     ("n2", "replicas", "noted"),
     [
-        (400, ["n1"], snapshot("read operations meant for n2 were sent to n1, so nobody sees if n2 lacks a value. ")),
-        (0, ["n1"], snapshot("at least 400 operations meant for n2 succeeded without a request there: ")),
+        (
+            400,
+            ["n1"],
+            snapshot("read operations meant for n2 were sent to n1, which hides values that are missing on n2. "),
+        ),
+        (0, ["n1"], snapshot("at least 400 operations meant for n2 succeeded without a request to that replica. ")),
         (
             0,
             ["n1", "n3"],
-            snapshot("read operations meant for n2 were sent to n1, n3, so nobody sees if n2 lacks a value. "),
+            snapshot("read operations meant for n2 were sent to n1, n3, which hides values that are missing on n2. "),
         ),
     ],
     ids=["only reads", "all operations", "several"],
@@ -436,15 +440,15 @@ def test_a_client_that_does_not_keep_its_timeout_is_noted(given_up: int, ended: 
             invoke, end = operation("read", "x", error)
             history += [{**invoke, "time": 0}, {**end, "time": seconds * 10**9}]
     result = ClientErrors().check(history, CheckOptions())
-    assert [note.split(":")[0] for note in result.statistics.get("note", [])] == (
-        [f"{given_up} operations went on long after `timeout`, until they were given up"] if noted else []
+    assert [note.split(".")[0] for note in result.statistics.get("note", [])] == (
+        [f"{given_up} operations ran long past `timeout` and were abandoned"] if noted else []
     )
 
 
 @pytest.mark.parametrize(
     ("model", "results", "doubt"),
     [
-        ("register", (None, False, "OK"), "1 operations that returned False count as done all the same (write): "),
+        ("register", (None, False, "OK"), "1 operations returned False but still count as successful (write). "),
         ("register", (False, False), None),
         ("write-once", (True, False), None),
     ],
@@ -463,10 +467,10 @@ def test_a_write_that_returns_false_may_not_be_done_so_it_accuses_nobody(
 def test_every_violation_has_a_question_about_the_client() -> None:
     known = {*ANOMALIES, "no progress", "replica crashed"}
     assert {anomaly for question in _QUESTIONS for anomaly in question.anomalies.split(", ")} <= known
-    assert snapshot("though it was refused") in wording(
+    assert snapshot("when the system rejected it") in wording(
         question_of_client(as_finding({"anomaly": "lost write", "operations": [{"f": "cas"}]}))
     )
-    assert snapshot("(its status, its error fields)") in wording(
+    assert snapshot("its status and its error fields?") in wording(
         question_of_client(as_finding({"anomaly": "lost write", "operations": []}))
     )
     assert wording(question_of_client(as_finding({"anomaly": "of another checker"}))).startswith(
@@ -484,18 +488,21 @@ def done(f: str, value: Any, result: Any, call: int) -> dict[str, Any]:
     [
         (
             [done("write", 5, None, 1), done("read", None, None, 3)],
-            "can an error answer read as null? If not: does a write",
+            "can the client mistake an error response for null? If not: does a write",
         ),
-        ([done("add", 5, None, 1), done("read", None, 0, 3)], "can an error answer read as 0? If not: does a write"),
+        (
+            [done("add", 5, None, 1), done("read", None, 0, 3)],
+            "can the client mistake an error response for 0? If not: does a write",
+        ),
         ([done("write", 5, None, 1), done("read", None, 4, 3)], "does a write"),
         ([done("read", None, None, 1), done("write", 5, None, 3), done("read", None, 4, 5)], "does a write"),
         (
             [done("cas", [4, 5], True, 1), done("read", None, None, 3)],
-            "can an error answer read as null? If not: does a write",
+            "can the client mistake an error response for null? If not: does a write",
         ),
         (
             [done("cas", [None, 5], True, 1), done("read", None, None, 3)],
-            "can an error answer read as null? If not: does `cas`",
+            "can the client mistake an error response for null? If not: does `cas`",
         ),
         ([done("cas", [4, 5], True, 1), done("read", None, 4, 3)], "does `cas` return True"),
         ([done("cas", [4, 5], False, 1), done("read", None, 4, 3)], "does a write"),
@@ -506,33 +513,33 @@ def test_who_reads_nothing_is_first_asked_about_error_answers(operations: Sequen
     assert asked.replace(_REMOVED, "").startswith(question)
     assert (_REMOVED in asked) == question.startswith("can")
     passed = question_of_client(as_finding({"anomaly": "stale read", "operations": operations}), has_passed=True)
-    assert passed.startswith("can an error answer read as") == question.startswith("can")
+    assert passed.startswith("can the client mistake an error response for") == question.startswith("can")
     assert _REMOVED not in passed, "the check would have shown it"
     assert wording(passed).endswith(
-        snapshot("does a read ask for the newest value, or may it be old by the system's own manual?")
+        snapshot("does a read request the latest value, or does the system's documentation allow it to be stale?")
     )
 
 
 def test_what_the_check_of_a_client_has_excluded_is_not_asked_again() -> None:
     lost, stale, twice = ({"anomaly": anomaly} for anomaly in ("lost write", "stale read", "appended twice"))
-    assert snapshot("a redirect, a referral or an error field") in wording(
+    assert snapshot("with a redirect or an error field?") in wording(
         question_of_client(as_finding(lost), has_passed=True)
     )
     assert "transaction" in question_of_client(as_finding(stale))
     for how in ({"has_passed": True}, {"is_http": True}):
         assert wording(question_of_client(as_finding(stale), **how)).startswith(
-            snapshot("does a read ask for the newest value")
+            snapshot("does a read request the latest value,")
         )
-    assert snapshot("after an error answer of a follower") in wording(
+    assert snapshot("after an error response from a follower?") in wording(
         question_of_client(as_finding(twice), has_passed=True)
     ), "a single one is none"
     assert not question_of_client(as_finding(twice), is_http=True), "Rashomon sends nothing twice"
-    assert snapshot("never for an error answer") in wording(
+    assert snapshot("never for an error response") in wording(
         question_of_client(as_finding({"anomaly": "cas refused wrongly"}), has_passed=True)
     )
     assert "a status below 300" in question_of_client(as_finding(lost), has_passed=True, is_http=True)
     assert wording(question_of_client(as_finding(stale), followers=["n2", "n3"])).startswith(
-        snapshot("n2 and n3 acknowledged all that is lost")
+        snapshot("all lost writes were acknowledged by n2 and n3, not")
     )
 
 
@@ -678,7 +685,7 @@ DOUBT = {
             ["mine"],
             snapshot("a read of a counter returns. For a set, write `workloads: set` into a campaign"),
         ),
-        (found("linearizable", type="ok"), 0, ["mine"], snapshot("look at the client first")),
+        (found("linearizable", type="ok"), 0, ["mine"], snapshot("check the client first")),
         (
             found("linearizable", type="fail", error="Late: 504"),
             0,
@@ -835,7 +842,7 @@ def test_a_violation_ends_with_a_question_about_the_users_own_client(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], system: str, asks: bool
 ) -> None:
     result = {**found("linearizable", "stale read", type="ok"), "system": {"name": system}}
-    question = "look at the client: does a read ask the replica anew each time"
+    question = "If the client is untested, rule it out: does every read request the latest value from the replica"
     (tmp_path / "results.json").write_text(json.dumps(result), "utf-8")
     path, summary = make_report(tmp_path)
     assert (question in path.read_text("utf-8")) == asks
@@ -949,6 +956,6 @@ def test_the_summary_of_a_violation_says_which_level_was_demanded(
     capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
     result = found("isolation", "write skew")
-    result["checks"][0]["statistics"]["demand"] = "demanded: serializable, because the campaign says so"
+    result["checks"][0]["statistics"]["demand"] = "required: serializable, because the campaign says so"
     print_verdict(console(), parse_results(tmp_path, result))
-    assert snapshot("demanded: serializable, because the campaign says so") in wording(capsys.readouterr().out)
+    assert snapshot("required: serializable, because the campaign says so") in wording(capsys.readouterr().out)

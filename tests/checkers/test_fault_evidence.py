@@ -57,7 +57,9 @@ def test_one_verified_is_enough() -> None:
 def test_none_verified_is_unknown_and_says_why() -> None:
     result = check(*injected(1, effective=False), *injected(2, effective=None))
     assert result.verdict == "unknown"
-    assert result.sentence == snapshot("no fault took effect: none of the 2 injected is verified (kill 1: detail 1)")
+    assert result.sentence == snapshot(
+        "no fault took effect: none of the 2 injections could be verified (kill 1: detail 1)"
+    )
 
 
 def test_roles_and_kinds_are_counted() -> None:

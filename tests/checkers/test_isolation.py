@@ -77,8 +77,9 @@ def test_a_stale_read_breaks_only_the_order_of_time() -> None:
     assert finding.anomaly == "stale read"
     assert finding.sentence == (
         snapshot(
-            "T1 (event 4) must come before T2 (event 2), because T1 read x without the 1 that T2 wrote there; but T2 must come "
-            "before T1, because T2 had returned when T1 was called"
+            "A transaction missed a write that precedes it.\n"
+            "T1 (event 4) must come before T2 (event 2), because T1 read x without the 1 that T2 appended.\n"
+            "But T2 must come before T1, because T2 returned before T1 was called."
         )
     )
 
@@ -89,15 +90,19 @@ def test_a_stale_read_breaks_only_the_order_of_time() -> None:
         (
             "+x1 | x=",
             snapshot(
-                "T1 (event 4) must come before T2 (event 2), because T1 read x without the 1 that T2 wrote there, and nobody ever "
-                "read that; but T2 must come before T1, because T2 had returned when T1 was called"
+                "An acknowledged append was missing from every read.\n"
+                "T1 (event 4) must come before T2 (event 2), because T1 read x without the 1 that T2 appended, "
+                "which was never read.\n"
+                "But T2 must come before T1, because T2 returned before T1 was called."
             ),
         ),
         (
             "+x1 | +x2 | x=2",
             snapshot(
-                "T1 (event 6) must come before T2 (event 2), because T1 read x without the 1 that T2 wrote there, and nobody ever "
-                "read that; but T2 must come before T1, because T2 had returned when T1 was called"
+                "An acknowledged append was missing from every read.\n"
+                "T1 (event 6) must come before T2 (event 2), because T1 read x without the 1 that T2 appended, "
+                "which was never read.\n"
+                "But T2 must come before T1, because T2 returned before T1 was called."
             ),
         ),
     ],
@@ -112,10 +117,12 @@ def test_an_order_that_nobody_saw_gets_its_reason() -> None:
     (finding,) = check(events("x:1 y:1 | x:2 y:2 | x~1 y~2")).findings
     assert finding.sentence == (
         snapshot(
-            "T1 (event 4) wrote y before T2 (event 5) did, because T3 (event 6) read the 1 that T1 wrote to x and T3 still read 2 "
-            "in y. T2 wrote x before T1 did, because T3 read the 2 that T2 wrote to y and T3 still read 1 in x. So T1 must come "
-            "before T2, because T2 wrote 2 to y after the 1 of T1; but T2 must come before T1, because T1 wrote 1 to x after the 2 "
-            "of T2"
+            "A transaction read an inconsistent snapshot.\n"
+            "T1 (event 4) wrote y before T2 (event 5) did, because T3 (event 6) read the 1 that T1 wrote to x and "
+            "T3 still read 2 in y.\n"
+            "T2 wrote x before T1 did, because T3 read the 2 that T2 wrote to y and T3 still read 1 in x.\n"
+            "T1 must come before T2, because T2 wrote 2 to y after T1 wrote 1.\n"
+            "But T2 must come before T1, because T1 wrote 1 to x after T2 wrote 2."
         )
     )
     assert len(finding.operations) == 3
@@ -146,14 +153,15 @@ def test_a_limit_ends_with_2(tmp_path: Path) -> None:
 def test_the_well_known_level_comes_first_and_the_demand_is_named() -> None:
     assert check(events(SKEW)).sentence == (
         snapshot(
-            "snapshot isolation, not serializable: all 2 transactions fit strong-snapshot-isolation (PostgreSQL's REPEATABLE READ, "
-            "Oracle's SERIALIZABLE); demanded: read-committed and no lost write, because no level was named"
+            "snapshot isolation, not serializable: all 2 transactions satisfy strong-snapshot-isolation "
+            "(PostgreSQL's REPEATABLE READ, Oracle's SERIALIZABLE); required: read-committed and no lost write, "
+            "because no level was specified"
         )
     )
     assert wording(check(events("+x1 | x= | x=1", overlapping=False)).sentence).startswith(
         snapshot(
-            "serializable, not strict serializable: all 3 transactions fit strong-session-serializable and strong-read-committed, "
-            "not strong-read-atomic; "
+            "serializable, not strict serializable: all 3 transactions satisfy strong-session-serializable and "
+            "strong-read-committed, not strong-read-atomic;"
         )
     )
 
@@ -168,9 +176,14 @@ def test_other_names_of_a_level_follow_that_level() -> None:
 @pytest.mark.parametrize(
     ("name", "text", "verdict", "interpretation"),
     [
-        ("repeatable-read", SKEW, "violation", snapshot("repeatable-read is taken as serializable")),
-        ("repeatable-read", "+x1 | x=1", "valid", snapshot("repeatable-read is taken as serializable")),
-        ("strong-serializable", "+x1 | x=1", "valid", snapshot("strong-serializable is taken as strict-serializable")),
+        ("repeatable-read", SKEW, "violation", snapshot("repeatable-read is treated as serializable")),
+        ("repeatable-read", "+x1 | x=1", "valid", snapshot("repeatable-read is treated as serializable")),
+        (
+            "strong-serializable",
+            "+x1 | x=1",
+            "valid",
+            snapshot("strong-serializable is treated as strict-serializable"),
+        ),
         ("monotonic-atomic-view", SKEW, "valid", snapshot("it holds if read-atomic does")),
         ("monotonic-atomic-view", "x= y=1 | +x1 +y1", "unknown", snapshot("is not checked directly")),
         ("monotonic-atomic-view", "! +x1 | x=1", "violation", snapshot("is violated if read-committed is")),
@@ -180,7 +193,7 @@ def test_other_names_of_a_level_follow_that_level() -> None:
 def test_the_output_says_how_the_name_of_a_level_was_taken(name, text, verdict, interpretation) -> None:
     result = check(events(text), name)
     assert result.verdict == verdict
-    assert f"demanded: {name}, because" in result.sentence
+    assert f"required: {name}, because" in result.sentence
     assert interpretation in wording(result.sentence)
     assert name in rashomon("list", "models").stdout or name == "strong-serializable"
 
@@ -199,7 +212,7 @@ def test_too_many_choices_are_undecided_and_the_remedy_is_named(monkeypatch: pyt
     assert result.verdict == "valid", "only read committed was demanded"
     assert result.statistics["strongest"] == ["strong-causal"]
     assert snapshot(
-        "parallel-snapshot-isolation undecided, since too many writes have no known order: read a key before"
+        "parallel-snapshot-isolation undecided, since too many writes have no known order: make transactions read a key before"
     ) in wording(result.sentence)
     assert check(events("x:1 | x:2 | x:3 | x~2"), "serializable").verdict == "unknown"
 
@@ -209,7 +222,7 @@ def test_registers_may_hold_a_value_at_first() -> None:
     assert "`rashomon check --initial 0`" in check(history).findings[0].sentence
     assert check(history, initial=0).statistics["strongest"] == ["strict-serializable"]
     with pytest.raises(
-        BadInput, check=message_matches(snapshot(r'0 is written to "x" \(event 3\), which holds it at first'))
+        BadInput, check=message_matches(snapshot('0 is written to "x" \\(event 3\\), but is also its initial value'))
     ):
         check(events("x~0 x:0 | x~0"), initial=0)
 

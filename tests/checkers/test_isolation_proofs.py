@@ -43,7 +43,7 @@ def test_a_proof_shows_the_transactions_that_fix_an_order(text: str, model: str,
 
 def test_a_witness_is_introduced_with_what_it_did() -> None:
     finding = only_finding(events("+x1 +x2 | x=2,1"), "read-committed")
-    assert wording(finding.sentence).endswith(snapshot(". This also depends on T2 (event 4), which read [2, 1] in x"))
+    assert wording(finding.sentence).endswith(snapshot("This also depends on T2 (event 4), which read [2, 1] in x."))
 
 
 def test_a_few_unneeded_writers_are_shown_but_not_many() -> None:
@@ -95,7 +95,11 @@ def test_a_cycle_that_assumes_an_order_of_writes_says_so(monkeypatch: pytest.Mon
     monkeypatch.setattr(search, "_MAX_NODES_TO_SETTLE", -1)
     finding = only_finding(events("x:1 y:1 | x:2 y:2 | x~1 y~2"), "serializable")
     assert wording(finding.sentence).startswith(
-        snapshot("Every order of the writes leads to a cycle. In one order, T1")
+        snapshot(
+            "Every possible order of the writes leads to a dependency cycle.\n"
+            "The following cycle results from one of these orders.\n"
+            "T1"
+        )
     )
     assert processes(finding) == [0, 1, 2]
 

@@ -162,7 +162,7 @@ def test_a_check_can_be_called_off() -> None:
 
     result = check(hard_history(), Limits(cancelled=cancelled))
     assert result.verdict == "unknown"
-    assert "called off" in result.sentence
+    assert "was canceled" in result.sentence
     assert looks == 4
 
 

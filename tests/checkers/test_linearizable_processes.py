@@ -249,7 +249,7 @@ def test_progress_is_told_and_may_call_off() -> None:
         PairedOperations(hard_history()), MODELS["register"](), Limits(30, progress=look_on)
     )
     assert result.verdict == "unknown"
-    assert "called off" in result.sentence
+    assert "was canceled" in result.sentence
     assert [(one.phase, one.keys, one.keys_done, one.operations) for one in told] == [("judging", 1, 0, 61)] * 3
     assert 0 < told[0].configurations < told[2].configurations
 
@@ -264,7 +264,7 @@ def test_progress_of_other_processes_is_told() -> None:
     history = [{**one, "call": 0} for one in bids(*range(40))]
     result = check(history, models.Slow(), progress=look_on)
     assert result.verdict == "unknown"
-    assert "called off" in result.sentence
+    assert "was canceled" in result.sentence
     assert told[-1].configurations > 0
 
 
@@ -350,7 +350,7 @@ def test_ctrl_c_tells_what_was_decided(tmp_path: Path) -> None:
         finally:
             process.kill()
     assert process.returncode in (1, 2), told  # key a may have had its turn, or not
-    assert snapshot("the check was called off") in wording(" ".join(told.split()))
+    assert snapshot("the check was canceled") in wording(" ".join(told.split()))
 
 
 @pytest.mark.slow

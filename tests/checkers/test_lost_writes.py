@@ -97,7 +97,7 @@ def test_a_value_that_was_read_before_a_write_cannot_have_replaced_it(tmp_path, 
     (tmp_path / "history.csv").write_text("".join(f"{row}\n" for row in ("client,transaction", *rows)))
     (finding,) = check(tmp_path / "history.csv").findings
     assert (finding.anomaly, len(finding.operations)) == ("lost write", len(rows))
-    assert snapshot("had read before that write") in wording(finding.sentence)
+    assert snapshot("had read it, before the write") in wording(finding.sentence)
 
 
 @pytest.mark.parametrize("kind", ["jsonl", "edn"])
@@ -108,7 +108,7 @@ def test_the_missing_end_of_a_truncated_file_may_have_found_the_write(tmp_path, 
     file.write_text(file.read_text()[:-5])
     result = check(file)
     assert result.verdict == "unknown"
-    assert snapshot("may have been cut") in wording(result.sentence)
+    assert snapshot("may be truncated,") in wording(result.sentence)
 
 
 def random_history(rng):

@@ -176,7 +176,11 @@ def test_a_finding_has_only_what_proves_it(monkeypatch: pytest.MonkeyPatch) -> N
     (finding,) = judge(rows_of(f"{noise}, 1 w x a, 2 w y b, 1 r y -, 2 r x -, {noise.replace('v', 'u')}")).findings
     assert finding.minimal and len(finding.operations) == 4
     assert wording(finding.sentence).startswith(
-        snapshot('p1 wrote "a" in x, then read null in y; p2 wrote "b" in y, then read null in x: ')
+        snapshot(
+            "No order of the operations gives these results and preserves each process's order.\n"
+            'p1 wrote "a" in x, then read null in y.\n'
+            'p2 wrote "b" in y, then read null in x.'
+        )
     )
 
 
@@ -212,7 +216,7 @@ def test_beyond_its_limits_the_verdict_is_unknown(monkeypatch: pytest.MonkeyPatc
 def test_a_finding_says_if_a_limit_was_reached(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sequential, "MAX_STEPS", judge(rows_of(CAUSED)).statistics["steps"])
     (finding,) = judge(rows_of(CAUSED)).findings
-    assert not finding.minimal and snapshot("a limit was reached") in wording(finding.sentence)
+    assert not finding.minimal and snapshot("The checker reached a limit") in wording(finding.sentence)
 
 
 @pytest.mark.parametrize(
@@ -226,7 +230,7 @@ def test_causality_is_not_claimed_where_it_is_not_judged(history: str, initial: 
 def test_bad_input_is_refused(tmp_path: Path) -> None:
     with pytest.raises(BadInput, check=message_contains(snapshot("did you mean 'sequential'"))):
         check(rows_of(CAUSED), consistency="sequentail")
-    with pytest.raises(BadInput, check=message_contains(snapshot("for single operations"))):
+    with pytest.raises(BadInput, check=message_contains(snapshot("--consistency does not apply to transactions"))):
         check(rows_of(CAUSED), "serializable", consistency="causal")
     done = CliRunner().invoke(main, ["check", str(tmp_path), "--consistency", "causal", "--linearization"])
     assert done.exit_code == 3 and "leave out --linearization" in done.output

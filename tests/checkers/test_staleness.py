@@ -119,9 +119,11 @@ def test_stale_reads_are_measured_and_not_accused_but_beyond_a_limit() -> None:
     beyond = check(*story, limit_ms=69)
     assert beyond.verdict == "violation" and [one.anomaly for one in beyond.findings] == ["stale read"]
     assert [one["value"] for one in beyond.findings[0].operations] == [1, 2, None]
-    assert snapshot("overwritten by 0.030 s, when p1 had written 2: that is 70.0 ms") in wording(
-        beyond.findings[0].sentence
-    )
+    assert snapshot(
+        "1 had been overwritten by 0.030 s, when p1 had written 2.\n"
+        "p2 called a read at 0.100 s, which returned 1.\n"
+        "The value had been out of date for at least 70.0 ms."
+    ) in wording(beyond.findings[0].sentence)
 
 
 @pytest.mark.parametrize(

@@ -251,7 +251,7 @@ CONNECTING = """
     ("client", "code", "words"),
     [
         (f"ATTEMPTS = 1\n{CLIENT}", 0, snapshot("valid, as expected")),
-        (f"ATTEMPTS = 5\n{CLIENT}", 1, snapshot("look at the client first")),
+        (f"ATTEMPTS = 5\n{CLIENT}", 1, snapshot("check the client first")),
         (
             f"ATTEMPTS = 1\n{CLIENT}{HASTY.format(not_done='()')}",
             1,
@@ -262,13 +262,13 @@ CONNECTING = """
             1,
             snapshot("nothing happened after `TimeoutError: timed out`"),
         ),
-        (f"ATTEMPTS = 1\n{CLIENT}{CACHING}", 1, snapshot("the client answers by itself")),
-        (f"ATTEMPTS = 1\n{CLIENT}{KEEPING}", 1, snapshot("and use none again after an error")),
+        (f"ATTEMPTS = 1\n{CLIENT}{CACHING}", 1, snapshot("the client produces results itself")),
+        (f"ATTEMPTS = 1\n{CLIENT}{KEEPING}", 1, snapshot("and do not reuse a connection after an error")),
         (f"ATTEMPTS = 1\n{CLIENT}{CONNECTING.format(host='host', timeout='timeout / 100')}", 1, "`timeout` is 1 s"),
         (
             f"ATTEMPTS = 1\n{CLIENT}{CONNECTING.format(host='host', timeout='timeout * 1000')}",
             0,
-            snapshot("operations went on long after `timeout`, until they were given up"),
+            snapshot("operations ran long past `timeout` and were abandoned"),
         ),
     ],
     ids=["right", "sends again", "no missing key", "timeout", "cache", "torn connections", "too hasty", "too patient"],
@@ -319,7 +319,7 @@ def test_a_client_that_ignores_its_host_is_noted(trial: Trial) -> None:
     results = results_of(trial, dictionary(3, "none"))
     assert results["verdict"] == "valid", "all clients use one replica"
     (note,) = notes_on_client(parse_results(Path(), results))
-    assert snapshot("operations meant for n2, n3 succeeded without a request there") in wording(note)
+    assert snapshot("operations meant for n2, n3 succeeded without a request to that replica") in wording(note)
 
 
 ASKING_ALL = """
@@ -341,7 +341,7 @@ def test_a_client_whose_reads_ask_all_replicas_is_noted(trial: Trial) -> None:
     results = results_of(trial, dictionary(3, "none"))
     (note,) = notes_on_client(parse_results(Path(), results))
     assert wording(note).startswith(
-        snapshot("read operations meant for n1 were sent to n1, n2, n3, so nobody sees if n1 lacks a value")
+        snapshot("read operations meant for n1 were sent to n1, n2, n3, which hides values that are missing on n1")
     )
 
 
@@ -744,7 +744,7 @@ def run_shipped_system(trial: Trial, campaign: str, *options: str) -> str:
 def test_a_shipped_system_is_valid_under_faults_that_it_tolerates(trial: Trial, system: str, replicas: int) -> None:
     campaign = f"systems: [{system}]\nreplicas: {replicas}\nduration_seconds: 12\n{TOLERATED[system]}"
     output = run_shipped_system(trial, campaign)
-    assert "look at the client first" not in output
+    assert "check the client first" not in output
     assert trial.outcome()["faults"]["verified"] >= 2
 
 

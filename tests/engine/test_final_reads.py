@@ -205,13 +205,13 @@ def test_a_write_that_appears_late_is_not_gone(tmp_path):
 
 def test_a_write_that_stays_missing_is_gone(tmp_path):
     run = Run(spec_for(tmp_path, LoadsItsDataLate, "{register: {cas: 0}}", options="{seconds: 1000}"))
-    assert "gone" in run.results["linearizable"].gone
+    assert "were lost" in run.results["linearizable"].gone
     assert run.seconds >= RECOVERY_SECONDS
 
 
 def test_the_wait_ends_when_all_replicas_report_the_same_state(tmp_path):
     run = Run(spec_for(tmp_path, ForgetsOnRestart))
-    assert "gone" in run.results["linearizable"].gone
+    assert "were lost" in run.results["linearizable"].gone
     assert run.seconds < 5
 
 
@@ -260,7 +260,7 @@ def test_a_stored_run_that_lost_a_write_is_a_violation_whatever_level_is_named(t
     spec.save(tmp_path / "run.yaml")
     result = check(tmp_path, model)
     assert (result.verdict, result.findings[0].anomaly) == ("violation", "lost write")
-    assert snapshot("found it on no replica") in wording(result.findings[0].sentence)
+    assert snapshot("found the write on no replica") in wording(result.findings[0].sentence)
 
 
 @pytest.mark.slow
@@ -325,14 +325,14 @@ def test_a_write_that_only_a_replica_had_which_then_stopped_answering_may_be_los
     events = [*whole.events[: whole.begin + 1], *early_read, *whole.events[whole.begin + 1 :]]
     result = Run(spec, [{**event, "index": index} for index, event in enumerate(events)]).results["isolation"]
     assert result.verdict == "unknown"
-    assert snapshot("n2 had it before it stopped answering") in wording(result.sentence)
+    assert snapshot("n2 had it and then stopped responding") in wording(result.sentence)
 
 
 def test_the_finding_names_the_replicas_that_could_not_be_read(tmp_path):
     spec = spec_for(tmp_path, LoadsItsDataLate, "list-append", options="{seconds: 1000}")
     events = Run(spec).events
     events.append({**observation(SILENT, "", ["n2"]), "index": len(events), "time": events[-1]["time"]})
-    assert snapshot("that answered (n2 did not)") in wording(
+    assert snapshot("that responded (n2 did not respond)") in wording(
         Run(spec, events).results["isolation"].findings[0].sentence
     )
 

@@ -93,7 +93,7 @@ def test_a_standstill_on_a_machine_that_was_measured_to_be_too_slow_is_unknown(t
     assert results["verdict"] == "unknown"
     assert matches(
         snapshot(
-            r"which proves nothing: a ping within the harness itself took \d\.\d s, and the client timeout is 1 s: "
+            r"may not be at fault: a ping within the harness itself took \d\.\d s, and the client timeout is 1 s: "
             "use a less busy machine, or raise `clients.timeout_seconds`"
         ),
         results["reason"],

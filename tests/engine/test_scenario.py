@@ -133,16 +133,16 @@ def check(results: list[tuple[Any, ...]]) -> CheckResult:
 
 def test_a_run_with_the_outcomes_of_its_scenario_is_valid() -> None:
     result = check([(1, "write", "ok", None), (2, "read", "ok", "a"), (2, "read", "info", None)])
-    assert (result.verdict, result.sentence) == ("valid", snapshot("all 2 outcomes are those that the scenario tells"))
+    assert (result.verdict, result.sentence) == ("valid", snapshot("all 2 outcomes match the scenario"))
 
 
 @pytest.mark.parametrize(
     ("results", "sentence"),
     [
-        ([(1, "write", "info", None), (2, "read", "ok", "a")], snapshot('operation 1 of the scenario, write x "a" by p1, was info')),
-        ([(1, "write", "ok", None), (2, "read", "ok", None)], snapshot("operation 2 of the scenario, read x by p2, returned null")),
-        ([(1, "write", "ok", None), (2, "read", "ok", True)], snapshot("returned true and not \"a\" or 1")),
-        ([(1, "write", "ok", None)], snapshot("operation 2 of the scenario, read x by p2, was not begun")),
+        ([(1, "write", "info", None), (2, "read", "ok", "a")], snapshot('operation 1, write x "a" by p1, had the outcome info')),
+        ([(1, "write", "ok", None), (2, "read", "ok", None)], snapshot('deviated from the scenario: operation 2, read x by p2, returned null')),
+        ([(1, "write", "ok", None), (2, "read", "ok", True)], snapshot('returned true instead of "a" or 1')),
+        ([(1, "write", "ok", None)], snapshot("operation 2, read x by p2, was never started")),
     ],
 )  # fmt: skip
 def test_other_outcomes_are_unknown_and_no_violation(results: list[tuple[Any, ...]], sentence: str) -> None:

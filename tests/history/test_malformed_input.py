@@ -26,19 +26,19 @@ def committed(process: int, *steps: list[Any]) -> list[dict[str, Any]]:
 
 def test_a_version_that_is_not_an_integer(tmp_path: Path) -> None:
     assert error_of(tmp_path, committed(0, ["w", "x", 1, 1.5]), "serializable") == snapshot(
-        'history.jsonl:2: the version in the step ["w", "x", 1, 1.5] is no whole number'
+        'history.jsonl:2: the version in the step ["w", "x", 1, 1.5] is not an integer'
     )
 
 
 def test_a_value_with_two_versions(tmp_path: Path) -> None:
     rows = [*committed(0, ["w", "x", 1, 1]), *committed(1, ["r", "x", 1, 2])]
     assert error_of(tmp_path, rows, "serializable") == snapshot(
-        'not a history that can be judged: the value 1 of "x" has the versions 1 and 2'
+        'the history cannot be checked: the value 1 of "x" has the versions 1 and 2'
     )
 
 
 def test_nil_is_unknown_only_in_the_formats_of_jepsen(tmp_path: Path) -> None:
     rows = [{"process": 0, "f": "write", "value": 1, "call": 0, "return": 1}]
     assert error_of(tmp_path, rows, "register", nil_is_unknown=True) == snapshot(
-        "history.jsonl: nil can only be unknown in Jepsen's formats, and this is jsonl"
+        "history.jsonl: --nil-is-unknown applies only to Jepsen's formats, but this file is jsonl"
     )

@@ -227,7 +227,7 @@ def test_lists_in_json(tmp_path, monkeypatch, size):
         assert (code, snapshot("stale read: p0 began to read at 4.000 s") in wording(said)) == (1, True), text
         assert told == snapshot("rashomon: history.json: client = process")
         cut = judge(tmp_path, text[:-9], "history.json")
-        assert (cut[0], "it was left out" in cut[2]) == (0, text != lines), text
+        assert (cut[0], "that line was ignored" in cut[2]) == (0, text != lines), text
     assert check(items).statistics["read_as"] == "client = process"
     broken = json.dumps(items, indent=0).replace('"f": "read"', '"f": read')
     assert snapshot("history.json:18: not JSON (Expecting value)") in wording(

@@ -85,15 +85,15 @@ def test_nothing_strong_is_said_without_times(tmp_path: Path) -> None:
     (tmp_path / "history.csv").write_text(TABLE)
     told = rashomon("check", tmp_path / "history.csv", "--model", "strict-serializable")
     assert told.exit_code == 3
-    assert snapshot("add the times of calls and returns") in wording(told.stderr)
+    assert snapshot("add call and return times") in wording(told.stderr)
 
 
 BAD = {
-    "unknown step": ([["add", "x", 1]], snapshot("has the step .* but only append, w and r are known")),
-    "half a step": ([["append", "x"]], snapshot("is no step such as")),
+    "unknown step": ([["add", "x", 1]], snapshot("has the step .* but only append, w and r are supported")),
+    "half a step": ([["append", "x"]], snapshot("is not a step such as")),
     "no steps": (7, snapshot("is not a transaction: expected a list of steps")),
     "written twice": ([["append", "x", 1]], snapshot(r"1 is written to .x. twice \(line 2 and line 4\)")),
-    "two kinds": ([["w", "x", 2]], snapshot(r"\(line 2\).*\(line 4\): a key is either a list")),
+    "two kinds": ([["w", "x", 2]], snapshot(r"\(line 2\).*\(line 4\): a key must be used either as a list")),
 }
 
 
@@ -196,7 +196,7 @@ def test_a_list_of_operations_is_judged() -> None:
     assert check(history, "serializable")
     result = check(history, "strict-serializable")
     assert result.verdict == "violation"
-    with pytest.raises(AssertionError, match="stale read: T1"):
+    with pytest.raises(AssertionError, match="stale read: A transaction missed a write that precedes it"):
         result.assert_valid()
 
 

@@ -72,8 +72,8 @@ def test_a_lost_write_is_a_violation_at_every_level(tmp_path, workload, store, l
     results = check_store(tmp_path, store, workload, more=f"checks: {{options: {{isolation: {{level: {level}}}}}}}")
     (result,) = [result for result in results if result.checker == "isolation"]
     assert (result.verdict, result.findings[0].anomaly) == ("violation", "lost write")
-    assert "gone" in result.gone
-    assert result.sentence.endswith(f"demanded: {level} and no lost write, because the campaign names that level")
+    assert "were lost" in result.gone
+    assert result.sentence.endswith(f"required: {level} and no lost write, because the campaign specifies that level")
 
 
 @pytest.mark.slow

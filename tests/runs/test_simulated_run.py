@@ -104,7 +104,7 @@ def test_a_run_that_is_interrupted_is_judged_by_what_there_is(tmp_path: Path) ->
     assert 0 < results["operations"]["ok"] < 60
     sentences = {check["checker"]: check["sentence"] for check in results["checks"]}
     assert (
-        snapshot("let it finish") in wording(sentences["invariants"])
+        snapshot("that run to the end") in wording(sentences["invariants"])
         and "--cluster simulated" not in sentences["invariants"]
     )
     carried_out(simulated_spec(), tmp_path / "whole")

@@ -92,7 +92,7 @@ class ClientOfOneCopy(Client):
 def notes(cluster: OneCopy) -> Sequence[str]:
     """The notes of the checker on what was found, each up to its explanation."""
     events = list(try_clients(cluster, type(cluster.machine).functions, 1.0))
-    return [note.partition(", so nobody")[0] for note in noted(events)]
+    return [note.partition(", which hides")[0] for note in noted(events)]
 
 
 def noted(events: Sequence[Any]) -> Sequence[str]:
@@ -127,7 +127,7 @@ def test_what_a_library_sends_all_the_time_is_no_operation() -> None:
 def test_a_client_that_reads_until_there_is_something_is_noted() -> None:
     (note,) = notes(OneCopy(tries=3))
     assert wording(note).startswith(
-        snapshot("a read that finds nothing sends 3 requests in place of 1: if it asks until there is something")
+        snapshot("a read that finds nothing sends 3 requests instead of 1: retrying until a value appears")
     )
     assert notes(OneCopy(tries=2)) == []
 
@@ -140,14 +140,14 @@ def test_a_client_with_other_keys_at_each_replica_is_noted(monkeypatch: pytest.M
     events = list(try_clients(OneCopy(machine, key_of="{}/{}".format), MACHINES[machine].functions, 1.0))
     (note,) = noted(events)
     assert wording(note).startswith(
-        snapshot("what was written through n1 could not be read through n2 within 0.05 s: either the system")
+        snapshot("a value written through n1 could not be read through n2 within 0.05 s: either the system")
     )
     checks = [ClientErrors().check(events, CheckOptions()).as_json(), {"findings": [{"anomaly": "lost write"}]}]
     question = ask_about_client(
         parse_results(Path(), {"verdict": "violation", "system": {"name": "mine.yaml"}, "checks": checks})
     )
     assert question == snapshot(
-        "First heck the client first: does its key depend on the replica, or on the connection?"
+        "Check the client first: does the client's key depend on the replica or on the connection?"
     )
 
 

@@ -173,10 +173,10 @@ def recorded(*transactions: tuple[str, list[Any], list[Any] | None]) -> list[dic
     [
         (
             ["pop", "x", None],
-            snapshot('a transaction has the step ["pop", "x", null], but only append, w and r are known'),
+            snapshot('a transaction has the step ["pop", "x", null], but only append, w and r are supported'),
         ),
         (["append", "x", 1], snapshot('1 is written to "x" twice (p0 at 0.000 s and p1 at 0.002 s)')),
-        (["w", "x", 2], snapshot("a key is either a list, with append, or a register, with w")),
+        (["w", "x", 2], snapshot("a key must be used either as a list (append) or as a register (w)")),
     ],
 )
 def test_what_can_not_be_judged_is_unknown_with_the_reason(steps: list[Any], sentence: str) -> None:
@@ -204,7 +204,11 @@ def test_a_part_of_a_transfer_is_named() -> None:
     result = Bank().check(history, CheckOptions())
     (finding,) = result.findings
     assert finding.sentence == (
-        snapshot("p3 saw a total of -5 in a, b, not 0: it saw the -5 of p1's transfer in a, but not the 5 in b")
+        snapshot(
+            "A transaction saw only one half of a transfer.\n"
+            "p3 saw a total of -5 in a, b, but the total must be 0.\n"
+            "It saw the -5 of p1's transfer in a, but not the 5 in b."
+        )
     )
     weaker = Bank()
     weaker.options = Bank.Options(level="read-committed")

@@ -8,6 +8,7 @@ from dataclasses import replace
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker, CheckOptions, ExpectedOperation, Limits, run_checker
 from rashomon.harness.checkers.client_errors import ClientErrors
+from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.checkers.liveness import NO_PROGRESS, Liveness
 from rashomon.harness.checkers.models import MODELS
@@ -102,7 +103,7 @@ def _without_client_errors(result: CheckResult, checker: Checker, client: CheckR
         return result
     proved = [finding for finding, doubt in zip(result.findings, doubts, strict=True) if doubt is None]
     if proved:
-        return replace(result, sentence=proved[0].sentence, findings=proved)
+        return replace(result, sentence=first_line(proved[0].sentence), findings=proved)
     return replace(result, verdict="unknown", sentence=str(doubts[0]), findings=[])
 
 

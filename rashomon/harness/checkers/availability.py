@@ -44,12 +44,12 @@ class Availability(Checker):
     """
 
     name = "availability"
-    question = "How many operations succeeded, how long did none, and how soon after each healing did one?"
+    question = "How many operations succeeded, how long was the longest outage, and how long did recovery take?"
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         statistics = measure(history)
         if statistics is None:
-            return CheckResult(self.name, "unknown", "there is nothing to measure: no client asked for anything")
+            return CheckResult(self.name, "unknown", "there is nothing to measure: no client sent an operation")
         return CheckResult(self.name, "valid", _sentence(statistics), statistics=statistics)
 
 
@@ -179,12 +179,12 @@ def _sentence(statistics: dict[str, Any]) -> str:
     sentence = f"{statistics['succeeded']} of {statistics['operations']} operations succeeded"
     window = statistics["longest_unavailable_window"]
     if window is not None:
-        sentence += f"; the longest time without any was {statistics['longest_unavailable_seconds']:.3f} s"
+        sentence += f"; the longest time without a success was {statistics['longest_unavailable_seconds']:.3f} s"
         sentence += f" (from {window[0]:.3f} s to {window[1]:.3f} s)"
     waits = [recovery["seconds"] for recovery in statistics["recoveries"]]
     known = [wait for wait in waits if wait is not None]
     if known:
-        sentence += f"; after a healing the next one succeeded within {max(known):.3f} s"
+        sentence += f"; recovery after healing a fault took at most {max(known):.3f} s"
     if len(known) < len(waits):
-        sentence += f"; after {len(waits) - len(known)} of {len(waits)} healings none did"
+        sentence += f"; no operation succeeded after {len(waits) - len(known)} of {len(waits)} faults were healed"
     return sentence

@@ -38,7 +38,7 @@ class Bank(Isolation):
     """
 
     name = "bank"
-    question = "Does everybody who looks at all accounts see the same total?"
+    question = "Does every transaction that reads all accounts see the same total?"
     Options = LevelOptions
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
@@ -50,15 +50,15 @@ class Bank(Isolation):
         try:
             wrong = [operation for operation in audits if sum(map(_balance, _accounts(operation).values()))]
         except TypeError as error:
-            return CheckResult(self.name, "unknown", f"an account is a number or a list of numbers: {error}")
+            return CheckResult(self.name, "unknown", f"an account must be a number or a list of numbers: {error}")
         statistics = {"looks": len(audits), "wrong totals": len(wrong)}
         level = self.options.level
         if not audits:
-            return CheckResult(self.name, "unknown", "nobody looked at all accounts", statistics=statistics)
+            return CheckResult(self.name, "unknown", "no transaction read all accounts", statistics=statistics)
         if not wrong:
-            sentence = f"all {len(audits):,} transactions that looked at the accounts saw the same total"
+            sentence = f"all {len(audits):,} transactions that read the accounts saw the same total"
             return CheckResult(self.name, "valid", sentence, statistics=statistics)
-        sentence = f"{len(wrong):,} of {len(audits):,} transactions that looked at the accounts saw another total"
+        sentence = f"{len(wrong):,} of {len(audits):,} transactions that read the accounts saw a wrong total"
         if level and MODEL_OF[level].level < _WEAKEST_LEVEL_WITH_CORRECT_TOTALS:
             allowed = [_explain(wrong[0], operations)]
             return CheckResult(self.name, "valid", f"{sentence}, which {level} allows", [], statistics, allowed=allowed)
@@ -86,7 +86,7 @@ def _explain(audit: HistoryOperation, operations: Iterable[HistoryOperation]) ->
     """Return the finding for a wrong total. If possible, it names a transfer of which only one half was seen."""
     accounts = _accounts(audit)
     total = sum(map(_balance, accounts.values()))
-    sentence = f"{who(audit)} saw a total of {show(total)} in {', '.join(accounts)}, not 0"
+    wrong_total = f"{who(audit)} saw a total of {show(total)} in {', '.join(accounts)}, but the total must be 0."
     amounts = Counter(abs(movement) for account in accounts.values() for movement in _movements(account))
     halves = {amount for amount, count in amounts.items() if count % 2}
     for transfer in operations:
@@ -95,15 +95,10 @@ def _explain(audit: HistoryOperation, operations: Iterable[HistoryOperation]) ->
             continue
         (seen, amount), (missed, other) = _seen_first(parts, accounts)
         half = f"the {show(amount)} of {who(transfer)}'s transfer in {seen}, but not the {show(other)} in {missed}"
-        shown = sorted([transfer, audit], key=lambda operation: operation.began)
-        return Finding(
-            "bank",
-            "wrong total",
-            f"{sentence}: it saw {half}",
-            None,
-            [operation.as_json() for operation in shown],
-            audit.return_ns,
-        )
+        sentence = f"A transaction saw only one half of a transfer.\n{wrong_total}\nIt saw {half}."
+        shown = [operation.as_json() for operation in sorted([transfer, audit], key=lambda operation: operation.began)]
+        return Finding("bank", "wrong total", sentence, None, shown, audit.return_ns)
+    sentence = f"A transaction saw a wrong total of the accounts.\n{wrong_total}"
     return Finding("bank", "wrong total", sentence, None, [audit.as_json()], audit.return_ns, minimal=False)
 
 

@@ -176,7 +176,10 @@ class CausalGraph:
             if node.read is NO_VALUE or node.read is None:
                 continue
             source, write = self._writes_by_value.get((node.key, node.read)), failed.get((node.key, node.read))
-            problem = problem_of_origin(node.operation, None if source is None else source.operation, write)
+            observation = f"{_describe(node)} by {returned(node.operation)}"
+            problem = problem_of_origin(
+                node.operation, None if source is None else source.operation, write, observation
+            )
             if problem is not None:
                 proof = [node.operation, write if source is None else source.operation]
                 self.unexplained.append((*problem, node, [operation for operation in proof if operation is not None]))
@@ -243,7 +246,7 @@ class Causal(Checker):
 
     name = "causal"
     question = "Was an effect ever seen without its cause?"
-    valid_sentence = "every read is explained by its causes"
+    valid_sentence = "every read is consistent with its causal past"
     traits = CheckerTraits(needs_distinct_values=True)
 
     def __init__(self, minimize: bool = True) -> None:
@@ -257,7 +260,7 @@ class Causal(Checker):
         try:
             record = pair_events(history)
         except BadHistory as error:
-            return CheckResult(self.name, "unknown", f"this is no history that can be judged: {error}")
+            return CheckResult(self.name, "unknown", f"the history is malformed: {error}")
         return self.check_record(record, options.limits, final_reads_position(history))
 
     def check_record(self, record: PairedOperations, limits: Limits, final_from: float) -> CheckResult:
@@ -271,7 +274,7 @@ class Causal(Checker):
             "skipped": len(graph.skipped),
         }
         if not statistics["reads"]:
-            sentence = "there is nothing to judge: no read of a key whose values are each written once"
+            sentence = "there is nothing to check: the history has no read of a key whose written values are unique"
             return CheckResult(self.name, "unknown", sentence, statistics={**statistics, "broken": 0})
         try:
             self._check_graph(graph, Budget(limits))
@@ -279,15 +282,17 @@ class Causal(Checker):
             if not self._findings:
                 return CheckResult(self.name, "unknown", f"{stopped.sentence}: {stopped.remedy}", statistics=statistics)
         verdict: Verdict = "violation" if self._findings else "valid"
-        sentence = f"of {statistics['reads']} reads of {statistics['sessions']} processes {self._broken} break it"
+        sentence = (
+            f"{self._broken} of {statistics['reads']} reads by {statistics['sessions']} processes are inconsistent"
+        )
         if verdict == "valid":
-            sentence = f"{self.valid_sentence}: {statistics['reads']} reads of {statistics['sessions']} processes"
+            sentence = f"{self.valid_sentence}: {statistics['reads']} reads by {statistics['sessions']} processes"
         return CheckResult(self.name, verdict, sentence, self._findings, {**statistics, "broken": self._broken})
 
     def _check_graph(self, graph: CausalGraph, budget: Budget) -> None:
-        for anomaly, problem, node, proof in graph.unexplained:
+        for anomaly, sentence, node, proof in graph.unexplained:
             self._broken += 1
-            self._add(anomaly, f"{_describe(node)} by {returned(node.operation)}, {problem}", node.key, proof)
+            self._add(anomaly, sentence, node.key, proof)
         try:
             nodes = graph.sorted()
         except CycleError as error:
@@ -343,7 +348,12 @@ class Causal(Checker):
 
     def _add_cycle(self, cycle: list[Node]) -> None:
         self._broken += 1
-        sentence = f"{_describe_path(cycle)}: each of these is a cause of the next one, and the last one of the first"
+        lines = [
+            "Operations depend on each other in a causal cycle.",
+            *_describe_path(cycle),
+            "Each of these operations causally precedes the next, and the last precedes the first.",
+        ]
+        sentence = "\n".join(lines)
         self._add("causal cycle", sentence, cycle[0].key, [node.operation for node in cycle])
 
     def _add_overwritten(self, graph: CausalGraph, read: Node) -> None:
@@ -363,10 +373,13 @@ class Causal(Checker):
         if onward:
             path = [*_without_detours(_path_from(onward, write))[:0:-1], *path]
         found = "found nothing" if read.read is None else f"read {show(read.operation.result)}"
-        sentence = (
-            f"{_describe_path(path[:-1])}, and so knew of {show(written_value(write.operation))} when it {found} in "
-            f"{read.key} at {called(read.operation)}"
-        )
+        lines = [
+            "A read missed a write that causally precedes it.",
+            *_describe_path(path[:-1]),
+            f"{who(read.operation)} then {found} in {read.key} at {called(read.operation)}.",
+            f"The write of {show(written_value(write.operation))} to {read.key} was in the causal past of that read.",
+        ]
+        sentence = "\n".join(lines)
         self._add("overwritten in its past", sentence, read.key, [node.operation for node in path])
 
 
@@ -379,7 +392,7 @@ class Convergent(Causal):
 
     name = "convergent"
     question = "Do all clients agree on the order of concurrent writes?"
-    valid_sentence = "one order of all writes explains every read"
+    valid_sentence = "a single order of all writes explains every read"
     traits = CheckerTraits(shown_by_final_reads=("lost write",))
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
@@ -443,11 +456,13 @@ class Convergent(Causal):
                 proof += [*_without_detours(path), following]
                 value, before = show(written_value(following.operation)), show(written_value(node.operation))
                 parts.append(
-                    f"{who(read.operation)}{via(read.operation)} read {value} in {read.key} when it knew of {before}"
+                    f"{who(read.operation)} read {value} in {read.key}{via(read.operation)} with the write of {before} in its "
+                    f"causal past, so {value} must be newer than {before}."
                 )
             elif node.session != following.session or following is cycle[0]:
                 proof += [node, following]
-        sentence = f"{', but '.join(parts)}: there is no order of writes in which each read returns the last one"
+        conclusion = "No single order of the writes lets every read return the latest value."
+        sentence = "\n".join(["Clients observed concurrent writes in contradictory orders.", *parts, conclusion])
         self._add("replicas disagree", sentence, cycle[0].key, [node.operation for node in proof])
 
 
@@ -528,8 +543,8 @@ def _describe_action(node: Node) -> str:
     return f"{verb} {operation.key}{via(operation)}"
 
 
-def _describe_path(nodes: Sequence[Node]) -> str:
-    """`p1 wrote 1 to x (n1) and then 2 to y (n1); p2 read 2 in y (n2)`"""
+def _describe_path(nodes: Sequence[Node]) -> list[str]:
+    """Describe a causal path with one sentence per session, such as `p1 wrote 1 to x (n1) and then wrote 2 to y (n1).`"""
     parts: list[str] = []
     previous: Node | None = None
     for node in nodes:
@@ -538,4 +553,4 @@ def _describe_path(nodes: Sequence[Node]) -> str:
         else:
             parts.append(_describe(node))
         previous = node
-    return "; ".join(parts)
+    return [f"{part}." for part in parts]

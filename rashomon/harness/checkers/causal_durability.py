@@ -28,11 +28,14 @@ class MissingCausalWrite(NamedTuple):
         found = " and ".join(
             f"{'nothing' if read.result is None else show(read.result)}{via(read)}" for read in self.reads
         )
-        known = f", which {who(write)} had seen before it wrote" if self.earlier else ""
-        return (
-            f"{who(write)} wrote {show(written_value(write))} to {write.key}{via(write)} and was acknowledged, but the "
-            f"repeated final reads found only {found}{known}"
-        )
+        lines = [
+            "An acknowledged write was lost.",
+            f"{who(write)} wrote {show(written_value(write))} to {write.key}{via(write)}, and the write was acknowledged.",
+            f"The repeated final reads returned {found}.",
+        ]
+        if self.earlier:
+            lines.append(f"That result is older than the write, because {who(write)} had seen it before writing.")
+        return "\n".join(lines)
 
 
 def find_missing_writes(operations: Sequence[HistoryOperation], final_from: float) -> Iterator[MissingCausalWrite]:

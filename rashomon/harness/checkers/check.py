@@ -114,7 +114,9 @@ def check(
     limits = replace(limits, jobs=jobs or limits.jobs, progress=progress or limits.progress)
     checker: Linearizable | Consistency = Linearizable(linearization, verdict_only)
     if consistency in ISOLATION_LEVELS and consistency not in _CONSISTENCY_MODELS:
-        raise BadInput(f"--consistency: {consistency} is an isolation level of transactions: use --model {consistency}")
+        raise BadInput(
+            f"--consistency: {consistency} is an isolation level for transactions: use --model {consistency}"
+        )
     if consistency is not None:
         from rashomon.harness.checkers import consistency as strongest  # slow to import
 
@@ -161,7 +163,9 @@ def check(
                 return with_lost_writes_of_run(result, reader.path)
             return result
         if nil_is_unknown and reader.format not in JEPSEN_FORMATS:
-            raise BadInput(f"{history}: nil can only be unknown in Jepsen's formats, and this is {reader.format}")
+            raise BadInput(
+                f"{history}: --nil-is-unknown applies only to Jepsen's formats, but this file is {reader.format}"
+            )
 
         def check_opened_file(whole: bool) -> Result:
             record = reader.read(progress_of_reading.report_operations, whole)
@@ -175,7 +179,7 @@ def check(
 
         return check_cut_file(reader, check_opened_file) if reader.may_be_cut else check_opened_file(True)
     except _Cancelled:
-        return Result(Linearizable.name, "unknown", f"the check was called off while {history} was being read")
+        return Result(Linearizable.name, "unknown", f"the check was canceled while {history} was being read")
 
 
 def _isolation_level(
@@ -193,12 +197,12 @@ def _isolation_level(
     if model not in ISOLATION_LEVELS and model not in _ELLE_WORKLOADS and not has_transactions():
         return None
     if consistency is not None:
-        raise BadInput("--consistency is for single operations: for transactions name an isolation level with --model")
+        raise BadInput("--consistency does not apply to transactions: give an isolation level with --model instead")
     if model == AUTO or model in _ELLE_WORKLOADS:
         return STRONGEST
     if model == "linearizable":
         raise BadInput(
-            "--model: for transactions, linearizability is the isolation level strict-serializable: name that"
+            "--model: linearizability of transactions is called strict serializability: use --model strict-serializable"
         )
     if model not in ISOLATION_LEVELS:
         raise BadInput(str(unknown_name("isolation level", model, ISOLATION_LEVELS)))
@@ -223,7 +227,7 @@ def _suggest_initial_value(result: Result, record: PairedOperations, model: type
         if Linearizable(verdict_only=True).check_record(record, model_with_initial_value, limits):
             option = f"--initial {shlex.quote(json.dumps(value))}"
             result.statistics.setdefault(
-                "warning", f"the history is valid if every key holds {show(value)} at first: {option}"
+                "warning", f"the history is valid if the initial value of every key is {show(value)}: {option}"
             )
 
 
@@ -231,13 +235,13 @@ def _explain_nil(result: Result, nil_reads: int, is_unknown: bool) -> Result:
     """Add a note on how many reads of `nil` were ignored, or a warning that such reads may have caused the violation."""
     reads = f"{nil_reads:,} reads" if nil_reads > 1 else "1 read"
     if is_unknown:
-        return replace(result, sentence=f"{result.sentence}; {reads} of nil left out")
+        return replace(result, sentence=f"{result.sentence}; {reads} of nil ignored")
     shown = [operation for finding in result.findings for operation in finding.operations]
     if result.verdict == "violation" and any(
         operation["f"] == "read" and operation["result"] is None for operation in shown
     ):
         warning = (
-            f"nil in {reads} is taken for null: if it means that the result is unknown, as for Knossos, add "
+            f"nil in {reads} was interpreted as null: if nil means that the result is unknown, as in Knossos, add "
             "--nil-is-unknown"
         )
         result.statistics.setdefault("warning", warning)
@@ -295,7 +299,7 @@ class _ReadingProgress:
 
 def _iterable(history: object) -> Iterable[Mapping[str, Any] | HistoryOperation]:
     if not isinstance(history, Iterable):
-        raise BadInput(f"a history is the path of a file, or a list of operations or events, not {history!r:.80}")
+        raise BadInput(f"the history must be a path or a list of operations or events, not {history!r:.80}")
     return history
 
 
@@ -336,7 +340,7 @@ def _choose_model(
         uses_format_default = initial is None and traits_by_name(name).has_initial_value
         return model_by_name(name, initial_of_format if uses_format_default else initial)
     if not isinstance(model, type):
-        raise BadInput(f"a model is a name, an object or its class, not {model!r:.80}")
+        raise BadInput(f"the model must be a name, a model class or a model object, not {model!r:.80}")
     uses_format_default = initial is None and traits_of(model).has_initial_value
     return model_from_class(model, model.__qualname__, initial_of_format if uses_format_default else initial)
 
@@ -357,15 +361,15 @@ def _detect_model(record: PairedOperations, locate: _Locate) -> str:
     listed = ", ".join(sorted(functions))
     if names:
         choice = " and ".join(fitting or names)
-        raise BadInput(f"the functions {listed} are those of the models {choice}: say which one it is (--model)")
+        raise BadInput(f"the operations {listed} match the models {choice}: choose one with --model")
     known = "; ".join(f"{name}: {', '.join(kind.functions)}" for name, kind in models.items())
-    remedy = f"({known}): name your own with --model package.module:Class"
+    hint = f"({known}): provide your own model with --model package.module:Class"
     all_functions = {f for kind in models.values() for f in kind.functions}
     foreign = [operation for operation in (*record.operations, *record.failed) if operation.f not in all_functions]
     if foreign:
         first = min(foreign, key=lambda operation: operation.began)
-        raise BadInput(f"{locate(first)}: no model knows the function {first.f} {remedy}")
-    raise BadInput(f"no model knows all the functions {listed} {remedy}")
+        raise BadInput(f"{locate(first)}: no built-in model supports the operation {first.f} {hint}")
+    raise BadInput(f"no built-in model supports all of the operations {listed} {hint}")
 
 
 def _accepts_all(model: Model, record: PairedOperations) -> bool:

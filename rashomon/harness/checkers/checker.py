@@ -179,5 +179,5 @@ def run_checker(checker: Checker, history: Sequence[Event], options: CheckOption
 def crashed(name: str, error: Exception) -> CheckResult:
     """Return the result of a checker that raised `error`. Call it while the exception is being handled."""
     statistics: dict[str, Any] = {"traceback": traceback.format_exc()}
-    sentence = f"the checker crashed ({type(error).__name__}: {error}): this is a bug of the checker, please report it"
+    sentence = f"the checker crashed ({type(error).__name__}: {error}): this is a bug in the checker, please report it"
     return CheckResult(name, "unknown", sentence, statistics=statistics)

@@ -12,17 +12,19 @@ from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.history.operations import TRANSACTION
 
-_REFUSAL = "does it notice when a replica refuses an operation, as by a redirect, a referral or an error field?"
-_REFUSAL_IN_HTTP = "does a status below 300 always mean that it was done, or may the answer itself say otherwise?"
-_AGAIN = "does the client, or its library, send an operation again, as after an error answer of a follower?"
-"""Asked also of a client that has passed its check: a single replica never gives such answers."""
-_RETURNS_FALSE = (
-    "does it return False only if the system has compared, and never for an error answer, such as that of a follower?"
+_REJECTION = (
+    "does the client notice when a replica rejects an operation, for example with a redirect or an error field?"
 )
-_NEWEST = "does a read ask for the newest value, or may it be old by the system's own manual?"
-_NOT_DONE = "is it certain that nothing has happened after each of the errors in `not_done`?"
-_REMOVED = ", does `connect` or a time limit remove values, or has each connection keys of its own"
-_CAS_QUESTION = "does `cas` return True though it was refused, or does the client compare, not the system?"
+_REJECTION_IN_HTTP = "does a status below 300 always mean success, or can the response body report an error?"
+_RETRY = "does the client or its library resend operations, for example after an error response from a follower?"
+"""The hint about retries. It also applies to a client that passed `rashomon check-client`, which runs without followers."""
+_RETURNS_FALSE = (
+    "does `cas` return False only if the system compared the values, and never for an error response from a follower?"
+)
+_NEWEST = "does a read request the latest value, or does the system's documentation allow it to be stale?"
+_NOT_DONE = "does each error in `not_done` guarantee that the operation had no effect?"
+_REMOVED = " Does `connect` or an expiry time remove values, or does each connection use different keys?"
+_CAS_QUESTION = "does `cas` return True when the system rejected it, or does the client compare the values itself?"
 
 
 class _ClientQuestion(NamedTuple):
@@ -44,73 +46,72 @@ class _ClientQuestion(NamedTuple):
 _QUESTIONS = (
     _ClientQuestion(
         "lost write, lost mail",
-        "does a write return only if it is committed, and the answer says so (its status, its error fields)?",
-        _REFUSAL,
+        "does a write return only after the response confirms the commit, in its status and its error fields?",
+        _REJECTION,
     ),
     _ClientQuestion(
         "lost element, lost entry",
-        "does the system add the value, not the client, and does the method return only if the answer says that it was done?",
-        _REFUSAL,
+        "does the system add the value rather than the client, and does the method return only if the response confirms it?",
+        _REJECTION,
     ),
     _ClientQuestion(
         "counter too low",
-        "does the system do the sum, not the client, and does `add` return only if the answer says that it was done?",
-        _REFUSAL,
+        "does the system compute the sum rather than the client, and does `add` return only if the response confirms it?",
+        _REJECTION,
     ),
     _ClientQuestion(
         "dequeued twice, popped twice",
-        "does the system take a value out as it answers, and does the client, or its library, never ask again by itself?",
-        _AGAIN,
+        "does the system remove a value when it returns it, and are automatic retries disabled in the client and its library?",
+        _RETRY,
     ),
     _ClientQuestion(
         "stale read, order reversed, overwritten in its past, causal cycle, replicas disagree, value changed, "
         "empty although it was not",
-        "does a read ask the replica anew each time, in a new transaction, for the newest value, and return an empty value as "
-        "it is?",
+        "does every read request the latest value from the replica, in a new transaction, and return empty values unchanged?",
         _NEWEST,
     ),
-    _ClientQuestion("two CAS from one value, cas on a stale value, cas in a circle", _CAS_QUESTION, _REFUSAL),
-    _ClientQuestion("logs differ, no such place", "does a read return the whole log, its first entry first?", _NEWEST),
-    _ClientQuestion("out of order", "does `dequeue` take the oldest value?", _REFUSAL),
+    _ClientQuestion("two CAS from one value, cas on a stale value, cas in a circle", _CAS_QUESTION, _REJECTION),
+    _ClientQuestion("logs differ, no such place", "does a read return the whole log, oldest entry first?", _NEWEST),
+    _ClientQuestion("out of order", "does `dequeue` take the oldest value?", _REJECTION),
     _ClientQuestion(
         "two holders, acquired twice, release refused wrongly, fencing token went back",
-        "does `acquire` return a token though the lock was refused, or can a time limit free it?",
-        _REFUSAL,
+        "does `acquire` return a token when the lock was denied, or can the lock expire?",
+        _REJECTION,
     ),
     _ClientQuestion(
-        "released without holding", "does `release` return True for a lock that another owner holds?", _REFUSAL
+        "released without holding", "does `release` return True for a lock that another owner holds?", _REJECTION
     ),
     _ClientQuestion(
         "cas refused wrongly",
-        "does `cas` pass on the old value as the old one, and return False only if the system itself has compared them?",
+        "does `cas` send the expected and new values in the right order, and return False only if the system compared them?",
         _RETURNS_FALSE,
     ),
     _ClientQuestion(
         "write refused wrongly, acquire refused wrongly",
-        "does a method return False without being sure, as after a second attempt?",
-        _AGAIN,
+        "does a method return False when the outcome is uncertain, for example after a retry?",
+        _RETRY,
     ),
     _ClientQuestion(
         "counter too high, appended twice, written twice, resurrected element, log position taken twice",
-        "does the client, or its library, send an operation again by itself?",
-        _AGAIN,
+        "does the client or its library retry operations automatically?",
+        _RETRY,
     ),
     _ClientQuestion(
         "value from nowhere, value from the future, phantom element, mark from nowhere",
-        'does a read return the value of its whole key as written, 5 and not "5", and no late answer to another request?',
-        _AGAIN,
+        'does a read use the whole key, keep the type of the value (5, not "5"), and ignore late responses to other requests?',
+        _RETRY,
     ),
     _ClientQuestion("failed write seen", _NOT_DONE, _NOT_DONE),
     _ClientQuestion(NO_PROGRESS, "does `close` end the connection, and `connect` open a new one?", ""),
     _ClientQuestion(CRASHED, "", ""),
 )
-_QUESTION = {anomaly: question for question in _QUESTIONS for anomaly in question.anomalies.split(", ")}
+_QUESTION_BY_ANOMALY = {anomaly: question for question in _QUESTIONS for anomaly in question.anomalies.split(", ")}
 _TRANSACTION_QUESTION = (
-    "does `transaction` run at the level that the option `isolation` names, and send one COMMIT, at the end?"
+    "does `transaction` use the level given by the option `isolation`, and send a single COMMIT at the end?"
 )
 _COMMIT_QUESTION = "does `transaction` return only after its COMMIT has succeeded?"
-_ANY_QUESTION = _ClientQuestion(
-    "", "does each method return what the answer says, and raise an error if there is none?", _REFUSAL
+_DEFAULT_QUESTION = _ClientQuestion(
+    "", "does each method return the result from the response, and raise an exception if there is none?", _REJECTION
 )
 
 
@@ -134,7 +135,7 @@ def question_of_client(
     if points_at_system(finding):
         return ""
     anomaly = finding.anomaly
-    question = _QUESTION.get(anomaly, _ANY_QUESTION)
+    question = _QUESTION_BY_ANOMALY.get(anomaly, _DEFAULT_QUESTION)
     operations = finding.operations
     if any(operation.get("f") == TRANSACTION for operation in operations):
         return _COMMIT_QUESTION if anomaly == "lost write" else _TRANSACTION_QUESTION
@@ -143,18 +144,19 @@ def question_of_client(
         _may_be_rejected_cas(operation, nothing) for operation in operations
     ):
         question = question._replace(first=_CAS_QUESTION)
-    refusal = _REFUSAL_IN_HTTP if is_http else _REFUSAL
+    rejection = _REJECTION_IN_HTTP if is_http else _REJECTION
     if followers:
-        verb = "acknowledged all that is lost, but did not lead"
-        asked = f"{' and '.join(followers)} {verb}: {refusal}"
+        hint = f"all lost writes were acknowledged by {' and '.join(followers)}, not by the leader: {rejection}"
     elif not (has_passed or is_http):
-        asked = question.first
+        hint = question.first
     else:
-        asked = {_REFUSAL: refusal, _AGAIN: "" if is_http else _AGAIN}.get(question.left, question.left)
+        hint = {_REJECTION: rejection, _RETRY: "" if is_http else _RETRY}.get(question.left, question.left)
     if nothing is None:
-        return asked
+        return hint
     others = "" if has_passed or is_http else _REMOVED
-    return f"can an error answer read as {nothing}{others}? {f'If not: {asked}' if asked else ''}".rstrip()
+    return (
+        f"can the client mistake an error response for {nothing}?{others} {f'If not: {hint}' if hint else ''}".rstrip()
+    )
 
 
 def _empty_result(operations: Sequence[Mapping[str, Any]]) -> str | None:

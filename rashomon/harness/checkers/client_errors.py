@@ -74,7 +74,7 @@ class ClientErrors(Checker):
     """
 
     name = "client"
-    question = "Did the client understand the answers, or do mistakes of its own hide something?"
+    question = "Did the client handle the responses correctly, or could a bug in the client hide a violation?"
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         errors, found_nothing = scan_errors(history)
@@ -94,9 +94,10 @@ class ClientErrors(Checker):
         for error in errors:
             if error.typical.follows_unread_response:
                 sentence = (
-                    f"{error.place}: {error.error}: {error.message}, in {error.count:,} {error.f} operations: the answer to an "
-                    "earlier operation was not read, so that one may not have been done though the client says so. Read every "
-                    "answer to its end, hide no timeout, share no connection between objects, and use none again after an error"
+                    f"{error.place}: {error.error}: {error.message}, in {error.count:,} {error.f} operations. The client left "
+                    "the response to an earlier operation unread, so it may have wrongly reported that operation as "
+                    "successful. Read every response completely, do not suppress timeouts, do not share a connection between "
+                    "client objects, and do not reuse a connection after an error"
                 )
                 return CheckResult(self.name, "unknown", sentence, statistics={"doubt": sentence})
         bugs = [error for error in errors if error.is_mistake and error.without_fault]
@@ -104,57 +105,57 @@ class ClientErrors(Checker):
             worst = max(bugs, key=lambda error: error.without_fault)
             sentence = (
                 f"{worst.place}: {worst.error}: {worst.message}, in {worst.without_fault:,} {worst.f} operations while no "
-                "fault was active: what they would have shown is unknown. Mend the client; where an answer says nothing, let "
-                "it raise an error of its own"
+                "fault was active, so their results are unknown. Fix the client. If a response does not contain a result, "
+                "raise an exception explicitly"
             )
             return CheckResult(self.name, "unknown", sentence)
         for f in sorted({error.f for error in errors if error.of_missing_keys} - found_nothing):
             worst = max((error for error in errors if error.f == f), key=lambda error: error.of_missing_keys)
             sentence = (
-                f"`{f}` always fails for a key to which nothing was written yet ({worst.text}), so it would not show a lost "
-                "write: let it return what such a key holds, as null (under `http`: `results: {404: null}`)"
+                f"`{f}` always fails for a key that has not been written yet ({worst.text}), so it cannot reveal a lost write. "
+                "Make it return the value of a missing key, such as null (under `http`: `results: {404: null}`)"
             )
             return CheckResult(self.name, "unknown", sentence)
         without_replica, elsewhere = _successes_while_unreachable(history)
         if without_replica:
             sentence = (
-                f"operations succeeded while no replica could be reached ({without_replica:,} of them): the client answers by "
-                "itself, as from a cache or after an error that it hides, or doesn't connect to its `host`. Let every method "
-                "ask that replica each time"
+                f"operations succeeded while no replica was reachable ({without_replica:,} of them). Either the client "
+                "produces results itself, from a cache or by suppressing errors, or it does not connect to its `host`. Make "
+                "every method send a request to that replica"
             )
             return CheckResult(self.name, "unknown", sentence)
-        valid = CheckResult(self.name, "valid", "no mistake of the client was seen while no fault was active")
+        valid = CheckResult(self.name, "valid", "no client bug was observed while no fault was active")
         seen = {event["f"]: event for event in history if event.get("process") == HARNESS and "f" in event}
         notes = [*_describe_ignored(_successes_without_request(history), elsewhere)]
         if (contacted := seen.get(ASKED_REPLICAS)) and (len(contacted["replicas"]) > 1 or not notes):
             notes = [
-                f"{contacted['value']}, so nobody sees if {contacted['meant_for']} lacks a value. Unless clients look for the leader "
-                "on purpose, let them ask only the `host` that `connect` was given"
+                f"{contacted['value']}, which hides values that are missing on {contacted['meant_for']}. Unless the client is "
+                "meant to find the leader, send requests only to the `host` that was passed to `connect`"
             ]
         if repeated := seen.get(REPEATED_READS):
             notes.append(
-                f"{repeated['value']}: if it asks until there is something, nobody sees that a replica is late. Let it ask once"
+                f"{repeated['value']}: retrying until a value appears hides stale replicas. Send each read only once"
             )
         if apart := seen.get(FOUND_APART):
             notes.append(
-                f"{apart['value']}: either the system doesn't copy it, or the client uses another key there, as by "
-                '`f"{host}/{key}"`'
+                f"{apart['value']}: either the system does not replicate it, or the client uses a different key for each "
+                'replica, such as `f"{host}/{key}"`'
             )
-            valid.statistics["question"] = "does its key depend on the replica, or on the connection?"
+            valid.statistics["question"] = "does the client's key depend on the replica or on the connection?"
         if shared := seen.get(SHARED_STATE, {}).get("value"):
             notes.append(
-                f"{shared}, which still has keys or values of their operations: a read that looks there can hide that the "
-                "system has lost something. Let `connect` make it anew, in `self`"
+                f"{shared}, which stores keys or values of their operations. A read that uses this state can hide data loss "
+                "in the system. Create the state in `connect` and store it in `self`"
             )
         if overruns := _overruns(history):
             notes.append(
-                f"{overruns:,} operations went on long after `timeout`, until they were given up: let every call of the "
-                "client's library end by then (it is in seconds), and none wait for another client"
+                f"{overruns:,} operations ran long past `timeout` and were abandoned. Make every call to the client library "
+                "end within `timeout` (in seconds), and do not let one client wait for another"
             )
         if rejected := _rejected_operations(history, options.model):
             doubt = (
-                f"{rejected.total():,} operations that returned False count as done all the same "
-                f"({', '.join(sorted(rejected))}): let the client raise an error if the answer says that nothing was done"
+                f"{rejected.total():,} operations returned False but still count as successful "
+                f"({', '.join(sorted(rejected))}). Make the client raise an exception if the system rejects an operation"
             )
             notes.append(doubt)
             valid.statistics["doubt"] = doubt
@@ -174,8 +175,8 @@ def _doubt_about_stall(history: Sequence[Event], recovery_seconds: float | None)
         return None
     count, total = sum(error.count for error in bugs), sum(error.count for error in errors)
     return (
-        f"no operation succeeded after everything was healed, but {count:,} of {total:,} ended with an error in the client's "
-        f"own code, so the system may have answered them: {bugs[0].text}. Fix the client, then run again"
+        f"no operation succeeded after all faults were healed, but {count:,} of {total:,} ended with an error in the client's "
+        f"own code, so the system may have responded to them: {bugs[0].text}. Fix the client, then run again"
     )
 
 
@@ -297,15 +298,15 @@ def _describe_ignored(without_request: Counter[str], unreachable: Counter[str]) 
     """
     unreachable = Counter({name: count for name, count in unreachable.items() if name not in without_request})
     for ignored, when in (
-        (without_request, "without a request there"),
-        (unreachable, "while it could not be reached"),
+        (without_request, "without a request to that replica"),
+        (unreachable, "while that replica was unreachable"),
     ):
         if ignored:
             names = ", ".join(sorted(ignored))
             yield (
-                f"at least {ignored.total():,} operations meant for {names} succeeded {when}: another replica has answered, or "
-                f"the client itself, so the answers of {names} are hardly tested. Unless clients follow the leader on purpose, "
-                "let `connect` use its `host`"
+                f"at least {ignored.total():,} operations meant for {names} succeeded {when}. Another replica or the client "
+                f"itself produced the results, so the responses of {names} are barely tested. Unless the client is meant to "
+                "follow the leader, make `connect` use its `host`"
             )
 
 

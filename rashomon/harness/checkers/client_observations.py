@@ -16,7 +16,7 @@ FOUND_APART = "found apart"
 def requests_sent(max_requests_by_replica: Mapping[str, int]) -> Event:
     """Return an event with an upper bound on the number of requests that clients sent to each replica."""
     numbers = ", ".join(f"{count:,} to {replica}" for replica, count in max_requests_by_replica.items())
-    text = f"clients have sent at most so many requests: {numbers}"
+    text = f"upper bound on the number of requests that clients sent: {numbers}"
     return {"type": "info", "process": HARNESS, "f": REQUESTS, "value": text, "requests": dict(max_requests_by_replica)}
 
 
@@ -37,11 +37,11 @@ def asked_replicas(f: str, meant_for: str, replicas: Sequence[str]) -> Event:
 
 def repeated_reads(f: str, without: int, found: int) -> Event:
     """Return an event that says that a read sends `without` requests if it finds nothing, but `found` requests otherwise."""
-    text = f"a {f} that finds nothing sends {without} requests in place of {found}"
+    text = f"a {f} that finds nothing sends {without} requests instead of {found}"
     return {"type": "info", "process": HARNESS, "f": REPEATED_READS, "value": text}
 
 
 def found_apart(writer: str, reader: str, seconds: float) -> Event:
     """Return an event that says that a value written through one replica could not be read through another replica."""
-    text = f"what was written through {writer} could not be read through {reader} within {seconds:g} s"
+    text = f"a value written through {writer} could not be read through {reader} within {seconds:g} s"
     return {"type": "info", "process": HARNESS, "f": FOUND_APART, "value": text}

@@ -34,11 +34,15 @@ from rashomon.node.registry import unknown_name
 Level = Literal["linearizable", "sequential", "causal"]
 LEVELS: tuple[Level, ...] = get_args(Level)
 
-_WORDS = {"valid": "{}", "violation": "not {}", "unknown": "not proved {} ({})"}
+_PHRASE_BY_VERDICT = {"valid": "{}", "violation": "not {}", "unknown": "not proved {} ({})"}
 
 
 class ConsistencyOptions(CheckerOptions):
-    at_least: Level = Field(default="causal", description="the model that the history has to fit")
+    at_least: Level = Field(
+        default="causal",
+        description="The weakest consistency model that is acceptable: `linearizable`, `sequential` or `causal`. A history "
+        "that violates this model is a violation.",
+    )
 
 
 class Consistency(OperationsChecker):
@@ -49,7 +53,7 @@ class Consistency(OperationsChecker):
     """
 
     name = "consistency"
-    question = "Which is the strongest model that holds: linearizable, sequential or causal?"
+    question = "What is the strongest consistency model that holds: linearizable, sequential or causal?"
     Options = ConsistencyOptions
 
     def __init__(self, at_least: str = "causal") -> None:
@@ -62,7 +66,9 @@ class Consistency(OperationsChecker):
     ) -> CheckResult:
         results = self._judge_in_turn(record, model, limits, final_from)
         strongest = [level for level, result in results.items() if result.verdict == "valid"]
-        phrases = [_WORDS[result.verdict].format(level, result.sentence) for level, result in results.items()]
+        phrases = [
+            _PHRASE_BY_VERDICT[result.verdict].format(level, result.sentence) for level, result in results.items()
+        ]
         if strongest and len(phrases) > 1:
             phrases[-1] = f"but {phrases[-1]}"
         required = results.get(self.options.at_least)  # None if a stronger model holds
@@ -102,8 +108,8 @@ class Consistency(OperationsChecker):
 
 def _check_causal(record: PairedOperations, model: Model, limits: Limits, final_from: float) -> CheckResult:
     if not traits_by_name(model.name).supports_causal_check or model.initial() is not None:
-        return CheckResult(Causal.name, "unknown", "that is judged only for registers that hold null at first")
+        return CheckResult(Causal.name, "unknown", "this can be checked only for registers whose initial value is null")
     result = Causal().check_record(record, limits, final_from)
     if result.verdict == "valid" and result.statistics["skipped"]:
-        return replace(result, verdict="unknown", sentence="that is judged only where each value is written once")
+        return replace(result, verdict="unknown", sentence="this can be checked only if each value is written once")
     return result

@@ -28,16 +28,14 @@ def check_cut_file(reader: HistoryReader, check: Callable[[bool], CheckResult]) 
     if whole is not None and (whole.verdict != "violation" or reader.is_complete):
         return whole
     rest = check(False)
-    notice = f"the last line of {reader.path} has no line break, so it may have been cut"
+    notice = f"the last line of {reader.path} has no line break, so the file may be truncated"
     is_proved = reader.has_all_rows or not reader.has_intervals or _survives_more_rows(rest)
     if rest.verdict == "violation" and is_proved and not rest.statistics.get(NEEDS_WHOLE_HISTORY):
         return rest
     if whole is None and rest.verdict != "violation":
-        rest.statistics.setdefault("warning", f"{notice}: it was left out")
+        rest.statistics.setdefault("warning", f"{notice}: that line was ignored")
         return rest
-    sentence = (
-        f"{notice}, and only what is missing may explain what the clients saw: add a line break if the file is complete"
-    )
+    sentence = f"{notice}, and missing operations could explain the violation: add a line break if the file is complete"
     statistics = {name: value for name, value in rest.statistics.items() if name not in _LEVEL_STATISTICS}
     return CheckResult(rest.checker, "unknown", sentence, statistics=statistics)
 

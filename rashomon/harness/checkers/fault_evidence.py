@@ -69,15 +69,15 @@ def _verdict(injections: Sequence[RecordedInjection], faults_expected: bool) -> 
         if faults_expected:
             return (
                 "unknown",
-                "no fault took effect: faults were asked for and none was injected; let the run last longer",
+                "no fault took effect: faults were configured but none was injected; make the run longer",
             )
-        return "valid", "no fault was asked for"
+        return "valid", "no faults were configured"
     counts = Counter(injection.proof for injection in injections)
     verified = counts["verified"]
     if not verified:
         first = next((injection for injection in injections if injection.detail), injections[0])
         reason = f" ({_title(first)}: {first.detail})" if first.detail else ""
-        return "unknown", f"no fault took effect: none of the {len(injections)} injected is verified{reason}"
+        return "unknown", f"no fault took effect: none of the {len(injections)} injections could be verified{reason}"
     if verified == len(injections):
         return "valid", "the fault is verified" if verified == 1 else f"all {verified} faults are verified"
     others = ", ".join(f"{counts[proof]} {proof}" for proof in _PROOFS[1:] if counts[proof])

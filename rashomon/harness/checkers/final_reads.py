@@ -61,11 +61,13 @@ def describe_doubt(key: str, client_bug: str | None, holders: Sequence[str] = ()
     `holders` lists the replicas that had the write and then stopped responding.
     """
     if client_bug:
-        reason = f"one of them ended with an error in the client's own code ({client_bug}): fix the client"
+        reason = f"one of these reads ended with an error in the client's own code ({client_bug}): fix the client"
     elif holders:
-        reason = f"{', '.join(holders)} had it before it stopped answering, so it may be lost: raise `recovery_seconds`"
+        reason = (
+            f"{', '.join(holders)} had it and then stopped responding, so it may still exist: raise `recovery_seconds`"
+        )
     else:
-        reason = "they were not repeated until `recovery_seconds` were over, so it may be lost or late: run the campaign again"
+        reason = "they stopped before `recovery_seconds` had passed, so it may only be delayed: run the campaign again"
     return f"the final reads miss an acknowledged write to {key}, but {reason}"
 
 

@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rashomon.harness.checkers.checker import Checker, CheckOptions
+from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.events import HARNESS, Event
 
@@ -34,21 +35,21 @@ class ReportedViolations(Checker):
     """
 
     name = "invariants"
-    question = (
-        "Did every replica keep the invariants of its protocol at every step (simulated runs and local processes)?"
-    )
+    question = "Did the protocol's internal invariants hold at every step (simulated runs and local processes only)?"
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         findings = [
-            Finding(self.name, str(event["invariant"]), f"{_time(event)}: {event['value']}.", prefix_end=_when(event))
+            Finding(self.name, str(event["invariant"]), _describe(event), prefix_end=_time_ns(event))
             for event in _reports(history, BROKEN_INVARIANT)
         ]
         if findings:
-            invariants = "one invariant was broken" if len(findings) == 1 else f"{len(findings)} invariants were broken"
-            return CheckResult(self.name, "violation", f"{invariants}: {findings[0].anomaly}", findings)
+            count = "one invariant was violated" if len(findings) == 1 else f"{len(findings)} invariants were violated"
+            return CheckResult(self.name, "violation", f"{count}: {first_line(findings[0].sentence)}", findings)
         if kept := _reports(history, INVARIANTS_KEPT):
             return CheckResult(self.name, "valid", str(kept[-1]["value"]))
-        sentence = "only a simulated run or one on local processes decides this, at its end: let it finish"
+        sentence = (
+            "invariants are checked only in runs that are simulated or use local processes, and that run to the end"
+        )
         return CheckResult(self.name, "unknown", sentence)
 
 
@@ -56,13 +57,17 @@ Invariants = ReportedViolations
 """An alias of `ReportedViolations`, because campaigns and stored runs may refer to the checker by this path."""
 
 
-def _time(event: Event) -> str:
-    """The time as the beginning of a sentence. While the cluster is being set up the clock of the history stands still."""
-    return "Before the run began" if event.get("early") else f"At {_when(event) / 1e9:.3f} s"
+def _describe(event: Event) -> str:
+    """Return the text of an invariant violation, with its time on an additional line.
+
+    The clock of the history does not advance while the cluster is being set up, so a violation in that phase has no time.
+    """
+    when = "before the run began" if event.get("early") else f"at {_time_ns(event) / 1e9:.3f} s"
+    return f"{str(event['value']).removesuffix('.')}.\nThis happened {when}."
 
 
-def _when(event: Event) -> int:
-    """When it happened: on real replicas that is found out later, and written at the end of the history."""
+def _time_ns(event: Event) -> int:
+    """Return when a violation occurred. In a real cluster, its event is recorded later, at the end of the history."""
     return int(event["at"] if "at" in event else event["time"])
 
 

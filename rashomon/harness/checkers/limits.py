@@ -88,7 +88,7 @@ class Budget:
     def check(self) -> None:
         """Raise `Stopped` if a limit was reached. Takes less than a microsecond."""
         if self.limits.cancelled():
-            raise Stopped("cancelled", "the check was called off", "check the saved history again")
+            raise Stopped("cancelled", "the check was canceled", "check the saved history again")
         now = time.monotonic()
         if now > self._present_deadline:
             raise out_of_time(self.limits)

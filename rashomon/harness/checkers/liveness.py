@@ -29,6 +29,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from rashomon.harness.checkers.checker import Checker, CheckOptions
+from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.fault_catalogue import recorded_fault_traits
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
@@ -42,7 +43,7 @@ UNREAD = "unread"
 CRASHED = "replica crashed"
 NO_PROGRESS = "no progress"
 _LAST_EVENTS = 1000
-_AFTER_WIPE = "a replica had lost its data before, which few systems promise to survive"
+_AFTER_WIPE = "a replica had lost its data earlier, which few systems promise to survive"
 
 
 class Liveness(Checker):
@@ -54,7 +55,7 @@ class Liveness(Checker):
     """
 
     name = "liveness"
-    question = "Did no replica crash, and did the cluster answer again after the faults?"
+    question = "Did every replica keep running, and did the cluster respond again after the faults?"
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         findings, doubts, progress, wiped = list[Finding](), list[str](), list[str](), False
@@ -68,7 +69,7 @@ class Liveness(Checker):
                 if doubt is None:
                     findings.append(_finding(event))
                 else:
-                    doubts.append(f"{event['value']}, which proves nothing: {doubt}")
+                    doubts.append(f"{event['value']}, but the system may not be at fault: {doubt}")
             elif f == PROGRESS:
                 progress.append(str(event["value"]))
             elif f == UNREAD:
@@ -76,13 +77,13 @@ class Liveness(Checker):
             elif f == SILENT:
                 statistics["silent_replicas"] = list(event["replicas"])
         if findings:
-            return CheckResult(self.name, "violation", findings[0].sentence, findings, statistics)
+            return CheckResult(self.name, "violation", first_line(findings[0].sentence), findings, statistics)
         if doubts:
             return CheckResult(self.name, "unknown", "; ".join(doubts), statistics=statistics)
-        untested = "no replica crashed; the run ended before a test of its recovery"
+        untested = "no replica crashed, but the run ended before recovery was tested"
         sentence = progress[0] if progress else untested
         if statistics:
-            sentence += f", but {', '.join(statistics['silent_replicas'])} served no operation after healing"
+            sentence += f"; {', '.join(statistics['silent_replicas'])} served no operation after healing"
         return CheckResult(self.name, "valid", sentence, statistics=statistics)
 
 
@@ -115,6 +116,11 @@ def observation(f: str, text: str, replicas: Sequence[str] = (), doubt: str | No
 
 def _finding(event: Event) -> Finding:
     text, time = str(event["value"]), int(event["time"])
+    detail = text.removesuffix(".")
     if event["f"] == DIED:
-        return Finding(Liveness.name, CRASHED, f"At {time / 1e9:.3f} s {text}.", prefix_end=time)
-    return Finding(Liveness.name, NO_PROGRESS, f"{text[:1].upper()}{text[1:]}.", prefix_end=time)
+        replicas = " and ".join(event.get("replicas") or ["A replica"])
+        return Finding(
+            Liveness.name, CRASHED, f"{replicas} crashed.\nAt {time / 1e9:.3f} s, {detail}.", prefix_end=time
+        )
+    sentence = f"The cluster stopped making progress.\n{detail[:1].upper()}{detail[1:]}."
+    return Finding(Liveness.name, NO_PROGRESS, sentence, prefix_end=time)

@@ -14,7 +14,7 @@ from rashomon.harness.history.formats.text import SECOND
 def add_reading_notes(result: CheckResult, name: str, has_responses: bool, warning: str, notes: str) -> None:
     """Add the reader's warning and notes to the statistics of a result. `name` identifies the history in messages."""
     if not has_responses:
-        warning = f"{name} holds no operation that was answered: there is nothing to judge"
+        warning = f"{name} contains no successful operation: there is nothing to check"
     if warning:
         result.statistics["warning"] = warning
     if notes:

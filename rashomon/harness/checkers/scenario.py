@@ -26,11 +26,11 @@ class ScenarioChecker(Checker):
     """
 
     name = "scenario"
-    question = "Did the operations of a scenario end as the scenario says?"
+    question = "Did the operations of the scenario have their expected outcomes?"
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         if options.scenario is None:
-            return CheckResult(self.name, "unknown", "the run has no scenario: leave this checker out")
+            return CheckResult(self.name, "unknown", "the run has no scenario: remove this checker from the campaign")
         record = pair_events(history)
         by_process: dict[int | str, deque[HistoryOperation]] = defaultdict(deque)
         for operation in sorted([*record.operations, *record.failed], key=lambda operation: operation.began):
@@ -45,22 +45,22 @@ class ScenarioChecker(Checker):
             difference = _difference(expected, actual)
             if difference:
                 sentence = (
-                    f"operation {number} of the scenario, {_describe(expected)}, {difference}: the run went another way"
+                    f"the run deviated from the scenario: operation {number}, {_describe(expected)}, {difference}"
                 )
                 return CheckResult(self.name, "unknown", sentence, statistics={"checked": checked})
-        sentence = f"all {checked} outcomes are those that the scenario tells"
+        sentence = f"all {checked} outcomes match the scenario"
         return CheckResult(self.name, "valid", sentence, statistics={"checked": checked})
 
 
 def _difference(expected: ExpectedOperation, operation: HistoryOperation | None) -> str | None:
     """Return a phrase that says how the operation differs from the scenario, or None if it matches."""
     if operation is None:
-        return "was not begun"
+        return "was never started"
     if operation.type != expected.outcome:
-        return f"was {operation.type} and not {expected.outcome}"
+        return f"had the outcome {operation.type} instead of {expected.outcome}"
     if expected.results is None or canonical(operation.result) in map(canonical, expected.results):
         return None
-    return f"returned {show(operation.result)} and not {' or '.join(map(show, expected.results))}"
+    return f"returned {show(operation.result)} instead of {' or '.join(map(show, expected.results))}"
 
 
 def _describe(expected: ExpectedOperation) -> str:

@@ -71,15 +71,15 @@ class OperationsChecker(Checker):
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         if options.model is None:
             return CheckResult(
-                self.name, "unknown", "the workload has no model of single operations: leave this checker out"
+                self.name, "unknown", "the workload has no model of single operations: remove this checker"
             )
         try:
             record = pair_events(history)
         except BadHistory as error:
-            return CheckResult(self.name, "unknown", f"this is no history that can be judged: {error}")
+            return CheckResult(self.name, "unknown", f"the history is malformed: {error}")
         model = guard_model(options.model)
         if problem := next(filter(None, map(model.problem, record.operations)), None):
-            return CheckResult(self.name, "unknown", f"the history doesn't fit the model: {problem}")
+            return CheckResult(self.name, "unknown", f"the history does not match the model: {problem}")
         return self.check_validated_record(record, model, options.limits, final_reads_position(history))
 
     @abstractmethod
@@ -98,7 +98,9 @@ class Sequential(OperationsChecker):
     """
 
     name = "sequential"
-    question = "Does one order of all operations, which keeps that of each process, explain every result?"
+    question = (
+        "Is there a single order of all operations that explains every result and preserves each process's order?"
+    )
 
     def check_validated_record(
         self, record: PairedOperations, model: Model, limits: Limits, final_from: float = NEVER
@@ -107,7 +109,7 @@ class Sequential(OperationsChecker):
         completed = [operation for operation in operations if operation.type == "ok"]
         statistics = {"operations": len(operations), "ok": len(completed)}
         if len(operations) > MAX_OPERATIONS:
-            sentence = f"{len(operations):,} operations are too many: shorten the history to {MAX_OPERATIONS} at most"
+            sentence = f"{len(operations):,} operations are too many: shorten the history to at most {MAX_OPERATIONS}"
             return CheckResult(self.name, "unknown", sentence, statistics=statistics)
         search = _SequentialSearch(operations, model, Budget(limits), final_from)
         try:
@@ -116,9 +118,9 @@ class Sequential(OperationsChecker):
             return CheckResult(self.name, "unknown", f"{stopped.sentence}: {stopped.remedy}", statistics=statistics)
         statistics["steps"] = search.steps
         if without_order is None:
-            sentence = f"one order that keeps that of each process explains all {len(completed)} operations"
+            sentence = f"all {len(completed)} operations are sequentially consistent"
             return CheckResult(self.name, "valid", sentence, statistics=statistics)
-        sentence = "no order that keeps that of each process explains what the clients saw"
+        sentence = "the history is not sequentially consistent"
         return CheckResult(self.name, "violation", sentence, [self._explain(search, without_order)], statistics)
 
     def _explain(self, search: _SequentialSearch, needed: list[HistoryOperation]) -> Finding:
@@ -146,11 +148,15 @@ class Sequential(OperationsChecker):
             if operation in needed
             or ((value := written_value(operation)) is not NO_VALUE and (operation.key, canonical(value)) in read)
         ]
-        sentence = (
-            f"{_describe(shown)}: no order of all operations keeps the order of each process and gives these results"
-        )
+        lines = [
+            "No order of the operations gives these results and preserves each process's order.",
+            *_describe(shown),
+        ]
         if not is_minimal:
-            sentence += "; a limit was reached, so not all of these operations may be needed"
+            lines.append(
+                "The checker reached a limit while reducing this proof, so some of its operations may be irrelevant."
+            )
+        sentence = "\n".join(lines)
         keys = {operation.key for operation in shown}
         end_ns = max(operation.return_ns or 0 for operation in needed)
         proof = [operation.as_json() for operation in shown]
@@ -259,12 +265,12 @@ def _is_earlier(first: HistoryOperation, second: HistoryOperation) -> bool:
     return first.began < second.began and first.return_ns <= second.call_ns
 
 
-def _describe(operations: Sequence[HistoryOperation]) -> str:
-    """`p1 wrote 1 (n1) in x, then read null (n1) in y; p2 ...`"""
+def _describe(operations: Sequence[HistoryOperation]) -> list[str]:
+    """Describe the operations with one sentence per process, such as `p1 wrote 1 (n1) in x, then read null (n1) in y.`"""
     if len(operations) > _MAX_DESCRIBED_OPERATIONS:
-        return f"{len(operations)} operations"
+        return [f"The proof has {len(operations)} operations."]
     by_process: dict[str, list[str]] = {}
     for operation in operations:
         action = did(operation).removeprefix(f"{who(operation)} ")
         by_process.setdefault(who(operation), []).append(f"{action} in {operation.key}" if operation.key else action)
-    return "; ".join(f"{process} {', then '.join(actions)}" for process, actions in by_process.items())
+    return [f"{process} {', then '.join(actions)}." for process, actions in by_process.items()]

@@ -127,7 +127,7 @@ class Staleness(SinglePassChecker):
     """
 
     name = "staleness"
-    question = "How many milliseconds old were the values that were read, and did they keep the limit, if there is one?"
+    question = "How stale were the reads, in milliseconds, and did they stay within the limit if one is set?"
     traits = CheckerTraits(needs_distinct_values=True)
 
     def __init__(self) -> None:
@@ -141,7 +141,7 @@ class Staleness(SinglePassChecker):
         self._limit_ms = options.staleness_limit_ms
         result = super().check(history, options)
         if result.verdict == "valid" and not self.statistics["reads"]:
-            sentence = "there is nothing to measure: no read of a key whose values are each written once"
+            sentence = "there is nothing to measure: the history has no read of a key whose written values are unique"
             return CheckResult(self.name, "unknown", sentence, statistics=result.statistics)
         ordered = sorted(self._stale_ms)
         for name, share in (("median_ms", 0.5), ("p95_ms", 0.95), ("most_ms", 1.0)):
@@ -154,7 +154,7 @@ class Staleness(SinglePassChecker):
         statistics = self.statistics
         parts = [f"{statistics['stale']} of {statistics['reads']} reads were stale"]
         if self._stale_ms:
-            parts.append(f"by {_round(max(self._stale_ms))} ms at least in the worst case")
+            parts.append(f"the worst by at least {_round(max(self._stale_ms))} ms")
         if statistics["back_in_time"]:
             parts.append(f"{statistics['back_in_time']} went back in time")
         if statistics["missed_own"]:
@@ -192,11 +192,10 @@ class Staleness(SinglePassChecker):
             ),
             None,
         )
-        problem = problem_of_origin(read, write, failed)
+        problem = problem_of_origin(read, write, failed, f"{who(read)} read {show(read.result)} by {returned(read)}")
         if problem is not None:
-            anomaly, reason = problem
+            anomaly, sentence = problem
             proof = [operation for operation in (read, write or failed) if operation is not None]
-            sentence = f"{who(read)} read {show(read.result)} by {returned(read)}, {reason}"
             self.add_finding(anomaly, sentence, history, proof)
         return problem is None
 
@@ -228,8 +227,10 @@ class Staleness(SinglePassChecker):
         newer = [operation for operation in history.operations if operation.ended == overwritten.position][:1]
         when = "".join(f", when {who(operation)} had {_past_action(operation)}" for operation in newer)
         sentence = (
-            f"{who(read)} read {show(read.result)} from {called(read)} on, which had been overwritten by "
-            f"{seconds(round(overwritten.ns))}{when}: that is {_round(stale_ms)} ms, and the limit is {self._limit_ms:g} ms"
+            f"A read was more stale than the limit of {self._limit_ms:g} ms.\n"
+            f"{show(read.result)} had been overwritten by {seconds(round(overwritten.ns))}{when}.\n"
+            f"{who(read)} called a read at {called(read)}, which returned {show(read.result)}.\n"
+            f"The value had been out of date for at least {_round(stale_ms)} ms."
         )
         self.add_finding("stale read", sentence, history, [*write, *newer, read])
 

@@ -6,7 +6,7 @@ from collections.abc import Hashable, Iterable
 from typing import Any
 
 from rashomon.harness.checkers.anomalies import Anomaly
-from rashomon.harness.checkers.describe import called, doubt_failures, who
+from rashomon.harness.checkers.describe import called, doubt_failures, what
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical
 
@@ -49,16 +49,24 @@ def ambiguous_keys(operations: Iterable[HistoryOperation]) -> set[str]:
 
 
 def problem_of_origin(
-    read: HistoryOperation, write: HistoryOperation | None, failed: HistoryOperation | None
+    read: HistoryOperation, write: HistoryOperation | None, failed: HistoryOperation | None, observation: str
 ) -> tuple[Anomaly, str] | None:
-    """Return what is wrong with the origin of a value that was read, and the end of a sentence about it; None if it is right.
+    """Return the anomaly and the text of a finding if no valid write explains a read, and None otherwise.
 
-    `write` wrote the value, `failed` tried to: None if there is no such operation.
+    `write` is the operation that wrote the value, and `failed` is a failed attempt to write it. Either can be None.
+    `observation` is a clause that describes the read, such as `p2 read 5 by 3.000 s`.
     """
     if write is None:
         if failed is None or precedes(read, failed):
-            return "value from nowhere", "which nobody ever wrote"
-        return "failed write seen", f"but its write by {who(failed)} failed; {doubt_failures([failed])}"
+            return "value from nowhere", f"A read returned a value that was never written.\n{observation}."
+        lines = [
+            "A read returned a value whose write had failed.",
+            f"{what(failed)} was reported as failed, so it must not take effect.",
+            f"{observation}.",
+            doubt_failures([failed]),
+        ]
+        return "failed write seen", "\n".join(lines)
     if precedes(read, write):
-        return "value from the future", f"but {who(write)} wrote it only from {called(write)} on"
+        began = f"{what(write)} did not begin until {called(write)}."
+        return "value from the future", f"A read returned a value before it was written.\n{observation}.\n{began}"
     return None

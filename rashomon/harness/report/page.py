@@ -321,9 +321,14 @@ def ask_about_client(result: RunResult, followers: Sequence[str] = ()) -> str:
     is_user_system = is_described(system.name) and system.parent.resolve() != SHIPPED_SYSTEMS.resolve()
     if result.verdict != "violation" or not findings or not is_user_system:
         return ""
-    seen = plain_text(result.statistics(ClientErrors.name).get("question") or "")
-    question = seen or question_of_client(findings[0], result.client_checked, is_http(str(system)), followers)
-    return f"Check the client first: {question}" if question else ""
+    if observed := plain_text(result.statistics(ClientErrors.name).get("question") or ""):
+        return f"Check the client first: {observed}"
+    question = question_of_client(findings[0], result.client_checked, is_http(str(system)), followers)
+    if not question:
+        return ""
+    if result.client_checked:
+        return f"The client passed its check. If you still suspect it: {question}"
+    return f"If the client is untested, rule it out: {question}"
 
 
 def is_http(system: str) -> bool:

@@ -94,7 +94,7 @@ def expand_ranges(starts: Numbers, ends: Numbers) -> tuple[Numbers, Numbers]:
 
 def reserve_choices(budget: Budget, pairs: int, edges: int) -> None:
     """Raise `Stopped` if the edges for both orders of `pairs` pairs of writes are too many."""
-    hint = "read a key before you write it"
+    hint = "make transactions read a key before they write it"
     if edges > _MAX_CHOICE_EDGES:
         raise Stopped("size", "too many writes have no known order", hint)
     if not budget.has_room(edges * _BYTES_PER_CHOICE_EDGE):

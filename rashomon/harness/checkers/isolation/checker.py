@@ -23,7 +23,7 @@ STRONGEST: Final = "isolation"
 MODEL_NAMES: Final = (STRONGEST, *MODEL_OF)
 
 
-_MISSING = "two more packages are needed to judge transactions: pip install scipy python-sat"
+_MISSING = "checking transactions requires two more packages: pip install scipy python-sat"
 
 
 def check_packages() -> None:

@@ -38,18 +38,18 @@ class Demand(NamedTuple):
         """
         level = self.name or self.model.name
         durability = " and no lost write" if is_run or not self.name else ""
-        reason = reason or ("that level was named" if self.name else "no level was named")
-        return f"demanded: {level}{durability}, because {reason}{self._interpretation()}"
+        reason = reason or ("that level was requested" if self.name else "no level was specified")
+        return f"required: {level}{durability}, because {reason}{self._interpretation()}"
 
     def _interpretation(self) -> str:
         if self.name == "repeatable-read":
             return (
-                "; repeatable-read is taken as serializable, as in Elle, since the two differ only in predicate reads "
-                "(for PostgreSQL's REPEATABLE READ, name snapshot-isolation)"
+                "; repeatable-read is treated as serializable, as in Elle, since the two differ only in predicate reads "
+                "(for PostgreSQL's REPEATABLE READ, use snapshot-isolation)"
             )
         if self.sufficient_model != self.model:
             return (
                 f"; {self.name} is not checked directly: it holds if {self.sufficient_model.name} does, and is violated if "
                 f"{self.model.name} is"
             )
-        return f"; {self.name} is taken as {self.model.name}" if self.name not in ("", self.model.name) else ""
+        return f"; {self.name} is treated as {self.model.name}" if self.name not in ("", self.model.name) else ""

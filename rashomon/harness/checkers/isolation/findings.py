@@ -30,10 +30,10 @@ def finding_from_proof(checker: LevelChecker, proof: IsolationProof) -> Finding:
     names = TransactionNames(history)
     if proof.contradiction is not None:
         name: str = proof.contradiction.kind
-        sentence = explain_contradiction(history, proof.contradiction, names)
+        lines = explain_contradiction(history, proof.contradiction, names)
     else:
-        name, sentence = proof_name(history, proof), explain_proof(history, proof, names)
-    sentence += explain_witnesses(history, proof, names)
+        name, lines = proof_name(history, proof), explain_proof(history, proof, names)
+    sentence = "\n".join([*lines, *explain_witnesses(history, proof, names)])
     transactions = [*proof.transactions(history), *proof.other_writers]
     finding = make_finding(history, name, sentence, names, transactions, proof.cycle)
     return replace(finding, minimal=proof.is_minimal)

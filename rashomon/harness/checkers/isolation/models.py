@@ -74,13 +74,13 @@ class Level(NamedTuple):
 LEVELS: Final = (
     Level(
         "read-uncommitted",
-        "all keys are written in one order of the transactions, and only written values are read",
+        "writes to all keys follow a single order of transactions (no G0), and only written values are read",
         WRITES_ONLY,
         ("element twice", "value from nowhere"),
     ),
     Level(
         "read-committed",
-        "a transaction reads only committed values and its own writes",
+        "a transaction reads only committed values and its own writes (no G1)",
         WITHOUT_RW,
         (
             "aborted read",
@@ -93,19 +93,21 @@ LEVELS: Final = (
     ),
     Level(
         "read-atomic",
-        "who sees a transaction sees all that it wrote",
+        "a transaction that sees one write of another transaction sees all of its writes",
         WITHOUT_RW,
         ("read changed",),
     ),
-    Level("causal", "who sees a transaction sees also what that one saw", WITHOUT_RW),
-    Level("parallel-snapshot-isolation", "no update of a key is lost", ONE_RW),
+    Level("causal", "a transaction that sees another transaction also sees everything that the other saw", WITHOUT_RW),
+    Level(
+        "parallel-snapshot-isolation", "no lost updates, but transactions may see writes in different orders", ONE_RW
+    ),
     Level(
         "snapshot-isolation",
-        "each transaction sees the state of one moment, and no update is lost",
+        "each transaction reads from a consistent snapshot, and there are no lost updates",
         NO_RW_AFTER_RW,
         also="PostgreSQL's REPEATABLE READ, Oracle's SERIALIZABLE",
     ),
-    Level("serializable", "all is as if transactions ran one after the other", ANY),
+    Level("serializable", "the results are the same as if the transactions ran one at a time", ANY),
 )
 """The isolation levels from weakest to strongest. Each level includes the guarantees of the levels before it."""
 READ_ATOMIC: Final = 2
@@ -173,22 +175,22 @@ def describe_models() -> Iterator[tuple[str, str, None]]:
     """Yield the name and description of each isolation level, for `rashomon list models`."""
     yield (
         "isolation",
-        "transactions: at least read-committed and no lost write; names the strongest level that they fit",
+        "transactions: requires read-committed and no lost writes, and reports the strongest level that holds",
         None,
     )
     for level in LEVELS:
         yield level.name, f"transactions: {level.promise}", None
-    yield "repeatable-read", "transactions: taken as serializable, as in Elle", None
+    yield "repeatable-read", "transactions: treated as serializable, as in Elle", None
     for name, model in SUFFICIENT_MODEL_OF.items():
         yield name, f"transactions: valid if {model.name} holds, a violation if read-committed does not", None
-    seeing = "from read-atomic up, they also see them"
+    visibility = "from read-atomic up, it must also see them"
     yield (
         "strong-session-...",
-        f"one of these levels, and transactions follow the earlier ones of their process; {seeing}",
+        f"any level above, and a transaction is ordered after the earlier transactions of its process; {visibility}",
         None,
     )
     yield (
         "strong-..., strict-serializable",
-        f"one of these levels, and transactions follow all that returned before they began; {seeing}",
+        f"any level above, and a transaction is ordered after all that returned before it began; {visibility}",
         None,
     )

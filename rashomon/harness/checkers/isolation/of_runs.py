@@ -27,15 +27,16 @@ from rashomon.harness.history.events import BadHistory, Event, read_history
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.node.registry import unknown_name
 
-_NO_LEVEL_NAMED = "neither the campaign nor the system's option `isolation` names a known level"
+_NO_LEVEL_NAMED = "neither the campaign nor the system's option `isolation` specifies a known level"
 _NOUNS = {"append": "append", "w": "write"}
 
 
 class LevelOptions(CheckerOptions):
     level: str = Field(
         default="",
-        description="the isolation level that transactions have to fit (see `rashomon list models`); default: the level that "
-        "the system's option `isolation` stands for, or else read-committed",
+        description="The isolation level that the transactions must satisfy, such as `snapshot-isolation` or `serializable` "
+        "(see `rashomon list models`). By default, this is the level that corresponds to the system's option `isolation`, "
+        "or `read-committed` if there is none.",
     )
 
     @field_validator("level")
@@ -52,7 +53,8 @@ class IsolationOptions(LevelOptions):
     reason: str = Field(
         default="",
         max_length=400,
-        description="why that level is demanded, for the output; filled in when the level comes from the system",
+        description="A clause that explains in the output why this level is required. It is filled in automatically if the "
+        "level comes from the system's option `isolation`.",
     )
 
 
@@ -65,7 +67,7 @@ class Isolation(Checker):
     """
 
     name = "isolation"
-    question = "Which isolation level do the transactions fit, and was an acknowledged write lost?"
+    question = "Which isolation level do the transactions satisfy, and was an acknowledged write lost?"
     Options: ClassVar[type[LevelOptions]] = IsolationOptions
     traits = CheckerTraits(shown_by_final_reads=("lost write",))
 
@@ -80,7 +82,7 @@ class Isolation(Checker):
             for operation in finding.operations:
                 operation.update(_as_recorded(history, operation["index"] - 1))
         result = _with_missing_writes(result, missing, silent_replicas(history))
-        reason = (self.options.reason or "the campaign names that level") if level else _NO_LEVEL_NAMED
+        reason = (self.options.reason or "the campaign specifies that level") if level else _NO_LEVEL_NAMED
         requirement = Demand.of(level).describe(reason, is_run=True)
         return replace(
             result,
@@ -144,14 +146,14 @@ def _finding(write: MissingWrite, silent: Sequence[str]) -> Finding:
         replica = f", on {transaction.replica}" if transaction.replica else ""
         return f"{names[transaction]} ({location(transaction)}{replica})"
 
-    reads = " and ".join(f"{introduce(read.transaction)} read {seen(read.result)}" for read in write.reads)
-    where = f"none of the replicas that answered ({', '.join(silent)} did not)" if silent else "no replica"
-    sentence = (
-        f"{introduce(write.transaction)} {'appended' if write.f == 'append' else 'wrote'} {seen(write.value)} to {write.key} "
-        f"and was acknowledged, but the repeated final reads found it on {where}: {reads}"
-    )
-    if write.older_writers:
-        sentence += f"; {' and '.join(map(introduce, write.older_writers))} had written that before"
+    verb = "appended" if write.f == "append" else "wrote"
+    lines = ["An acknowledged write was lost."]
+    lines += [f"{introduce(writer)} wrote an older value to {write.key}." for writer in write.older_writers]
+    lines.append(f"{introduce(write.transaction)} {verb} {seen(write.value)} to {write.key} and was acknowledged.")
+    lines += [f"{introduce(read.transaction)} read {seen(read.result)}." for read in write.reads]
+    where = f"none of the replicas that responded ({', '.join(silent)} did not respond)" if silent else "no replica"
+    lines.append(f"The repeated final reads found the write on {where}.")
+    sentence = "\n".join(lines)
     shown = [
         {**transaction.as_json(), "name": names[transaction], "before": [], "place": round_times(location(transaction))}
         for transaction in sorted(transactions, key=lambda transaction: transaction.began)

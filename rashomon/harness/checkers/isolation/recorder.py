@@ -350,11 +350,11 @@ def _parse_step(step: Any, is_committed: bool) -> tuple[int, Any, Any, int | Non
     if is_pair and not is_committed and _KINDS.get(str(step[0]).lower()) == READ_VALUE:
         return READ_VALUE, step[1], None, None
     if not isinstance(step, list | tuple) or len(step) not in (3, 4):
-        raise BadHistory(f'{show(step)} is no step such as ["append", "x", 1], ["w", "x", 1] or ["r", "x", null]')
+        raise BadHistory(f'{show(step)} is not a step such as ["append", "x", 1], ["w", "x", 1] or ["r", "x", null]')
     f, name, value, *rest = step
     if not isinstance(f, str) or f.lower() not in _KINDS:
-        raise BadHistory(f"a transaction has the step {show(step)}, but only append, w and r are known")
+        raise BadHistory(f"a transaction has the step {show(step)}, but only append, w and r are supported")
     version = _as_json_value(rest[0]) if rest else None
     if version is not None and type(version) is not int:
-        raise BadHistory(f"the version in the step {show(step)} is no whole number")
+        raise BadHistory(f"the version in the step {show(step)} is not an integer")
     return _KINDS[f.lower()], name, value, version

@@ -45,15 +45,15 @@ def check_transactions(
     }
     if required.model.order == 2 and not history.has_times:
         raise BadInput(
-            f"{required.model.name} can't be checked, since nothing tells which transactions overlapped: add the times of calls "
-            "and returns, or demand a model without `strict` or `strong`"
+            f"{required.model.name} cannot be checked, because the history does not show which transactions overlapped: add "
+            "call and return times, or choose a level without `strict` or `strong`"
         )
     budget = Budget(limits)
     try:
         history.set_initial(initial)
         checker = LevelChecker(history, budget)
     except BadHistory as error:
-        raise BadInput(f"not a history that can be judged: {error}") from error
+        raise BadInput(f"the history cannot be checked: {error}") from error
     except Stopped as stopped:
         return CheckResult(NAME, "unknown", f"{stopped.sentence}: {stopped.remedy}", statistics=statistics)
     if not counts["ok"]:  # as for all other histories, callers treat `ok: 0` as undecided
@@ -117,10 +117,10 @@ class _IsolationCheck:
         try:
             if not self._fits(model):
                 if self._demand.name:  # otherwise the summary of the levels reports the violation
-                    problems.append(f"the transactions don't fit {name}")
+                    problems.append(f"the transactions violate {name}")
                 findings.append(finding_from_proof(self._judge, self._judge.prove(model)))
             elif not self._fits(sufficient):
-                return _Outcome("unknown", [], f"the transactions fit {model.name} but not {sufficient.name}")
+                return _Outcome("unknown", [], f"the transactions satisfy {model.name} but not {sufficient.name}")
             if not self._demand.name and (lost := self._lost_write()) is not None:
                 problems.insert(0, "an acknowledged write was lost")
                 findings.insert(0, lost)

@@ -21,18 +21,59 @@ from rashomon.harness.checkers.isolation.transactions import (
 )
 from rashomon.harness.history.values import canonical, show
 
-_CONTRADICTIONS: Final[dict[Contradiction, str]] = {
-    "element twice": "{reader} read {value} twice in {key}, but {writer} appended it once",
-    "value from nowhere": "{reader} read {seen} in {key}, with a value that nobody wrote",
-    "aborted read": "{reader} read the {value} that {writer} wrote to {key}, but {writer} had failed",
-    "intermediate read": "{reader} read {key} when {writer} had written {value} there, and not yet its last value",
-    "future read": "{reader} read its own {value} in {key} before it wrote it",
-    "lists differ": "{reader} read {seen} in {key}, and {writer} read {value}: neither is the beginning of the other",
-    "appends out of order": "{writer} appended {seen} to {key} and then {value}, but they were read in another order",
-    "own write missed": "{reader} read {seen} in {key}, without the {value} that it had written before",
-    "read changed": "{reader} read {seen} in {key}, and then {value}, though it wrote nothing there in between",
+_CONTRADICTIONS: Final[dict[Contradiction, tuple[str, ...]]] = {
+    "element twice": (
+        "A list contained the same element twice.",
+        "{reader} read {value} twice in {key}, but {writer} appended it once.",
+    ),
+    "value from nowhere": (
+        "A transaction read a value that was never written.",
+        "{reader} read {seen} in {key}.",
+    ),
+    "aborted read": (
+        "A transaction read a write of an aborted transaction.",
+        "{reader} read the {value} that {writer} wrote to {key}, but {writer} had failed.",
+    ),
+    "intermediate read": (
+        "A transaction read an intermediate value of another transaction.",
+        "{reader} read the {value} that {writer} wrote to {key}, which was not its last write to that key.",
+    ),
+    "future read": (
+        "A transaction read its own write before it made that write.",
+        "{reader} read {value} in {key}, and wrote that value only afterwards.",
+    ),
+    "lists differ": (
+        "Two reads of a list returned incompatible orders.",
+        "{reader} read {seen} in {key}.",
+        "{writer} read {value}.",
+        "Neither list is a prefix of the other.",
+    ),
+    "appends out of order": (
+        "The appends of one transaction were read in the wrong order.",
+        "{writer} appended {seen} to {key} and then {value}.",
+    ),
+    "own write missed": (
+        "A transaction did not see its own write.",
+        "{reader} wrote {value} to {key}, and then read {seen}.",
+    ),
+    "read changed": (
+        "A transaction read a key twice and got different results.",
+        "{reader} read {seen} in {key} and then {value}, without writing that key in between.",
+    ),
 }
-"""By kind, with the steps of the reader and of the writer."""
+"""The lines of the finding for each anomaly that is not a cycle. `seen` is the first step's value, and `value` the last's."""
+_CYCLE_HEADLINES: Final = {
+    "lost write": "An acknowledged append was missing from every read.",
+    "stale read": "A transaction missed a write that precedes it.",
+    "read from the future": "A transaction read a write of a transaction that must come after it.",
+    "writes out of order": "Writes took effect in a different order than their transactions ran.",
+    "circular information flow": "Transactions depend on each other's writes in a cycle.",
+    "dirty write": "Transactions wrote to the same keys in contradictory orders.",
+    "lost update": "A transaction updated a key without seeing an earlier update of that key.",
+    "read skew": "A transaction read an inconsistent snapshot.",
+    "write skew": "Transactions missed each other's writes, so no serial order explains them.",
+    "long fork": "Transactions observed writes in incompatible orders.",
+}
 _ACTIONS: Final = {"r": "read {value} in {key}", "w": "wrote {value} to {key}", "append": "appended {value} to {key}"}
 _MAX_DESCRIBED = 3
 """The maximum number of witness transactions that a finding describes, and of steps for each witness."""
@@ -74,20 +115,22 @@ class TransactionNames:
         return f"T{self.numbers[transaction]} ({location}{f', on {replica}' if replica else ''})"
 
 
-def explain_proof(history: TransactionHistory, proof: IsolationProof, names: TransactionNames) -> str:
-    """Return a sentence with a reason for each arrow of a cycle, and for each order of writes that nobody saw."""
+def explain_proof(history: TransactionHistory, proof: IsolationProof, names: TransactionNames) -> list[str]:
+    """Return the lines of a finding for a cycle: a headline, each inferred order of writes, and each edge with its reason."""
     if proof.is_example:
-        return (
-            f"Every order of the writes leads to a cycle. In one order, {_explain_cycle(history, names, proof.cycle)}"
-        )
-    orders = [f"{_explain_order(history, names, excluded)}. " for excluded in proof.lemmas]
-    return "".join([*orders, "So " if orders else "", _explain_cycle(history, names, proof.cycle)])
+        return [
+            "Every possible order of the writes leads to a dependency cycle.",
+            "The following cycle results from one of these orders.",
+            *_explain_cycle(history, names, proof.cycle),
+        ]
+    orders = [f"{_explain_order(history, names, excluded)}." for excluded in proof.lemmas]
+    return [_CYCLE_HEADLINES[proof_name(history, proof)], *orders, *_explain_cycle(history, names, proof.cycle)]
 
 
-def explain_witnesses(history: TransactionHistory, proof: IsolationProof, names: TransactionNames) -> str:
-    """Return the text that follows the explanation of a proof and introduces its witnesses. It is empty if there are none."""
+def explain_witnesses(history: TransactionHistory, proof: IsolationProof, names: TransactionNames) -> list[str]:
+    """Return the lines of a finding that describe the other transactions that its proof depends on, if there are any."""
     if not proof.witnesses:
-        return ""
+        return []
     steps = proof.contradiction.steps if proof.contradiction else [edge.step for edge in proof.cycle]
     keys = {int(history.step_key[step]) for step in steps if step != NOWHERE}
     described, others = proof.witnesses[:_MAX_DESCRIBED], proof.witnesses[_MAX_DESCRIBED:]
@@ -95,7 +138,7 @@ def explain_witnesses(history: TransactionHistory, proof: IsolationProof, names:
     if others:
         replicas = sorted(set(filter(None, map(history.replica, others))))
         parts.append(f"{len(others):,} more{f' (on {_enumerate(replicas)})' if replicas else ''}")
-    return f". This also depends on {', and on '.join(parts)}"
+    return [f"This also depends on {part}." for part in parts]
 
 
 def _describe_steps(history: TransactionHistory, transaction: int, keys: set[int]) -> str:
@@ -130,31 +173,32 @@ def _explain_order(history: TransactionHistory, names: TransactionNames, exclude
     return f"{order}, because {' and '.join(reasons)}"
 
 
-def _explain_cycle(history: TransactionHistory, names: TransactionNames, cycle: Sequence[CycleEdge]) -> str:
-    parts = []
+def _explain_cycle(history: TransactionHistory, names: TransactionNames, cycle: Sequence[CycleEdge]) -> list[str]:
+    """Return one sentence for each edge of a cycle."""
+    lines = []
     for edge in cycle:
-        first = f"{names(edge.source)} must come before {names(edge.target)}"
-        parts.append(f"{first}, because {_reason(history, edge, names(edge.source), names(edge.target))}")
-    return f"{'; '.join(parts[:-1])}; but {parts[-1]}"
+        order = f"{names(edge.source)} must come before {names(edge.target)}"
+        lines.append(f"{order}, because {_reason(history, edge, names(edge.source), names(edge.target))}.")
+    return [*lines[:-1], f"But {lines[-1]}"]
 
 
 def _reason(history: TransactionHistory, edge: CycleEdge, source: str, target: str) -> str:
     if edge.kind == SESSION:
         return f"{_process(history, edge.source)} ran them in this order"
     if edge.kind == TIME:
-        return f"{source} had returned when {target} was called"
+        return f"{source} returned before {target} was called"
     f, name, value = history.as_written(edge.step)
     key, written = show_key(name), show(value)
     if edge.kind == WR:
         return f"{target} read the {written} that {source} wrote to {key}"
     if edge.kind == RW and f == "append":
-        ever = ", and nobody ever read that" if _is_lost(history, edge) else ""
-        return f"{source} read {key} without the {written} that {target} wrote there{ever}"
+        never_read = ", which was never read" if _is_lost(history, edge) else ""
+        return f"{source} read {key} without the {written} that {target} appended{never_read}"
     if edge.kind == RW:
-        return f"{source} read {_read(history, edge)} in {key}, which {target} replaced by {written}"
+        return f"{source} read {_read(history, edge)} in {key}, which {target} overwrote with {written}"
     if _is_lost(history, edge):
-        return f"{key} was read with the {_last_write(history, edge)} of {source}, and never with the {written} of {target}"
-    return f"{target} wrote {written} to {key} after the {_last_write(history, edge)} of {source}"
+        return f"reads of {key} contained the {_last_write(history, edge)} of {source}, but never the {written} of {target}"
+    return f"{target} wrote {written} to {key} after {source} wrote {_last_write(history, edge)}"
 
 
 def _is_lost(history: TransactionHistory, edge: CycleEdge) -> bool:
@@ -194,21 +238,22 @@ def _process(history: TransactionHistory, transaction: int) -> str:
     return f"process {name}" if isinstance(name, int) else name
 
 
-def explain_contradiction(history: TransactionHistory, found: Found, names: TransactionNames) -> str:
-    """Return a sentence about steps that contradict each other."""
-    reader, writer = (int(history.step_transaction[step]) for step in (found.steps[0], found.steps[-1]))
-    _, key, seen = history.as_written(found.steps[0])
-    _, _, value = history.as_written(found.steps[-1])
+def explain_contradiction(history: TransactionHistory, anomaly: Found, names: TransactionNames) -> list[str]:
+    """Return the lines of a finding for an anomaly that is not a cycle."""
+    reader, writer = (int(history.step_transaction[step]) for step in (anomaly.steps[0], anomaly.steps[-1]))
+    _, key, seen = history.as_written(anomaly.steps[0])
+    _, _, value = history.as_written(anomaly.steps[-1])
     words = {"seen": shorten(seen), "value": shorten(value), "key": show_key(key)}
-    if found.kind == "lists differ":
+    if anomaly.kind == "lists differ":
         words |= dict(zip(("seen", "value"), _where_they_differ(seen, value), strict=True))
-    if found.kind == "appends out of order":
-        return _CONTRADICTIONS[found.kind].format(writer=names(writer), **words)
-    sentence = _CONTRADICTIONS[found.kind].format(reader=names(reader), writer=names(writer), **words)
-    is_register = history.step_kind[found.steps[0]] == READ_VALUE
-    if found.kind == "value from nowhere" and is_register and history.initial is None:
-        sentence += f" (if all registers hold it at first: `rashomon check --initial {shorten(seen)}`)"
-    return sentence
+    if anomaly.kind != "appends out of order":
+        words["reader"] = names(reader)
+    words["writer"] = names(writer)
+    lines = [line.format(**words) for line in _CONTRADICTIONS[anomaly.kind]]
+    is_register = history.step_kind[anomaly.steps[0]] == READ_VALUE
+    if anomaly.kind == "value from nowhere" and is_register and history.initial is None:
+        lines.append(f"If that is the initial value of all registers, use `rashomon check --initial {shorten(seen)}`.")
+    return lines
 
 
 def _where_they_differ(first_list: Sequence[Any], second_list: Sequence[Any]) -> tuple[str, str]:

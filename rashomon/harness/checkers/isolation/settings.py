@@ -37,10 +37,8 @@ def level_of_setting(setting: str, levels: Mapping[str, str]) -> DemandedLevel:
         if _normalize(known) == name:
             return DemandedLevel(level, f"{option}, which `levels` in its description maps to {level}")
     if name == "repeatable-read":
-        advice = (
-            "databases give that name different meanings, so name a stronger level under `levels` in the description"
-        )
-        return DemandedLevel(_GUARANTEED_LEVELS[name], f"{option}, which is taken as read-committed: {advice}")
+        advice = "its meaning varies between databases, so set a stronger level under `levels` in the description"
+        return DemandedLevel(_GUARANTEED_LEVELS[name], f"{option}, which is treated as read-committed: {advice}")
     return DemandedLevel(_GUARANTEED_LEVELS.get(name, name if name in MODEL_OF else ""), option)
 
 

@@ -39,7 +39,7 @@ class Levels:
         if self.fitting:
             parts.append(f"{describe_count(statistics)} {' and '.join(map(_with_other_names, self.fitting))}")
         elif MODELS[0] in self.broken:
-            parts.append("the transactions fit no isolation level")
+            parts.append("the transactions satisfy no isolation level")
         if variants := [model for model in self.broken if model not in failing]:
             parts.append(f"not {_join(variants, 'or')}")
         if self.undecided and stopped is not None:
@@ -54,7 +54,7 @@ class Levels:
 def describe_count(statistics: Mapping[str, Any]) -> str:
     """Return the start of a summary, such as `all 12 transactions satisfy`."""
     count = statistics["ok"] + statistics["crashed"]
-    return f"all {count:,} transactions fit" if count > 1 else "the one transaction fits"
+    return f"all {count:,} transactions satisfy" if count > 1 else "the only transaction satisfies"
 
 
 def _with_other_names(model: IsolationModel) -> str:

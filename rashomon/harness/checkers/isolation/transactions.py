@@ -144,10 +144,10 @@ class TransactionHistory:
         """
         has_value = self.step_value == self._code_of(value)
         for step in np.flatnonzero(has_value & (self.step_kind == WRITE)).tolist():
-            key, place = show(self.as_written(step)[1]), self.place(int(self.step_transaction[step]))
+            key, location = show(self.as_written(step)[1]), self.place(int(self.step_transaction[step]))
             raise BadHistory(
-                f"{show(value)} is written to {key} ({place}), which holds it at first: write another value, else nobody can "
-                "tell whose it was"
+                f"{show(value)} is written to {key} ({location}), but is also its initial value, so a read of it is ambiguous: "
+                "write a different value"
             )
         if canonical(value) == canonical(self.initial) or value == []:
             return

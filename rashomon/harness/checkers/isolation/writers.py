@@ -70,7 +70,7 @@ def _reject_mixed_keys(history: TransactionHistory) -> None:
         )
         raise BadHistory(
             f"{show(history.as_written(first))} ({_location(history, first)}) and {show(history.as_written(second))} "
-            f"({_location(history, second)}): a key is either a list, with append, or a register, with w"
+            f"({_location(history, second)}): a key must be used either as a list (append) or as a register (w), not both"
         )
     is_empty = (history.step_kind == READ_NULL) & is_list[history.step_key]
     history.step_kind[is_empty] = READ_LIST
@@ -85,10 +85,10 @@ def _keys_with(history: TransactionHistory, kinds: tuple[int, ...]) -> Flags:
 def _written_twice(history: TransactionHistory, step: int, other_step: int) -> str:
     first, second = sorted((step, other_step))
     _, key, value = history.as_written(first)
-    places = f"{_location(history, first)} and {_location(history, second)}"
+    locations = f"{_location(history, first)} and {_location(history, second)}"
     return (
-        f"{show(value)} is written to {show(key)} twice ({places}): write every value of a key only once, else nobody can tell "
-        "whose it was"
+        f"{show(value)} is written to {show(key)} twice ({locations}), so a read of it is ambiguous: write each value to a "
+        "key only once"
     )
 
 
