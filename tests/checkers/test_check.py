@@ -32,6 +32,7 @@ from rashomon.harness.cli.main import main
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.operations import HistoryOperation
 from tests.support import ROOT, models
+from tests.support.manual import example
 from tests.support.snapshots import message_contains, message_matches, wording
 
 STALE = [
@@ -65,10 +66,14 @@ def test_a_plain_list_is_judged() -> None:
 
 
 def test_the_example_of_the_manual_does_what_it_says(capsys: pytest.CaptureFixture[str]) -> None:
-    texts = [checking.__doc__ or "", (ROOT / "docs/checking.md").read_text(), (ROOT / "README.md").read_text()]
+    texts = [
+        checking.__doc__ or "",
+        example("how-to/check-a-history.md", "check_history.py"),
+        (ROOT / "README.md").read_text(),
+    ]
     for text in texts:
         start = text.index("from rashomon import check")
-        code = text[text.rindex("\n", 0, start) + 1 :]
+        code = text[text.rfind("\n", 0, start) + 1 :]
         code = textwrap.dedent(re.split(r"\n```|\Z", code, maxsplit=1)[0].rstrip().removesuffix('"""'))
         exec(compile(code, "example", "exec"), {})
         assert wording(capsys.readouterr().out).startswith(snapshot("violation\nstale read p0 ")), code
@@ -552,10 +557,8 @@ def test_operations_of_a_record_are_taken_as_they_are() -> None:
 
 
 def test_the_model_of_the_manual_judges() -> None:
-    text = (ROOT / "docs/checking.md").read_text()
-    start = text.index("from rashomon import Model")
     names: dict[str, Any] = {}
-    exec(compile(text[start : text.index("```", start)], "model", "exec"), names)
+    exec(compile(example("how-to/check-a-history.md", "auctions.py"), "model", "exec"), names)
     auction = names["Auction"]()
     assert check(operations(("bid", 3, True), ("bid", 2, False)), auction).verdict == "valid"
     assert check(operations(("bid", 3, True), ("bid", 2, True)), auction).verdict == "violation"

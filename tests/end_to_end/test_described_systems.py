@@ -35,7 +35,7 @@ from rashomon.harness.sources import source_of
 from rashomon.harness.systems.described import SHIPPED_SYSTEMS
 from rashomon.harness.systems.system import System
 from tests.support.dictionary import SERVER
-from tests.support.manual import code_blocks
+from tests.support.manual import example
 from tests.support.ordinary_user import NOBODY, as_ordinary_user
 from tests.support.ports import free_port
 from tests.support.proxy import ProxyProcess
@@ -177,7 +177,9 @@ def test_faults_take_effect(trial: Trial) -> None:
 
 
 def test_the_store_of_the_manual_is_broken_by_its_campaign(trial: Trial) -> None:
-    program, (description, campaign) = code_blocks("systems.md", "python")[0], code_blocks("systems.md", "yaml")[:2]
+    program, description, campaign = (
+        example("how-to/test-a-service.md", title) for title in ("store.py", "store.yaml", "break-store.yaml")
+    )
     (trial.folder / "store.py").write_text(program, "utf-8")
     (trial.folder / "store.yaml").write_text(description, "utf-8")
     results = results_of(trial, with_short_recovery(campaign))
@@ -192,7 +194,7 @@ def test_the_store_of_the_manual_is_broken_by_its_campaign(trial: Trial) -> None
 
 @pytest.mark.long
 def test_what_init_writes_for_that_store_runs_unchanged(trial: Trial, monkeypatch: pytest.MonkeyPatch) -> None:
-    (trial.folder / "store.py").write_text(code_blocks("systems.md", "python")[0], "utf-8")
+    (trial.folder / "store.py").write_text(example("how-to/test-a-service.md", "store.py"), "utf-8")
     monkeypatch.chdir(trial.folder)
     code, output = trial.run("init", "--name", "store", "--run", "python3 store.py $ME $REPLICAS")
     assert code == 0, output
