@@ -777,7 +777,7 @@ def test_a_mistake_that_a_check_has_found_is_named_at_once_until_the_files_chang
     ("result", "is_told"),
     [
         (RunFailed("n1 crashed: no peers"), True),
-        (RunFailed("n1 crashed: exit code 126; its last words: Permission denied"), False),
+        (RunFailed("n1 crashed: exit code 126; last output: Permission denied"), False),
         (checked("RuntimeError: status 503"), True),
         (checked("KeyError (client.py:9): 'balanse'", True), False),
         (checked(), False),
