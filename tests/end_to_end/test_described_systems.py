@@ -413,7 +413,7 @@ def test_a_cluster_stays_up_to_try_things_out(trial: Trial) -> None:
     code, output = trial.run("up", description, "--replicas", "2")
     try:
         assert code == 0, output
-        assert output.splitlines()[:2] == ["n1  up     answers", "n2  up     answers"]
+        assert output.splitlines()[:2] == ["n1  up     responding", "n2  up     responding"]
         assert trial.run("exec", "n2", "sh", "-c", "echo $ME of $REPLICAS; exit 7") == (7, "n2 of n1 n2\n")
         request = "import sys, urllib.request as u; print(u.urlopen('http://n1:8000/x').read())"
         assert trial.run("exec", "n2", "python3", "-c", request) == (0, "b'null'\n")
@@ -439,7 +439,7 @@ def test_clusters_of_two_folders_are_up_at_the_same_time(trial: Trial) -> None:
             code, output = trial.run("up", "store.yaml", "--replicas", "1")
             assert code == 0, output
             assert f"store.yaml, started in {trial.place}" in output
-            assert "up already" in trial.run("up", "store.yaml")[1]
+            assert "already up" in trial.run("up", "store.yaml")[1]
         for trial.place in folders:
             request = f"u.Request('http://n1:8000/x', b'\"{trial.place.name}\"', method='PUT')"
             write = f"import urllib.request as u; u.urlopen({request})"
@@ -495,19 +495,19 @@ def test_the_logs_of_a_start_can_be_read_while_it_goes_on_and_after_it_has_faile
 @pytest.mark.parametrize(
     ("description", "sentence"),
     [
-        ("run: echo no such disk; echo bye >&2; exit 3", snapshot("exit code 3; its last words: no such disk / bye")),
+        ("run: echo no such disk; echo bye >&2; exit 3", snapshot("exit code 3; last output: no such disk / bye")),
         ("run: exec no-such-program", snapshot("no-such-program: not found")),
         (
             "run: 'mkdir logs; echo error: no disk > logs/store.err; exit 3'",
             snapshot("the first error in the log of n1: error: no disk; `rashomon logs n1` shows the rest"),
         ),
-        ("assemble: exit 1\nrun: sleep 1; echo oh; exit 3", snapshot("crashed: exit code 3; its last words: oh")),
+        ("assemble: exit 1\nrun: sleep 1; echo oh; exit 3", snapshot("crashed: exit code 3; last output: oh")),
         ("prepare: echo no space; exit 1\nrun: sleep 9", snapshot("`prepare` ended with exit code 1")),
         (
             "assemble: echo not yet; exit 1\nready_seconds: 6\nrun: sleep 99",
             snapshot("`assemble` did not succeed within 6 s: not yet"),
         ),
-        ("ready_seconds: 1\nrun: exec sleep 9", snapshot("n1 did not answer (ConnectionRefusedError")),
+        ("ready_seconds: 1\nrun: exec sleep 9", snapshot("n1 did not respond (ConnectionRefusedError")),
         ("user: nobody-at-all\nrun: sleep 9", snapshot("this machine has no user nobody-at-all")),
         ("python: /no/python\nrun: sleep 9", snapshot("/no/python cannot be started")),
     ],
@@ -539,7 +539,7 @@ def test_what_can_not_start_says_why(trial: Trial, description: str, sentence: s
             "class Client:\n    def __init__(self): print(1 / 0)\n    def connect(self, *where): pass\n"
             "    def read(self, key): pass\n    def write(self, key, value): pass",
             4,
-            snapshot("n1 did not answer (ZeroDivisionError (mistake in client.py:2): division by zero)"),
+            snapshot("n1 did not respond (ZeroDivisionError (mistake in client.py:2): division by zero)"),
         ),
     ],
     ids=["no package", "raises", "exits", "empty", "no operations", "constructor"],
@@ -654,17 +654,17 @@ def test_a_cluster_that_runs_already_is_judged_and_left_as_it_was(trial: Trial) 
             trial.run("check-client", str(trial.folder / "mine.yaml"))[1]
         )
         assert snapshot("was not started by Rashomon") in wording(trial.run("exec", "n1", "true")[1])
-        assert snapshot("the replicas run on") in wording(trial.run("down")[1])
+        assert snapshot("the replicas keep running") in wording(trial.run("down")[1])
         assert all(can_write(address) for address in addresses)
 
         # Without a port, the address leads to the port that the client asks for.
         port = addresses[0].rpartition(":")[2]
         (trial.folder / "there.yaml").write_text(f"addresses: [localhost]\n{HTTP.replace('8000', port)}")
-        assert trial.run("up", str(trial.folder / "there.yaml"))[1].startswith("n1  localhost  answers\n")
+        assert trial.run("up", str(trial.folder / "there.yaml"))[1].startswith("n1  localhost  responding\n")
         trial.run("down")
     code, output = trial.run("up", str(trial.folder / "mine.yaml"))
     assert code == 4
-    assert f"n1 can't be reached at {addresses[0]}" in output
+    assert f"cannot reach n1 at {addresses[0]}" in output
     trial.assert_nothing_left({})
 
 
@@ -694,7 +694,7 @@ def test_a_cluster_that_runs_already_is_reached_by_proxies_where_clients_have_no
             server.kill()
     assert results["verdict"] == "valid", results
     assert results["faults"]["verified"] == 3, results["faults"]
-    assert wording(results["notes"][0]).startswith(snapshot("clients have no network of their own here"))
+    assert wording(results["notes"][0]).startswith(snapshot("this machine has no network namespaces"))
     assert not notes_on_client(parse_results(Path(), results))
     events = map(json.loads, (tmp_path / "run" / "history.jsonl").read_text("utf-8").splitlines())
     (requests,) = (event["requests"] for event in events if "requests" in event)
