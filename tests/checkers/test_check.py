@@ -597,7 +597,7 @@ def test_the_model_of_the_manual_judges() -> None:
         (
             "late.jsonl",
             f'{{"process":0,"type":"invoke","f":"read","time":1{"0" * 400}}}\n',
-            snapshot("is too late to be one"),
+            snapshot("is too large"),
         ),
     ],
 )
@@ -658,7 +658,7 @@ def test_nothing_in_a_file_controls_the_terminal(tmp_path: Path) -> None:
 
 def test_a_log_without_a_single_operation_is_no_history(tmp_path: Path) -> None:
     (tmp_path / "jepsen.log").write_text("INFO something began\nINFO something ended\n")
-    with pytest.raises(BadInput, check=message_contains(snapshot("neither this line nor any other is an operation"))):
+    with pytest.raises(BadInput, check=message_contains(snapshot("no line of this file is an operation"))):
         check(tmp_path / "jepsen.log", "register", format="jepsen-log")
 
 

@@ -262,7 +262,7 @@ def test_check_of_a_run_folder_with_json_output(tmp_path: Path) -> None:
     [
         ("not json\n{}\n", snapshot("history.jsonl:1: not JSON")),
         ("[1]\n", snapshot("history.jsonl:1: not a JSON object")),
-        (json.dumps({"index": 0, **FRESH[1]}) + "\n", snapshot("not a history that can be judged")),
+        (json.dumps({"index": 0, **FRESH[1]}) + "\n", snapshot("not a valid history")),
     ],
 )
 def test_check_of_a_file_that_is_no_history(tmp_path: Path, content: str, part: str) -> None:

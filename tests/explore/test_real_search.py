@@ -236,7 +236,7 @@ def test_a_finding_that_does_not_come_again_is_kept_and_not_reduced(tmp_path):
     done = play(search, lambda case: next(outcomes, VALID), 8)
     assert [trial.purpose for trial, _ in done[REPETITIONS + 1 :]] == ["shape"] * 3
     save_state(tmp_path, search.state)
-    assert snapshot("shown again in 0 of 4 runs") in wording(campaign_path(tmp_path, 0).read_text())
+    assert snapshot("reproduced in 0 of 4 runs") in wording(campaign_path(tmp_path, 0).read_text())
     assert load_campaign(campaign_path(tmp_path, 0))[0].seed == done[0][1].seed
 
 

@@ -154,7 +154,7 @@ def test_protocols_and_bugs_can_be_chosen() -> None:
         (["--system", "raaft"], snapshot("unknown system 'raaft': did you mean 'raft'?")),
         (["--bug", "votes-twise"], snapshot("unknown bug 'votes-twise': did you mean 'votes-twice'?")),
         (["--system", "paxos", "--bug", "votes-twice"], snapshot("unknown bug of paxos 'votes-twice'")),
-        (["--bug", "votes-twice", "--only", "limit"], snapshot("--only limit: no case is left")),
+        (["--bug", "votes-twice", "--only", "limit"], snapshot("--only limit: no case matches")),
         (["--runs", "0"], snapshot("0 is not in the range")),
         (["--minutes", "nan"], snapshot("nan is not a number of minutes")),
     ],
@@ -298,7 +298,7 @@ def test_other_files_are_refused(tmp_path: Path, text: str) -> None:
 
 def test_late_and_repeated_messages_are_named_among_the_faults_of_a_scenario() -> None:
     messages = {"n1->n2 accept 1": "late 731.5", "n1->n3 accept 1": "duplicated 20", "n2->n1 accepted 1": "on time"}
-    assert _faults_of_scenario(ScenarioSpec(messages=messages)) == ("repeated messages", "late messages")
+    assert _faults_of_scenario(ScenarioSpec(messages=messages)) == ("duplicated messages", "late messages")
 
 
 @pytest.mark.slow

@@ -239,7 +239,7 @@ def test_a_run_that_loses_its_finding_as_a_scenario_is_replaced_by_a_similar_one
     )
     assert shrunk.finding.kind in [one.kind for one in check_run(shrunk.spec, simulate(shrunk.spec))[0]]
     calls = itertools.count()
-    with pytest.raises(NotReproduced, match="written down"):
+    with pytest.raises(NotReproduced, match="converted to a scenario"):
         shrink(drawn, kind, limit_seconds=600, max_attempts=0)
 
 

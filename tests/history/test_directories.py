@@ -71,7 +71,7 @@ def test_a_latest_run_without_a_history_is_not_replaced_by_an_older_one(store: P
     for name in ("history.edn", "history.txt"):
         (store / "latest" / name).unlink()
     with pytest.raises(
-        BadInput, check=message_matches(snapshot(r"no such history as history\.jsonl, history\.edn or history\.txt"))
+        BadInput, check=message_matches(snapshot(r"this directory has no history\.jsonl, history\.edn or history\.txt"))
     ):
         check(store)
     (store / "latest" / "jepsen.log").write_text("")

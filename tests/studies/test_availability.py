@@ -213,9 +213,9 @@ def test_the_table_and_the_picture_have_what_could_be_simulated() -> None:
     assert result.exit_code == 4
     row = next(line for line in result.output.splitlines() if line.startswith("two-phase-commit")).split()
     assert 4.0 < float(row[1]) < 4.4  # 3 * 60 s of 30 days are 4.16 nines
-    assert snapshot("Silent could not be simulated: it answers no write although nothing has failed") in wording(
-        result.output
-    )
+    assert snapshot(
+        "Silent could not be simulated: with 3 replicas it acknowledges no write, although nothing has failed"
+    ) in wording(result.output)
     assert snapshot("Crashing could not be simulated") in wording(result.output) and snapshot(
         "no second start"
     ) in wording(result.output)
@@ -260,7 +260,7 @@ def test_a_picture_without_outages() -> None:
         ("--system etcd", snapshot("only protocols can be simulated")),
         ("--system mine.yaml", snapshot("only protocols can be simulated")),
         ("--system json:loads", snapshot("only protocols can be simulated")),
-        ("--system @OnlyLocks", snapshot("takes no writes")),
+        ("--system @OnlyLocks", snapshot("supports no writes")),
         ("--picture a.png", snapshot("end its name with .svg")),
         ("--picture file/a.svg", snapshot("its directory cannot be created")),
     ],
