@@ -66,7 +66,7 @@ def _too_low(violation: Violation) -> Explanation | None:
     if not isinstance(model, Revisions) or revision_of(operation) >= model.first_revision + is_change(operation):
         return None
     sentence = finding_lines(
-        "The store returned a revision from before the start of the history.",
+        "The store returned a revision that was too low, given its initial revision.",
         f"The store was at revision {model.first_revision} when the history began.",
         fact(operation, _describe),
     )
