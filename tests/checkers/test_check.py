@@ -76,7 +76,7 @@ def test_the_example_of_the_manual_does_what_it_says(capsys: pytest.CaptureFixtu
         code = text[text.rfind("\n", 0, start) + 1 :]
         code = textwrap.dedent(re.split(r"\n```|\Z", code, maxsplit=1)[0].rstrip().removesuffix('"""'))
         exec(compile(code, "example", "exec"), {})
-        assert wording(capsys.readouterr().out).startswith(snapshot("violation\nstale read p0 ")), code
+        assert wording(capsys.readouterr().out).startswith(snapshot("violation\nstale read A read returned ")), code
 
 
 def test_an_empty_history_is_valid_with_a_warning(tmp_path: Path) -> None:
@@ -95,7 +95,7 @@ def test_a_result_is_true_only_if_something_was_judged_and_is_valid() -> None:
     assert check(FRESH)
     check(FRESH).assert_valid()
     for result, said in [
-        (check(STALE), snapshot("^stale read: p0 began to read at 40.000 s")),
+        (check(STALE), snapshot("^stale read: A read returned a value that had already been overwritten")),
         (check([], "register"), snapshot("^there is nothing to check")),
         (check([timeout]), snapshot("^there is nothing to check")),
         (check([{**FRESH[0], "type": "fail"}]), snapshot("^there is nothing to check")),
@@ -199,7 +199,7 @@ def test_the_model_is_found_by_the_functions(model: str, good: list[Any], bad: l
         (
             FRESH,
             "stack",
-            snapshot("event 0 of the history: the model stack has no function 'write': it knows push, pop"),
+            snapshot("event 0 of the history: the model stack has no function 'write'; its functions are push, pop"),
         ),
         (
             operations(("cas", 1, True)),
@@ -209,9 +209,13 @@ def test_the_model_is_found_by_the_functions(model: str, good: list[Any], bad: l
         (FRESH, "registr", snapshot("unknown model 'registr': did you mean 'register'")),
         (FRESH, "os:path", snapshot("os:path is not a model: derive the class")),
         (FRESH, "os.nothing:Model", snapshot("cannot import model 'os.nothing:Model'")),
-        (FRESH, "tests.support.models:Demanding", snapshot("can't be made without arguments")),
-        (FRESH, "tests.support.models:ExitsWhenMade", snapshot(r"can't be made without arguments \(SystemExit: 5\)")),
-        (FRESH, models.Demanding, snapshot("the model Demanding can't be made without arguments")),
+        (FRESH, "tests.support.models:Demanding", snapshot("cannot be created without arguments")),
+        (
+            FRESH,
+            "tests.support.models:ExitsWhenMade",
+            snapshot("cannot be created without arguments \\(SystemExit: 5\\)"),
+        ),
+        (FRESH, models.Demanding, snapshot("the model Demanding cannot be created without arguments")),
         (FRESH, dict, snapshot("dict is not a model: derive the class")),
         (FRESH, 5, snapshot("the model must be a name, a model class or a model object, not 5")),
         (None, "register", snapshot("history must be a path or a list of operations or events, not None")),
@@ -282,7 +286,7 @@ def test_a_model_in_a_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
     assert snapshot("row 3  bid 2 -> true") in wording(told.stdout)
     for name, said in (
         ("mine/queue.py", snapshot("rename the file")),
-        ("mine/nothing.py", snapshot("there is no such file")),
+        ("mine/nothing.py", snapshot("no such file")),
     ):
         told = rashomon("check", "bids.csv", "--model", f"{name}:Auction")
         assert told.exit_code == 3
@@ -294,9 +298,9 @@ def test_the_command_shows_the_order_of_a_valid_history(tmp_path: Path) -> None:
     (tmp_path / "writes.csv").write_text(f"f,value,key,result,call,return\n{rows}read,,k,59,70,71\n")
     told = rashomon("check", tmp_path / "writes.csv", "--linearization")
     assert told.exit_code == 0
-    assert snapshot("an order that explains key k:") in wording(told.stdout)
+    assert snapshot("a linearization of key k:") in wording(told.stdout)
     assert "    50       49.000 - 49.500 s  row 51  write k 49" in told.stdout
-    assert snapshot("and 11 more operations: --json prints all") in wording(told.stdout)
+    assert snapshot("and 11 more operations: use --json to print all of them") in wording(told.stdout)
     told = rashomon("check", tmp_path / "writes.csv", "--linearization", "--json", "--jobs", "2")
     (order,) = json.loads(told.stdout)[0]["linearization"].values()
     assert [one["value"] for one in order] == [*range(60), None]
@@ -336,20 +340,20 @@ def test_a_check_is_called_off_while_it_reads(tmp_path: Path) -> None:
     [
         (
             models.RaisesInStep(),
-            snapshot(r"its step\(\) of bid\(3\) = true \(event 0\) in the state 0 raises KeyError: 'highest'"),
+            snapshot("step\\(\\) for bid\\(3\\) = true \\(event 0\\) in the state 0 raised KeyError: 'highest'"),
         ),
         (
             models.ExitsInStep(),
-            snapshot(r"its step\(\) of bid\(3\) = true \(event 0\) in the state 0 raises SystemExit: 5"),
+            snapshot("step\\(\\) for bid\\(3\\) = true \\(event 0\\) in the state 0 raised SystemExit: 5"),
         ),
-        (models.GivesNothing(), snapshot("gives None, neither a list of states nor a sentence")),
-        (models.GivesEmptyList(), snapshot(r"gives \[\], neither a list of states nor a sentence")),
-        (models.GivesLists(), snapshot("which can't be hashed: use tuples")),
-        (models.BeginsWithList(), snapshot(r"its initial\(\) gives the state \[\]")),
-        (models.RaisesInPure(), snapshot(r"its pure\(\) of bid\(3\) = true \(event 0\) raises")),
-        (models.RaisesInPartition(), snapshot(r"its partition\(\) of bid")),
-        (models.PartitionsByNumber(), snapshot("gives 3, which is no string")),
-        (models.RaisesInProblem(), snapshot(r"its problem\(\) of bid")),
+        (models.GivesNothing(), snapshot("returned None; it must return a non-empty list of states")),
+        (models.GivesEmptyList(), snapshot("returned \\[\\]; it must return a non-empty list of states")),
+        (models.GivesLists(), snapshot("which is not hashable; use tuples")),
+        (models.BeginsWithList(), snapshot("initial\\(\\) returned the state \\[\\]")),
+        (models.RaisesInPure(), snapshot("pure\\(\\) for bid\\(3\\) = true \\(event 0\\) raised")),
+        (models.RaisesInPartition(), snapshot("partition\\(\\) for bid")),
+        (models.PartitionsByNumber(), snapshot("returned 3, which is not a string")),
+        (models.RaisesInProblem(), snapshot("problem\\(\\) for bid")),
     ],
     ids=lambda value: type(value).__name__,
 )

@@ -146,7 +146,13 @@ def test_a_word_for_nothing_that_was_written_is_refused_if_it_matters(tmp_path):
 )  # fmt: skip
 def test_tables_as_people_have_them(tmp_path, text, notes):
     code, said, told = judge(tmp_path, text)
-    assert (code, snapshot("stale read: c2 began to read at 4.000 s") in wording(said)) == (1, True), told
+    assert (
+        code,
+        snapshot(
+            "stale read: A read returned a value that had already been overwritten. c1's write of 1 was acknowledged at 1.000 s. c1's write of 2 was acknowledged at 3.000 s. c2 read 1 between 4.000 s and 5.000 s"
+        )
+        in wording(said),
+    ) == (1, True), told
     assert told == (notes and f"rashomon: history.csv: {notes}")
     (tmp_path / "anything").write_bytes(text if isinstance(text, bytes) else text.encode())
     assert open_history(tmp_path / "anything").format == "csv"
@@ -179,7 +185,7 @@ NOON = datetime(2026, 3, 2, 12, tzinfo=timezone(timedelta(hours=2)))
 def test_times_are_recognized_and_count_from_the_first(tmp_path, spell, notes):
     code, said, told = judge(tmp_path, times(spell))
     assert (code, told) == (1, notes and f"rashomon: history.csv: {notes}")
-    assert "began to read at 4.000 s" in said or "began to read at 4.500 s" in said
+    assert "read 1 between 4.000 s and" in said or "read 1 between 4.500 s and" in said
 
 
 @pytest.mark.parametrize(
@@ -224,7 +230,13 @@ def test_lists_in_json(tmp_path, monkeypatch, size):
     texts += ["\n".join(json.dumps(item, indent=2) for item in items), lines := "\n".join(map(json.dumps, items))]
     for text in texts:
         code, said, told = judge(tmp_path, text, "history.json")
-        assert (code, snapshot("stale read: p0 began to read at 4.000 s") in wording(said)) == (1, True), text
+        assert (
+            code,
+            snapshot(
+                "stale read: A read returned a value that had already been overwritten. p0's write of 1 was acknowledged at 1.000 s. p1's write of 2 was acknowledged at 3.000 s. p0 read 1 between 4.000 s and 5.000 s"
+            )
+            in wording(said),
+        ) == (1, True), text
         assert told == snapshot("rashomon: history.json: client = process")
         cut = judge(tmp_path, text[:-9], "history.json")
         assert (cut[0], "that line was ignored" in cut[2]) == (0, text != lines), text
@@ -411,7 +423,7 @@ def test_operation_maps_without_a_last_line_break_keep_their_times(tmp_path):
     ]
     events += ["invoke :f :read :value nil", "ok :f :read :value 1"]
     text = "\n".join(f"{{:process 0 :type :{event} :time {time}000000000}}" for time, event in enumerate(events, 1))
-    assert snapshot("began to read at 5.000 s") in wording(judge(tmp_path, text, "history.edn")[1])
+    assert snapshot("read 1 between 5.000 s and 6.000 s") in wording(judge(tmp_path, text, "history.edn")[1])
     reader = open_history(tmp_path / "history.edn")
     assert [[one.call_ns for one in reader.read(whole=whole).operations] for whole in (True, False)] == [
         [10**9, 3 * 10**9, 5 * 10**9]
