@@ -20,8 +20,7 @@ class _Listing(NamedTuple):
 
 
 class MailboxChecker(SinglePassChecker):
-    """Checks that no sent message is missing from a mailbox, and that only messages that a client marked appear as
-    read.
+    """Checks that no sent message is missing from a mailbox, and that only marked messages appear as read.
 
     The anomalies are:
 
@@ -53,9 +52,9 @@ class MailboxChecker(SinglePassChecker):
         words = {"lost_mail": "lost", "late_mail": "shown too late", "from_nowhere": "shown as read without a mark"}
         problems = " and ".join(f"{statistics[name]} {text}" for name, text in words.items() if statistics[name])
         lost = statistics["marks_lost"]
-        marks = f"of {statistics['marked']} marks {lost or 'none'} {'was' if lost < 2 else 'were'} lost"
-        lag = f", others lagged by up to {max(lags):.3f} s" if lags else ""
-        return f"of {statistics['sent']} messages sent {problems or 'none was lost'}; {marks}{lag}"
+        marks = f"of {statistics['marked']} marks, {lost or 'none'} {'was' if lost < 2 else 'were'} lost"
+        lag = f", and others lagged by up to {max(lags):.3f} s" if lags else ""
+        return f"of {statistics['sent']} messages sent, {problems or 'none was lost'}; {marks}{lag}"
 
     def check_key(self, history: KeyHistory) -> None:
         listings = [
