@@ -662,52 +662,52 @@ DOUBT = {
             snapshot("`write` never succeeds: KeyError (client.py:9): 'ba"),
         ),
         (checked("RuntimeError: status 405"), 3, [], snapshot("`write` never succeeds: RuntimeError: status 405")),
-        (checked("RuntimeError: status 503"), 0, [], snapshot("unknown, NOT as expected (valid): its reason")),
-        (checked("TimeoutError: timed out"), 0, [], snapshot("unknown, NOT as expected (valid): its reason")),
-        (checked(checks=[DOUBT]), 0, ["mine"], snapshot("the client has failed its check: client.py:9: KeyError")),
+        (checked("RuntimeError: status 503"), 0, [], snapshot("unknown (expected: valid): its reason")),
+        (checked("TimeoutError: timed out"), 0, [], snapshot("unknown (expected: valid): its reason")),
+        (checked(checks=[DOUBT]), 0, ["mine"], snapshot("the client failed its check: client.py:9: KeyError")),
         (
             {**checked(), "client_errors": checked(f"Timeout: {TOO_EARLY} 1 s", True)["client_errors"]},
             0,
             ["mine"],
-            snapshot("the client has failed its check: write: Timeout: though `timeout` is 1 s, which is in seconds"),
+            snapshot("the client failed its check: write: Timeout: though `timeout` is 1 s, which is given in seconds"),
         ),
         (
             rejected("register", "cas", "a cas returns true, not 1"),
             0,
             ["mine"],
             snapshot(
-                "the client has failed its check: the result of a method is of the wrong type: a cas returns true, not 1"
+                "the client failed its check: a method returned a result of the wrong type: a cas returns true, not 1"
             ),
         ),
         (
             rejected("counter", "read", "a read of a counter returns"),
             0,
             ["mine"],
-            snapshot("a read of a counter returns. For a set, write `workloads: set` into a campaign"),
+            snapshot("a read of a counter returns. If the service is a set, add `workloads: set` to a campaign"),
         ),
         (found("linearizable", type="ok"), 0, ["mine"], snapshot("check the client first")),
         (
             found("linearizable", type="fail", error="Late: 504"),
             0,
             ["mine"],
-            snapshot("says that nothing happened after `Late: 504`"),
+            snapshot("had no effect after `Late: 504`,"),
         ),
-        (found("liveness", type="ok"), 0, [], snapshot("violation, NOT as expected (valid): 1 finding")),
+        (found("liveness", type="ok"), 0, [], snapshot("violation (expected: valid): 1 finding")),
         (
             stuck(f"ConnectionError: {ENDED}"),
             0,
             ["mine"],
-            snapshot("it has ended its process, as `os._exit` or a crash in its"),
+            snapshot("its check: its process exited, for example through `os._exit` or a crash in a"),
         ),
-        (stuck("BrokenPipeError: [Errno 32] Broken pipe"), 0, ["mine"], snapshot("let `close` end the connection")),
+        (stuck("BrokenPipeError: [Errno 32] Broken pipe"), 0, ["mine"], snapshot("`close` end the connection,")),
         (
             stuck("BrokenPipeError: [Errno 32] Broken pipe", "fail"),
             0,
             ["mine"],
-            snapshot("take this error out of `not_done`"),
+            snapshot("remove this error from `not_done`,"),
         ),
-        (stuck("TimeoutError: timed out"), 0, [], snapshot("violation, NOT as expected (valid): 1 finding")),
-        (stuck("ConnectionRefusedError: n1"), 0, [], snapshot("violation, NOT as expected (valid): 1 finding")),
+        (stuck("TimeoutError: timed out"), 0, [], snapshot("violation (expected: valid): 1 finding")),
+        (stuck("ConnectionRefusedError: n1"), 0, [], snapshot("violation (expected: valid): 1 finding")),
     ],
 )
 def test_a_client_that_can_not_carry_out_an_operation_begins_no_run_and_only_its_own_mistakes_are_blamed_on_it(
@@ -762,8 +762,8 @@ def test_a_mistake_that_a_check_has_found_is_named_at_once_until_the_files_chang
     assert check_client.check_client(console(), str(mine), tmp_path, threading.Event()) == 1
     assert check_before_run() == (0, ["mine"])
     told = capsys.readouterr().out
-    assert snapshot("the client of mine has failed its check: client.py:9: KeyError") in wording(told)
-    assert f"`rashomon check-client {mine}` checks it again" in told
+    assert snapshot("the client of mine failed its check: client.py:9: KeyError") in wording(told)
+    assert f"To repeat it: rashomon check-client {mine}" in told
     assert check_before_run("systems: mine.yaml\nworkloads: {register: {cas: 0}}\n") == (1, ["mine"]), (
         "not the same check"
     )
@@ -795,7 +795,7 @@ def test_who_checks_a_client_learns_that_its_replica_is_alone(
     monkeypatch.setattr(checked_clients, "state_folder", lambda: tmp_path)
     (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
     check_client.check_client(console(), str(tmp_path / "mine.yaml"), tmp_path, threading.Event())
-    assert ("starts one replica alone, with $COUNT = 1" in " ".join(capsys.readouterr().out.split())) == is_told
+    assert ("starts a single replica, with $COUNT = 1" in " ".join(capsys.readouterr().out.split())) == is_told
 
 
 @pytest.mark.parametrize(
@@ -892,7 +892,7 @@ def test_a_check_without_a_single_success_stops_the_run(
     assert campaign_command.run_campaign(load_campaign(tmp_path / "campaign.yaml"), tmp_path, threading.Event()) == 3
     output = " ".join(capsys.readouterr().out.split())
     assert f"none of its 5 operations succeeded: {result['client_errors'][0]['text']}" in output
-    assert hint in output and snapshot("No run of the campaign was begun") in wording(output)
+    assert hint in output and snapshot("The campaign was not started") in wording(output)
     assert ("$COUNT" in output) == ("$COUNT" in hint)
     assert tried == timeouts
 

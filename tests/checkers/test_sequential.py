@@ -233,4 +233,4 @@ def test_bad_input_is_refused(tmp_path: Path) -> None:
     with pytest.raises(BadInput, check=message_contains(snapshot("--consistency does not apply to transactions"))):
         check(rows_of(CAUSED), "serializable", consistency="causal")
     done = CliRunner().invoke(main, ["check", str(tmp_path), "--consistency", "causal", "--linearization"])
-    assert done.exit_code == 3 and "leave out --linearization" in done.output
+    assert done.exit_code == 3 and "--linearization cannot be combined with --consistency" in done.output

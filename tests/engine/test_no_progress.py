@@ -66,7 +66,10 @@ def test_a_service_that_hangs_on_a_quick_machine_is_a_violation(tmp_path: Path) 
     results = run_that_hangs(tmp_path, lambda cluster: None)
     assert results["verdict"] == "violation"
     assert wording(results["reason"]).startswith(
-        snapshot("No operation succeeded within 1.5 s after everything was healed; each of ")
+        snapshot(
+            "The cluster stopped making progress.\n"
+            "No operation succeeded within 1.5 s after everything was healed; each of "
+        )
     )
     assert snapshot("ended with: no answer within 1 s; the harness's own pings took") in wording(results["reason"])
     assert snapshot("the acknowledged data cannot be read: 0 of ") in wording(results["reason"])

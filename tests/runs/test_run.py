@@ -232,7 +232,7 @@ def test_a_crash_of_a_checker_is_unknown_and_the_others_still_judge(tmp_path: Pa
 def test_a_run_with_too_few_operations_is_unknown(tmp_path: Path) -> None:
     results = execute(tmp_path / "run", spec_of(checks=ALWAYS_VALID, minimum_operations=1_000_000))
     assert results["verdict"] == "unknown"
-    assert snapshot("fewer than 1000000 prove nothing") in wording(results["reason"])
+    assert snapshot("verdict needs at least 1000000") in wording(results["reason"])
     checks = {"checkers": ["tests.support.made_up_checkers:AlwaysViolation"]}
     results = execute(tmp_path / "again", spec_of(checks=checks, minimum_operations=1_000_000))
     assert results["verdict"] == "violation", "but a violation is one after however few operations"
@@ -379,7 +379,10 @@ def test_a_cluster_that_does_not_recover_is_a_violation_and_read_briefly(tmp_pat
     results = run_that_does_not_recover(tmp_path / "run")
     assert results["verdict"] == "violation"
     assert wording(results["reason"]).startswith(
-        snapshot("No operation succeeded within 0.5 s after everything was healed; each of ")
+        snapshot(
+            "The cluster stopped making progress.\n"
+            "No operation succeeded within 0.5 s after everything was healed; each of "
+        )
     )
     assert snapshot("the acknowledged data cannot be read: 0 of ") in wording(results["reason"])
     assert results["seconds"]["recovery"] is None
