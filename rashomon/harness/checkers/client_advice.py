@@ -33,9 +33,9 @@ class _ClientQuestion(NamedTuple):
     """
 
     anomalies: str
-    first: str
+    if_unchecked: str
     """The question for a client class that has not passed `rashomon check-client`."""
-    left: str
+    if_checked: str
     """The question for a client that has passed `rashomon check-client`, or that is defined by `http` requests.
 
     That command uses a single replica, so it cannot test how the client handles rejections by followers or stale
@@ -143,14 +143,14 @@ def question_of_client(
     if anomaly in ("lost write", "no order") and any(
         _may_be_rejected_cas(operation, nothing) for operation in operations
     ):
-        question = question._replace(first=_CAS_QUESTION)
+        question = question._replace(if_unchecked=_CAS_QUESTION)
     rejection = _REJECTION_IN_HTTP if is_http else _REJECTION
     if followers:
         hint = f"all lost writes were acknowledged by {' and '.join(followers)}, not by the leader: {rejection}"
     elif not (has_passed or is_http):
-        hint = question.first
+        hint = question.if_unchecked
     else:
-        hint = {_REJECTION: rejection, _RETRY: "" if is_http else _RETRY}.get(question.left, question.left)
+        hint = {_REJECTION: rejection, _RETRY: "" if is_http else _RETRY}.get(question.if_checked, question.if_checked)
     if nothing is None:
         return hint
     others = "" if has_passed or is_http else _REMOVED
