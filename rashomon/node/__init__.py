@@ -1,4 +1,5 @@
-"""The replica under test. It imports nothing of `faults` and `harness`.
+"""The built-in replica under test. This package imports nothing from `faults` or `harness`.
 
-`protocol` and `machine` are the two contracts; the other modules host what implements them.
+The modules `protocol` and `machine` define the interfaces of replication protocols and state machines. The other
+modules implement these interfaces, or run the implementations.
 """

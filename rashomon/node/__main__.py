@@ -1,4 +1,4 @@
-"""`python -m rashomon.node` runs one replica in a process of its own. `docs/http.md` has its arguments and exit codes."""
+"""`python -m rashomon.node` runs one replica as a separate process. `docs/http.md` lists its arguments and exit codes."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ log = logging.getLogger("rashomon.node")
 
 
 class BadArguments(Exception):
-    """The arguments or the environment are wrong; the message is one sentence."""
+    """A command-line argument or an environment variable is invalid."""
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -37,7 +37,7 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def _run(options: argparse.Namespace, stop: threading.Event) -> int:
-    # These imports take a while. By now a signal or the end of stdin already stops the process.
+    # These imports are slow, so they come after the setup that lets a signal or the end of stdin stop the process.
     from rashomon.node.app import control_app, public_app
     from rashomon.node.journal import JournalCorrupt, is_damaged
     from rashomon.node.replica import BadProvision, Provision, ProvisionCorrupt, Replica
@@ -128,7 +128,7 @@ def _token() -> str:
 
 
 def _lock_folder(folder: Path) -> Path:
-    """Create the folder if it is missing, and lock it until this process ends."""
+    """Create the directory if it is missing, and lock it until this process ends."""
     try:
         folder.mkdir(parents=True, exist_ok=True)
         lock = os.open(folder / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)

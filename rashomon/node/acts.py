@@ -1,12 +1,14 @@
-"""The log of a real replica's actions, from which the harness checks the invariants of its protocol after the run.
+"""The action log of a real replica. After the run, the harness replays these logs to check the protocol's invariants.
 
-What a replica has written to its journal, sends and answers is in this file before any of it leaves. The file isn't synced: a
-kill loses nothing that was written. One line for each turn of the replica, and one for each request that reaches it::
+Journal records, messages and replies are written to this log before any of them leaves the replica. The file is not
+synced, because written data survives the kill of a process. It has one line for each incoming request, and one line for
+each iteration of the replica's event loop that has any actions::
 
     {"time":81230041,"request":["p3",7,{"f":"read","key":"x","value":null},12]}
     {"time":81231207,"acts":[["append","",{"type":"term","term":1,"voted":"n1"},null],["send","n2",{...},"vote"]]}
 
-`time` is that of the machine's monotonic clock, in nanoseconds, which no fault skews. All replicas of a local cluster share it.
+`time` is in nanoseconds on the host's monotonic clock. Faults do not skew that clock, and all replicas of a local
+cluster share it.
 """
 
 from __future__ import annotations
@@ -22,11 +24,11 @@ from rashomon.node.durable import write_all
 from rashomon.node.protocol import Outcome, Record, Request
 
 LIMIT_BYTES = 256 * 1024 * 1024
-"""At this length the file ends with the line `{"time":...,"end":true}`: from there on nothing can be judged."""
+"""The maximum size of an action log. A full log ends with `{"time":...,"end":true}`, and later actions cannot be checked."""
 
 
 class ActLog:
-    """Gathers what one replica does in a turn, and writes it. For one thread at a time."""
+    """Buffers the actions of one replica, and writes them after each iteration of its event loop. Not thread-safe."""
 
     def __init__(self, path: Path) -> None:
         self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)
@@ -34,7 +36,7 @@ class ActLog:
         self._acts: list[bytes] = []
         self._ended = False
         if self._size and os.pread(self._descriptor, 1, self._size - 1) != b"\n":
-            self._write(b"\n")  # a kill has torn the last line
+            self._write(b"\n")  # a kill left the last line incomplete
 
     def append(self, record: Record) -> None:
         self._acts.append(b'["append","",%b,null]' % _encode(record))
@@ -50,15 +52,19 @@ class ActLog:
         self._acts.append(_encode(["reply", "", _request(request), [told, position]]))
 
     def request(self, request: Request) -> None:
-        """A request is about to be handled. Written at once, with its own time."""
+        """Record that a request is about to be handled. The line is written immediately, with its own timestamp."""
         self._write_line("request", _encode(_request(request)))
 
     def note(self, what: str, value: Any) -> None:
-        """`start` with the records of the journal, `clock` with whether it jumps and its rate, `wiped`, or `newcomer`."""
+        """Write an event of the given kind immediately.
+
+        The kinds are `start` (with the journal's records), `clock` (with whether the clock jumps, and its rate),
+        `wiped` and `newcomer`.
+        """
         self._write_line(what, _encode(value))
 
     def end_turn(self) -> None:
-        """Write what the replica has done. To be called when its journal is synced, before its output leaves."""
+        """Write the buffered actions. Call this after syncing the journal and before releasing messages and replies."""
         if self._acts:
             acts, self._acts = self._acts, []
             self._write_line("acts", b"[%b]" % b",".join(acts))

@@ -23,7 +23,9 @@ from rashomon.node.server import refuse_web_pages
 BODY_LIMIT_BYTES = 64 * 1024 * 1024
 NESTING_LIMIT = 100
 PINGS_LIMIT = 24
-"""How many pings may wait at once: fewer than the control server has threads, so that status requests are always answered."""
+"""The maximum number of concurrent pings. It is below the control server's thread count, so status requests always get
+a thread.
+"""
 
 
 class ClockSetting(BaseModel):
@@ -55,7 +57,7 @@ class MemberOrder(BaseModel):
 
 
 class Refused(Exception):
-    """A request that is refused, with an HTTP status and a sentence."""
+    """Raised to reject an HTTP request with a status code and an error message."""
 
     def __init__(self, status: int, sentence: str) -> None:
         super().__init__(sentence)
@@ -63,7 +65,7 @@ class Refused(Exception):
 
 
 def public_app(replica: Replica) -> Flask:
-    """The service for clients and peers."""
+    """Create the Flask app that serves clients and peers."""
     app = _app(replica)
 
     @app.post("/op")
@@ -83,14 +85,14 @@ def public_app(replica: Replica) -> Flask:
     def messages() -> Response:
         _check_token(replica)
         _deliver(replica, _body_object())
-        # Not 204: waitress closes the connection after an answer without a body, but links keep their connections open.
+        # Not 204, because waitress closes the connection after a 204 response, and links keep their connections open.
         return Response(status=200)
 
     return app
 
 
 def control_app(replica: Replica, shut_down: Callable[[], None]) -> Flask:
-    """The service for the harness. All paths under /control/ need the token. `shut_down` must return at once."""
+    """Create the Flask app that serves the harness. Paths under /control/ require the token. `shut_down` must not block."""
     app = _app(replica)
     pings = threading.BoundedSemaphore(PINGS_LIMIT)
 
@@ -141,7 +143,7 @@ def control_app(replica: Replica, shut_down: Callable[[], None]) -> Flask:
 
 
 def _app(replica: Replica) -> Flask:
-    """A service with the paths and error handlers that both have in common."""
+    """Create a Flask app with the routes and error handlers that the public and control services share."""
     app = Flask("node", static_folder=None)
     app.config["MAX_CONTENT_LENGTH"] = BODY_LIMIT_BYTES
     refuse_web_pages(app)
@@ -203,7 +205,7 @@ def _perform(replica: Replica, body: dict[str, Any]) -> bytes:
 
 
 def _change_members(replica: Replica, order: MemberOrder) -> bytes:
-    """Ask the protocol that a replica joins or leaves. Returns the encoded outcome."""
+    """Ask the protocol to add or remove a replica. Returns the encoded outcome."""
     running = replica.running
     if running is None:
         raise Refused(503, f"{replica.id} is not provisioned")
@@ -238,7 +240,7 @@ def _deliver(replica: Replica, body: dict[str, Any]) -> None:
 
 
 def _body_object() -> dict[str, Any]:
-    """The request's body: a JSON object without infinite numbers."""
+    """Parse the request's body, which must be a JSON object without NaN or infinite numbers."""
     try:
         body = json.loads(request.get_data(cache=False), parse_constant=_no_constant, parse_float=_finite)
     except (ValueError, RecursionError) as error:
@@ -276,7 +278,7 @@ def _operation(given: dict[str, Any]) -> Operation:
 
 
 def _too_deep(value: Any, limit: int) -> bool:
-    """Whether a value is nested deeper than `limit`. Encoding a value that is nested too deep would end the process."""
+    """Return whether `value` is nested deeper than `limit`. Encoding a very deeply nested value would crash the replica."""
     if isinstance(value, dict):
         return limit == 0 or any(_too_deep(part, limit - 1) for part in value.values())
     if isinstance(value, list):

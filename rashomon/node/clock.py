@@ -12,11 +12,11 @@ TimeSource = Callable[[], float]
 
 
 class SkewableClock:
-    """A monotonic clock with an offset and a rate. Thread-safe.
+    """A monotonic clock with an adjustable offset and rate. Thread-safe.
 
-    With offset `o` and rate `r` set at true time `t0`, it shows `t0 + o + (t - t0) * r` at true time `t`; `set(0, 1)`
-    returns to true time. It never goes back: after a negative offset it stands still until the skewed time has caught up.
-    True time comes from `source`: monotonic seconds.
+    If offset `o` and rate `r` are set at true time `t0`, the clock shows `t0 + o + (t - t0) * r` at true time `t`.
+    `set(0, 1)` returns to true time. The clock never runs backward: after a negative offset it stalls until the skewed
+    time has caught up. `source` provides the true time, in monotonic seconds.
     """
 
     def __init__(self, source: TimeSource = time.monotonic) -> None:
@@ -36,7 +36,7 @@ class SkewableClock:
         return self._rate
 
     def now(self) -> float:
-        """The time in seconds; never less than before."""
+        """Return the skewed time in seconds. The value never decreases."""
         with self._lock:
             return self._show()
 
@@ -45,13 +45,13 @@ class SkewableClock:
         if rate <= 0:
             raise ValueError(f"the rate of a clock must be above 0, not {rate}")
         with self._lock:
-            self._show()  # the clock must not go back behind the time that it could have shown until now
+            self._show()  # update `_latest`, so that the clock cannot fall below the time it has reached
             self._offset_seconds = offset_seconds
             self._rate = rate
             self._set_at = self._source()
 
     def true_seconds_until(self, shown: float) -> float:
-        """The true seconds until `now()` returns `shown`, if the skew doesn't change; 0 if it does already."""
+        """Return the true seconds until `now()` reaches `shown` at the current skew, or 0 if it already has."""
         with self._lock:
             if self._show() >= shown:
                 return 0.0
@@ -66,17 +66,17 @@ class SkewableClock:
 
 
 class Timers:
-    """Named timers on a clock. Each expires once. For one thread."""
+    """Named one-shot timers on a skewable clock. Not thread-safe."""
 
     def __init__(self, clock: SkewableClock) -> None:
         self._clock = clock
         self._numbers = count()
         self._armed: dict[str, int] = {}
         self._heap: list[tuple[float, int, str]] = []
-        """When each timer expires, its number and its name, the earliest first. Entries with an old number are void."""
+        """A min-heap of (expiry time, timer ID, name). An entry is stale if `_armed` no longer maps its name to its ID."""
 
     def set(self, name: str, seconds: float) -> None:
-        """Let the timer expire `seconds` from now; replaces a timer of the same name."""
+        """Start a timer that expires `seconds` from now. It replaces any timer with the same name."""
         number = next(self._numbers)
         self._armed[name] = number
         heapq.heappush(self._heap, (self._clock.now() + max(0.0, seconds), number, name))
@@ -96,7 +96,7 @@ class Timers:
         return name
 
     def true_seconds_until_due(self) -> float | None:
-        """The true seconds until the next timer expires; None if there is none."""
+        """Return the true (unskewed) seconds until the next timer expires, or None if no timer is set."""
         self._settle_top()
         return self._clock.true_seconds_until(self._heap[0][0]) if self._heap else None
 

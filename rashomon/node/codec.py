@@ -1,7 +1,7 @@
-"""Messages, records and results as JSON text, as on a real network.
+"""Encodes messages, records and results as JSON, so that the simulator copies them as a real network would.
 
-The receiver gets an equal copy that shares nothing with the original: lists instead of tuples, strings as keys. `orjson` is
-some five times as fast as the standard library; otherwise half of a run's time would be spent here.
+The receiver gets a copy that shares no objects with the original. Tuples become lists, and keys become strings.
+`orjson` is about five times as fast as the standard library, with which encoding would take half of a run's time.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ _LONG_NUMBER_OR_SURROGATE = re.compile(rb"\d{19}|\\ud[89a-f]")
 
 
 class _UnusualText(bytes):
-    """JSON text that `orjson` can't read: it turns integers of more than 64 bits into floats, and rejects lone surrogates."""
+    """Marks JSON that `orjson` cannot decode correctly, because it has an integer above 64 bits or a lone surrogate."""
 
 
 def decode(text: bytes | str) -> Any:
-    """Return the value of a text that `encode` returned."""
+    """Decode JSON that `encode` produced."""
     return json.loads(text) if type(text) is _UnusualText else orjson.loads(text)
 
 
@@ -28,19 +28,21 @@ def encode(value: Any) -> bytes:
     """Return the value as JSON text. Raises `TypeError` or `ValueError` if it isn't a JSON value."""
     try:
         return orjson.dumps(value, default=_as_list)
-    except TypeError:  # a number as a key, a long number: the encoder of real replicas takes these
+    except TypeError:  # orjson rejects numeric keys and very large integers, but real replicas accept them
         text = json.dumps(value, separators=(",", ":"), allow_nan=False).encode()
         return _UnusualText(text) if _LONG_NUMBER_OR_SURROGATE.search(text) else text
 
 
 def encode_to_keep(value: Any) -> bytes:
-    """As `encode`, for texts that stay in memory: each text of `orjson` takes 4 kB or more, however short it is."""
+    """Like `encode`, for results that stay in memory. It copies the bytes, because `orjson` allocates at least 4 kB per
+    result.
+    """
     text = encode(value)
     return type(text)(memoryview(text))
 
 
 def _as_list(value: Any) -> list[Any]:
-    """Return a named tuple as a list. Raises `TypeError` for everything else that `orjson` doesn't take."""
+    """Convert a named tuple to a list. Raises `TypeError` for any other type that `orjson` does not support."""
     if isinstance(value, tuple):
         return list(value)
     raise TypeError

@@ -1,12 +1,12 @@
-"""Describes messages, records and operations in a few words, for people who read what happened in a run.
+"""Formats messages, records and operations as short phrases for traces and reports.
 
-A protocol has a template for each type of its messages and records. In a template, `{ballot:pair}` stands for the field
-`ballot`, described in the format `pair`, which is a key of `_FORMATS`::
+A protocol has a template for each type of message and record. In a template, `{ballot:pair}` stands for the field
+`ballot` in the format `pair`. The formats are the keys of `_FORMATS`::
 
     templates = {"accept": "accept: {entries:slots} (ballot {ballot:pair})"}
     describe_message(message, templates)    # accept: slot 7 is p3's write k0 17 (ballot 2.1)
 
-A type may have several templates, for messages with different fields: the first whose fields are all there is used.
+A type may have several templates. The first template whose fields all exist in the message is used.
 """
 
 from __future__ import annotations
@@ -17,29 +17,33 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 MessageTemplates = Mapping[str, str | Sequence[str]]
-"""By type of message or record: its template, or several."""
+"""Maps each message or record type to a template, or to a list of alternative templates."""
 
 _LONGEST = 90
-"""Characters of one field; a longer description is shortened."""
+"""The maximum number of characters in the description of one field. Longer descriptions are truncated."""
 
 
 def describe_message(message: Mapping[str, Any], templates: MessageTemplates | None = None) -> str:
-    """A message or record in words.
+    """Describe a message or record with the first template that fits it.
 
-    If no template fits: its type and all of its fields, such as `accept ballot 2.1, entries 7: p3's write k0 17, commit 6`.
+    If no template fits, the result lists the type and all fields, such as `accept ballot 2.1, entries 7: p3's write k0
+    17, commit 6`.
     """
     candidates = (templates or {}).get(str(message.get("type")), ())
     for candidate in (candidates,) if isinstance(candidates, str) else candidates:
         try:
             return _FORMATTER.vformat(candidate, (), message)
-        except (KeyError, IndexError, TypeError, ValueError):  # a template for other fields, or of another version
+        # The template expects other fields, or another version of the message.
+        except (KeyError, IndexError, TypeError, ValueError):
             continue
     fields = [f"{name} {_json_value(value)}" for name, value in message.items() if name != "type"]
     return f"{message.get('type', 'message')} {', '.join(fields)}".strip()
 
 
 def describe_value(value: Any, format: str = "") -> str:
-    """A value in words, by a key of `_FORMATS`. A value that doesn't fit the format is described as any JSON value."""
+    """Describe a value in the given format, a key of `_FORMATS`. Falls back to the generic format if the value does not
+    fit.
+    """
     try:
         return _FORMATS[format](value)
     except (KeyError, IndexError, TypeError, ValueError):
@@ -47,17 +51,17 @@ def describe_value(value: Any, format: str = "") -> str:
 
 
 def describe_operation(operation: Mapping[str, Any]) -> str:
-    """An operation without its quotes and brackets: `write k0 17`, or `read k0`, which has no value."""
+    """Format an operation compactly, such as `write k0 17` or `read k0`."""
     value = operation.get("value")
     argument = "" if value is None else f" {json.dumps(value)}"
     return _shorten(f"{operation['f']} {operation.get('key', '')}{argument}".strip())
 
 
-# Each of the following functions describes what its name says.
+# The formatters that `_FORMATS` refers to.
 
 
 def _json_value(value: Any) -> str:
-    """Any JSON value: operations in words, requests with their clients, everything else as JSON without its brackets."""
+    """Format any JSON value. Operations and client requests become phrases, and other values become JSON without brackets."""
     if isinstance(value, dict):
         if "f" in value:
             return describe_operation(value)
@@ -74,12 +78,12 @@ def _json_value(value: Any) -> str:
 
 
 def _pair(value: Any) -> str:
-    """A ballot, number or version: `3.1`."""
+    """Format a ballot, proposal number or version, such as `[3, 1]`, as `3.1`."""
     return "none" if value is None else ".".join(map(str, value))
 
 
 def _request(value: Any) -> str:
-    """`[client, sequence, operation]`: `p3's write k0 17`."""
+    """Format a request `[client, sequence, operation]` as a phrase such as `p3's write k0 17`."""
     return "nothing" if value is None else _json_value(value)
 
 
@@ -88,7 +92,7 @@ def _slots(value: Any) -> str:
 
 
 def _slot(value: Any) -> str:
-    """A slot of a Multi-Paxos log: its number, `[slot, decree]`, or `[slot, ballot, decree]`."""
+    """Format a slot of a Multi-Paxos log, given as a slot number, `[slot, decree]` or `[slot, ballot, decree]`."""
     if isinstance(value, int):
         return f"slot {value}"
     under = f" under {_pair(value[1])}" if len(value) == 3 else ""
@@ -96,12 +100,12 @@ def _slot(value: Any) -> str:
 
 
 def _decree(value: Any) -> str:
-    """The requests in one slot of a Multi-Paxos log."""
+    """Format the list of requests in one slot of a Multi-Paxos log."""
     return _shorten(", ".join(map(_json_value, value)) or "a no-op")
 
 
 def _entry(value: Any) -> str:
-    """An entry of a Raft log, `[term, request]`: `p3's write k0 17 (term 2)`."""
+    """Format a Raft log entry `[term, request]` as a phrase such as `p3's write k0 17 (term 2)`."""
     term, request = value
     if isinstance(request, dict):
         return f"the members are {' '.join(request['members'])} (term {term})"
@@ -113,7 +117,7 @@ def _entries(value: Any) -> str:
 
 
 def _effect(value: Any) -> str:
-    """The effect of an operation, `[key, value]`: `k0.0: 17`."""
+    """Format an operation's effect `[key, value]` as a phrase such as `k0.0: 17`."""
     if isinstance(value, list | tuple) and len(value) == 2 and isinstance(value[0], str):
         return f"{value[0]}: {_json_value(value[1])}"
     return "no change" if value is None else _json_value(value)
@@ -124,11 +128,11 @@ def _updates(value: Any) -> str:
 
 
 def _update(value: Any) -> str:
-    """An update that a primary sends to its backups.
+    """Format an update that a primary sends to its backups. There are three forms:
 
-    With the effect, `[client, sequence, result, effect]`: `p3's request 0 changes k0.0: 17`.
-    With the operation, `[client, sequence, operation]`: `p3's write k0.0 17`.
-    Of members that change, `[None, 0, replicas]`: `members may be n1 n2`.
+    - An effect, `[client, sequence, result, effect]`, becomes `p3's request 0 changes k0.0: 17`.
+    - An operation, `[client, sequence, operation]`, becomes `p3's write k0.0 17`.
+    - A membership change, `[None, 0, replicas]`, becomes `members may be n1 n2`.
     """
     if value[0] is None:
         return f"members may be {' '.join(value[2])}"
@@ -146,13 +150,13 @@ def _update(value: Any) -> str:
 
 
 def _steps(value: Any) -> str:
-    """The steps of a transaction, `[["r", "x", null], ["append", "y", 5]]`: `r x, append y 5`."""
+    """Format the steps of a transaction: `[["r", "x", null], ["append", "y", 5]]` becomes `r x, append y 5`."""
     parts = [f"{f} {key}" if written is None else f"{f} {key} {_json_value(written)}" for f, key, written in value]
     return _shorten(", ".join(parts) or "nothing")
 
 
 def _modes(value: Any) -> str:
-    """What a cache may do with items, `{"x": "read", "y": ["write", 3, 17]}`: `x to read, y to write (17)`."""
+    """Format a cache's permissions: `{"x": "read", "y": ["write", 3, 17]}` becomes `x to read, y to write (17)`."""
     parts = [
         f"{key} to {held[0]} ({_json_value(held[2])})" if isinstance(held, list) else f"{key} to {held}"
         for key, held in dict(value).items()
@@ -161,12 +165,15 @@ def _modes(value: Any) -> str:
 
 
 def _given_back(value: Any) -> str:
-    """Items with what a cache may still do with them, `{"x": null, "y": "read"}`: `x, the right to write y`."""
+    """Format the items that a cache releases. Each key maps to the permission that the cache keeps, if any.
+
+    For example, `{"x": null, "y": "read"}` becomes `x, the right to write y`.
+    """
     return _shorten(", ".join(f"the right to write {key}" if keeps else key for key, keeps in dict(value).items()))
 
 
 def _versions(value: Any) -> str:
-    """Versions of items, with or without their values, `{"x": 2, "y": [3, 17]}`: `x version 2, y version 3 (17)`."""
+    """Format item versions, with optional values: `{"x": 2, "y": [3, 17]}` becomes `x version 2, y version 3 (17)`."""
     parts = [
         f"{key} version {item[0]} ({_json_value(item[1])})" if isinstance(item, list) else f"{key} version {item}"
         for key, item in dict(value).items()
@@ -175,23 +182,23 @@ def _versions(value: Any) -> str:
 
 
 def _view(value: Any) -> str:
-    """A view of primary-backup, `[number, primary, since, members]`: `2 of n1 with n1 n3`."""
+    """Format a primary-backup view `[number, primary, since, members]` as a phrase such as `2 of n1 with n1 n3`."""
     return f"{value[0]} of {value[1]} with {' '.join(value[3])}"
 
 
 def _view_rank(value: Any) -> str:
-    """What orders the views of primary-backup, `[number, number of the primary]`: `view 2 of n1`."""
+    """Format the sort key of a primary-backup view, `[view number, primary's number]`, as a phrase such as `view 2 of n1`."""
     return f"view {value[0]} of {f'n{value[1]}' if value[1] else 'nobody'}"
 
 
 def _versioned_value(value: Any) -> str:
-    """A copy of a key, `[version, [key, value]]`: `17 (version 3.1)`."""
+    """Format a replica's copy of a key, `[version, [key, value]]`, as a phrase such as `17 (version 3.1)`."""
     version, effect = value
     return f"{json.dumps(effect[1]) if effect else 'nothing'} (version {_pair(version)})"
 
 
 def _state_digest(value: Any) -> str:
-    """The digest of a machine's state, or a pair: that and the digest of the client table."""
+    """Format a state machine's digest, or a pair of that digest and the digest of the client table."""
     if isinstance(value, str):
         return f"a state with digest {value}"
     machine, clients = value

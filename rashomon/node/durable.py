@@ -1,4 +1,4 @@
-"""Writes files so that a kill or a loss of power leaves either the old content or the new, never a mixture."""
+"""Writes files so that a kill or a power loss leaves either the old content or the new content, never a mixture."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def sync_data(descriptor: int) -> None:
 
 
 def sync_folder(folder: Path) -> None:
-    """Make the names of the folder's files durable, after files were created, renamed or removed."""
+    """Sync a directory, so that the creation, renaming and removal of its files are durable."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(descriptor)
@@ -31,7 +31,7 @@ def sync_folder(folder: Path) -> None:
 
 
 def replace_file(path: Path, data: bytes) -> None:
-    """Replace the file by one with this content, durably and atomically."""
+    """Replace the file's content with `data`, durably and atomically."""
     new = path.with_name(path.name + ".new")
     descriptor = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     try:

@@ -1,27 +1,29 @@
-"""The write-ahead log of a replica: records in order, durable when `sync` returns and not before.
+"""The write-ahead log of a replica. Appended records become durable when `sync` returns, and not earlier.
 
-Records that aren't synced yet are only in the memory of this process, so that a kill certainly loses them. Otherwise the
-operating system's page cache would hide the mistake of a protocol that answers before it has synced.
+Unsynced records are kept only in this process's memory, so a kill always loses them. If they were written to the file,
+the operating system's page cache would hide the bug of a protocol that replies before it syncs.
 
-The file is an eight-byte magic number, the number of durable records (8 bytes), then one frame for each record::
+The file consists of an eight-byte magic number, the count of durable records (8 bytes), and one frame for each record::
 
     magic (4 bytes)  length (4)  number (8)  checksum (4)  payload (length bytes of JSON)
 
-All integers are big-endian. `number` counts the records of the file from 0; the checksum is the CRC32 of length, number
-and payload. The magic number of a frame has bytes that JSON text in ASCII never has, so it can be searched for.
+All integers are big-endian. `number` is the record's index, starting at 0. The checksum is the CRC32 of length, number
+and payload. A frame's magic number has bytes that never occur in ASCII JSON, so recovery can search for it.
 
-Recovery reads up to the first incomplete or damaged frame:
+Recovery reads up to the first incomplete or damaged frame, and then distinguishes three cases:
 
-    fewer records than were durable    opening fails (`JournalCorrupt`): a replica that has forgotten records would lie to the
-                                       others
-    a whole frame follows              opening fails for the same reason
-    else                               the rest is the torn end of a write that was never confirmed, and is cut off
+- There are fewer records than the durable count. Opening fails with `JournalCorrupt`, because a replica that has
+  forgotten records could break its promises to other replicas.
+- An intact frame follows the damaged frame. Opening fails for the same reason.
+- Otherwise, the rest of the file is a partial write that was never acknowledged, and is truncated.
 
-The number of durable records is written after each sync, and before anything that depends on the records leaves. It isn't
-synced itself, which would double the time of a sync: after a kill it is exact, since the operating system still has it; the
-next sync brings it to the disk. So two cases are misjudged, both only after a loss of power. The number may be that of the
-sync before the last one: if the disk has also lost the last records, they are cut off. And a torn write can look like damage,
-because its pages reach the disk in any order: opening fails, to be safe.
+The durable count is written after each sync, before any output that depends on the records leaves the replica. The
+count itself is not synced, since that would double the cost of a sync. It is exact after a kill, because the operating
+system still has it, and it reaches the disk with the next sync.
+
+Recovery can therefore be wrong in two cases, both after a power loss. First, the count may be one sync behind, so the
+loss of the last synced records goes unnoticed. Second, a partial write can look like corruption, because its pages
+reach the disk in any order. Opening then fails, which is safe.
 """
 
 from __future__ import annotations
@@ -46,22 +48,22 @@ _CHECKED = struct.Struct(">IQ")
 
 
 class JournalCorrupt(Exception):
-    """Durable records are damaged or missing; the message is one sentence with the file and the byte."""
+    """Durable records in the journal are damaged or missing. The message names the file and the byte offset."""
 
 
 class JournalFailed(Exception):
-    """A sync failed, so it is unknown which records are durable; the message is one sentence. The replica must stop."""
+    """A sync of the journal failed, so it is unknown which records are durable. The replica must stop."""
 
 
 class Journal:
-    """A journal in one file. For one thread at a time. After `JournalFailed` it can only be closed."""
+    """A write-ahead log in one file. Not thread-safe. After `JournalFailed`, the only valid operation is `close`."""
 
     def __init__(self, path: Path, record_count: int, truncated_bytes: int) -> None:
         self.path = path
         self.record_count = record_count
-        """The number of records, with those that aren't synced yet."""
+        """The number of records in the journal, including unsynced records."""
         self.truncated_bytes = truncated_bytes
-        """The length of the torn end that was cut off when the journal was opened."""
+        """The size of the partial write that was truncated when the journal was opened."""
         self.syncs = 0
         self._descriptor = os.open(path, os.O_WRONLY)
         self._durable_bytes = os.lseek(self._descriptor, 0, os.SEEK_END)
@@ -78,7 +80,8 @@ class Journal:
 
     @classmethod
     def open(cls, path: Path) -> tuple[Self, list[Record]]:
-        """Open the journal at `path`, and cut off a torn end. Returns it with all of its records, in order.
+        """Open the journal at `path`, truncating any partial write at its end. Returns the journal and its records in
+        order.
 
         Raises `JournalCorrupt` if the file is missing or damaged, or has lost durable records.
         """
@@ -134,7 +137,7 @@ class Journal:
                 self._durable_bytes += len(self._pending)
             self._write_durable_count()
         except OSError as error:
-            # Never try again: a second sync could succeed without writing what the first one has lost.
+            # Never retry: a second sync could succeed without writing the data that the first sync lost.
             self._failed = True
             raise JournalFailed(f"{self.path}: cannot write the journal ({error.strerror or error})") from error
         self._pending.clear()
@@ -148,7 +151,7 @@ class Journal:
             self._descriptor = -1
 
     def _write_durable_count(self) -> None:
-        """Write how many records are durable: all of them. To be called directly after a sync."""
+        """Store the current record count in the file header as the durable count. Call this directly after a sync."""
         os.pwrite(self._descriptor, _COUNT.pack(self.record_count), len(_FILE_MAGIC))
 
     def _replace_file(self) -> None:
@@ -179,7 +182,7 @@ def _checksum(number: int, payload: bytes) -> int:
 
 
 def _recover(data: bytes, path: Path) -> tuple[list[Record], int]:
-    """The records, and the offset at which the last whole frame ends."""
+    """Parse a journal's content. Returns the records, and the offset at which the last intact frame ends."""
     if not data.startswith(_FILE_MAGIC) or len(data) < _FILE_HEADER_BYTES:
         raise JournalCorrupt(
             f"{path}: this is not a journal, or its first bytes are damaged: provision the replica anew"
@@ -213,7 +216,7 @@ def _recover(data: bytes, path: Path) -> tuple[list[Record], int]:
 
 
 def is_damaged(data: bytes) -> bool:
-    """Whether a journal with this content can't be opened."""
+    """Return whether opening a journal with this content would raise `JournalCorrupt`."""
     try:
         _recover(data, Path("journal"))
     except JournalCorrupt:
@@ -222,7 +225,7 @@ def is_damaged(data: bytes) -> bool:
 
 
 def _whole_frame(data: bytes, offset: int) -> _Frame | None:
-    """The frame that begins at `offset`, if it is complete and its checksum is right."""
+    """Return the frame that begins at `offset`, or None if it is incomplete or its checksum is wrong."""
     if len(data) - offset < _HEADER.size:
         return None
     magic, length, number, checksum = _HEADER.unpack_from(data, offset)
@@ -234,7 +237,7 @@ def _whole_frame(data: bytes, offset: int) -> _Frame | None:
 
 
 def _next_whole_frame(data: bytes, offset: int) -> int | None:
-    """The offset where the next whole frame begins, from `offset` on."""
+    """Return the offset of the first intact frame at or after `offset`, or None if there is no such frame."""
     while (offset := data.find(_FRAME_MAGIC, offset)) >= 0:
         if _whole_frame(data, offset) is not None:
             return offset

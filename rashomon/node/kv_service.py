@@ -1,11 +1,11 @@
-"""`/kv/KEY`: reads and writes by hand, with any HTTP client, through any replica.
+"""The `/kv/KEY` routes, which let a person read and write through any replica with any HTTP client.
 
     curl -X PUT localhost:28011/kv/x -d 5       5
     curl localhost:28012/kv/x                   5
 
-The harness uses `POST /op` instead, where a client says who it is and what may be repeated. Here the replica is the client: it
-passes the request on to the leader, and tries again while the cluster elects one. It never repeats an operation that may have
-been executed.
+The harness uses `POST /op` instead, where each request carries a client ID and a sequence number. For `/kv/KEY`, the
+replica acts as the client. It forwards the request to the leader, and retries while the cluster elects a leader. It
+never retries an operation that may have been executed.
 """
 
 from __future__ import annotations
@@ -23,17 +23,17 @@ from rashomon.node.replica import Replica
 from rashomon.node.runtime import Busy, encode
 
 LONGEST_SECONDS = 10.0
-"""How long a request may wait for a leader and for its answer."""
+"""The time limit for a `/kv/KEY` request, including the wait for a leader and for the leader's response."""
 _RETRY_SECONDS = 0.1
 _PASSED_ON = "X-Rashomon-Passed-On"
-"""A request with this header came from another replica, and is not passed on again."""
+"""Marks a request that another replica forwarded. Such a request is not forwarded again."""
 
 
 def add_kv_service(app: Flask, replica: Replica) -> None:
-    """Add the routes to a service of the replica."""
+    """Add the `/kv/KEY` routes to one of the replica's Flask apps."""
 
     def perform(operation: Operation, timeout_seconds: float) -> dict[str, Any]:
-        """Let this replica execute the operation, as a client of its own."""
+        """Submit the operation to the local protocol, with this replica acting as the client."""
         running = replica.running
         if running is None:
             return {"type": "fail", "error": f"{replica.id} runs nothing yet"}
@@ -50,7 +50,9 @@ def add_kv_service(app: Flask, replica: Replica) -> None:
         return outcome
 
     def pass_on(leader: str, timeout_seconds: float) -> Response | None:
-        """Return the leader's answer; None if it certainly hasn't got the request."""
+        """Forward the request to the leader and return its response. Returns None if the leader certainly did not
+        receive it.
+        """
         peers = replica.running.provision.peers if replica.running else {}
         address = urlsplit(peers[leader])
         connection = http.client.HTTPConnection(address.hostname or "", address.port, timeout=timeout_seconds)
@@ -92,7 +94,7 @@ def add_kv_service(app: Flask, replica: Replica) -> None:
 
 
 def _value(body: bytes) -> Any:
-    """Return the JSON value of a body, or the text itself if it is none."""
+    """Parse a request body as JSON. A body that is not valid JSON is returned as a string."""
     try:
         return json.loads(body)
     except ValueError:

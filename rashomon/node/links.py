@@ -1,12 +1,14 @@
-"""Sends messages to peers: each directed link has a thread, a bounded queue and one kept-alive connection of its own.
+"""Sends messages to peers. Each directed link has its own thread, bounded queue and keep-alive HTTP connection.
 
-A link is fair-loss. `send` never waits and never fails. A message that can't be delivered is dropped and counted, and none
-is sent twice. A message waits a moment for others, and while an HTTP request is on its way, later messages wait too. They leave
-together in the next request. That bounds the cost of a busy link, and delays messages on a slow one by at most one round trip.
+Links are fair-loss. `send` never blocks and never fails. A message that cannot be delivered is dropped and counted, and
+no message is sent twice.
 
-Two rules keep a broken link from doing harm after it has healed: a connection without an answer within `timeout_seconds` is
-replaced by a new one, and a message that has waited for `max_age_seconds` is dropped, so that no flood of old messages
-arrives.
+Messages are batched: a message waits briefly for more messages, and for the previous HTTP request to finish. Batching
+limits the cost of a busy link, and delays messages on a slow link by at most one round trip.
+
+Two rules help a link to recover cleanly after a fault. A connection that gets no response within `timeout_seconds` is
+replaced. A message that has been queued for `max_age_seconds` is dropped, so that the peer is not flooded with stale
+messages.
 """
 
 from __future__ import annotations
@@ -24,11 +26,13 @@ from typing import Literal, NamedTuple, TypedDict
 from urllib.parse import urlsplit
 
 TOKEN_HEADER = "X-Rashomon-Token"
-"""Holds the secret of the cluster's replicas and the harness, which strangers don't know."""
+"""The HTTP header for the secret token that the harness and the cluster's replicas share."""
 TIMEOUT_SECONDS = 1.0
 BACKOFF_SECONDS = 0.075
 GATHER_SECONDS = 0.001
-"""How long a message waits for others. A request with ten messages takes hardly more CPU time than one."""
+"""How long a message waits for more messages to batch with. A batch of ten costs little more CPU time than a single
+message.
+"""
 MAX_AGE_SECONDS = 1.0
 QUEUE_LIMIT = 10_000
 BATCH_LIMIT = 500
@@ -36,13 +40,13 @@ BATCH_BYTES = 1_000_000
 
 
 class LinkCounters(TypedDict):
-    """Numbers of messages on a link. `sent` is the sum of the other three and of those that are on their way now."""
+    """Message counts of one link. `sent` is the sum of the other three counts and the messages currently in flight."""
 
     sent: int
     delivered: int
-    """The peer has confirmed them."""
+    """The number of messages that the peer acknowledged."""
     dropped: int
-    """Not confirmed. Some may have been delivered, if only the answer was lost."""
+    """The number of messages given up without an acknowledgment. Some may have arrived, if only the response was lost."""
     queued: int
 
 
@@ -120,7 +124,7 @@ class Sender:
             self._connection.close()
 
     def _take(self) -> list[bytes]:
-        """Wait for messages, and return the next batch; an empty one when the sender is closing."""
+        """Wait for messages and return the next batch. Returns an empty list when the sender is closing."""
         with self._changed:
             while True:
                 self._changed.wait_for(lambda: self._queue or self._closing)
@@ -173,12 +177,12 @@ class _Connection:
         self._socket: socket.socket | None = None
 
     def post(self, body: bytes) -> Literal["delivered", "refused", "broken", "unreachable"]:
-        """Send one request.
+        """Send one request, and return one of these results:
 
-        delivered      the peer has confirmed it
-        refused        the peer has answered with an error
-        broken         a connection that had worked broke; a new one may work at once
-        unreachable    there was no connection, or no answer in time
+        - `delivered`: the peer acknowledged the request.
+        - `refused`: the peer responded with an error.
+        - `broken`: an established connection broke. A new connection may work immediately.
+        - `unreachable`: connecting failed, or no response arrived in time.
         """
         if self._is_stale():
             self.close()
@@ -200,14 +204,16 @@ class _Connection:
             self._socket = None
 
     def abort(self) -> None:
-        """End a request that another thread is waiting for."""
+        """Interrupt a request on which another thread is blocked."""
         connected = self._socket
         if connected is not None:
             with contextlib.suppress(OSError):  # the other thread may be closing the socket
                 connected.shutdown(socket.SHUT_RDWR)
 
     def _is_stale(self) -> bool:
-        """Whether the peer has closed the connection since the last answer. A request on it would be lost."""
+        """Return whether the peer has closed the connection since its last response, in which case a new request would
+        be lost.
+        """
         if self._socket is None:
             return False
         poll = select.poll()
@@ -215,7 +221,9 @@ class _Connection:
         return bool(poll.poll(0))
 
     def _exchange(self, body: bytes, deadline: float) -> int:
-        """Send the request and return the HTTP status. Raises `OSError` if the connection breaks, or the answer isn't HTTP."""
+        """Send the request and return the HTTP status. Raises `OSError` if the connection breaks or the response is not
+        HTTP.
+        """
         if self._socket is None:
             self._socket = socket.create_connection((self._host, self._port), _seconds_left(deadline))
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -236,7 +244,7 @@ class _Connection:
 _ANSWER = re.compile(
     rb"HTTP/1\.1 (?P<status>\d{3}) .*?\r\nContent-Length: (?P<length>\d+)(?=\r\n).*?\r\n\r\n", re.S | re.I
 )
-"""The head of an answer. The replica's server always sends the length."""
+"""Matches the status line and headers of a response. The replica's server always sends `Content-Length`."""
 _ANSWER_LIMIT_BYTES = 65536
 
 
@@ -286,7 +294,7 @@ def _try_ping(
 
 
 def check_address(address: str) -> None:
-    """Raise `ValueError`, with one sentence, if this isn't the HTTP address of a replica."""
+    """Raise `ValueError` unless `address` is an HTTP URL with a host and a port."""
     _host_and_port(address)
 
 
@@ -307,6 +315,6 @@ def _host_and_port(address: str) -> tuple[str, int]:
 
 
 def _envelope(run: str, source: str, target: str) -> bytes:
-    """The beginning of a request's body, up to its messages."""
+    """Return the start of the JSON body of `POST /messages`, up to the opening bracket of the message list."""
     head = json.dumps({"run": run, "from": source, "to": target}, separators=(",", ":"))
     return head[:-1].encode("ascii") + b',"messages":['

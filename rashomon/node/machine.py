@@ -1,13 +1,15 @@
-"""THE CONTRACT of a state machine: the deterministic service that a protocol replicates.
+"""The interface of a state machine: the deterministic service that a protocol replicates.
 
-A machine holds the state and knows its operations; it knows nothing of replicas, messages or disks. Executing is split
-in two, because a primary sends its backups the effect of an operation and not the operation:
+A machine holds the state and implements the operations. It knows nothing about replicas, messages or disks. Execution
+has two steps, because a primary may send its backups the effect of an operation instead of the operation:
 
-    executed = machine.execute(operation)     # computes result and effect, and changes nothing
+    executed = machine.execute(operation)     # computes the result and the effect, and changes nothing
     machine.apply_effect(executed.effect)     # changes the state, in the same way on every replica
 
-`apply` does both, for protocols that replicate the operations themselves. Two machines in the same state give the same
-operation the same result and the same effect: no clock, no randomness, no order of an unordered set.
+`apply` does both steps, for protocols that replicate the operations themselves.
+
+A machine must be deterministic. In the same state, the same operation must have the same result and the same effect. Do
+not use clocks, random numbers or the iteration order of a set.
 """
 
 from __future__ import annotations
@@ -21,75 +23,85 @@ import orjson
 
 
 def _as_text(state: Any) -> bytes:
-    """Return a state as JSON: the same text for equal states, also if one has tuples where the other has lists."""
+    """Encode a state as canonical JSON. Equal states give equal bytes, and tuples are treated as lists."""
     try:
         return orjson.dumps(state, default=list, option=orjson.OPT_SORT_KEYS | orjson.OPT_NON_STR_KEYS)
-    except TypeError:  # a number of more than 64 bits, or half a character
+    except TypeError:  # an integer above 64 bits, or a lone surrogate
         return json.dumps(state, sort_keys=True).encode()
 
 
 class Operation(TypedDict):
-    """What a client asks for: `{"f": "cas", "key": "x", "value": [1, 2]}`."""
+    """An operation that a client asks a state machine to execute, such as `{"f": "cas", "key": "x", "value": [1, 2]}`."""
 
     f: str
-    """The function, such as `read`."""
+    """The name of the function to execute, such as `read`."""
     key: str
-    """The object that it works on; the empty string where a machine has only one."""
+    """The key of the object to operate on. It is the empty string if the machine has only one object."""
     value: Any
-    """The argument, any JSON value; None where the function takes none."""
+    """The function's argument: any JSON value, or None if the function takes no argument."""
 
 
 class Executed(NamedTuple):
-    """What `Machine.execute` returns."""
+    """The result and the effect of an operation, as returned by `Machine.execute`."""
 
     result: Any
-    """What the client is told: any JSON value."""
+    """The value that is returned to the client. It can be any JSON value."""
     effect: Any
-    """What `apply_effect` needs to change the state: any JSON value; None if nothing changes."""
+    """The state change, as a JSON value to pass to `apply_effect`. None means that the state does not change."""
 
 
 class Machine(ABC):
-    """The state of one replica, and the operations on it."""
+    """The base class of state machines. A machine holds one replica's copy of the service's state, and executes
+    operations on it.
+
+    A subclass sets `name` and `functions`, and implements `problem`, `execute`, `apply_effect`, `snapshot` and
+    `restore`. It must be deterministic, so it may not use clocks, random numbers or the iteration order of a set.
+    """
 
     name: ClassVar[str]
+    """The machine's name, such as `kv`."""
     functions: ClassVar[dict[str, str]]
-    """Each function, with one sentence about its argument, result and effect."""
+    """Maps each function name to a sentence that describes the function's argument, result and effect."""
     queries: ClassVar[frozenset[str]] = frozenset()
-    """The functions that never change the state: a protocol may execute them any number of times. See `is_query`."""
+    """The functions that never change the state. A protocol may execute them any number of times. See `is_query`."""
     weakly_durable: ClassVar[frozenset[str]] = frozenset()
-    """The functions whose effect may be lost although it was acknowledged. A protocol may, but need not, answer them before
-    they are replicated."""
+    """The functions whose effect is allowed to be lost after it was acknowledged. A protocol may reply to them before
+    it has replicated them.
+    """
 
     @abstractmethod
     def problem(self, operation: Operation) -> str | None:
-        """Say in one sentence why this is not an operation of the machine (unknown function, wrong argument); None if it is.
+        """Validate an operation. Return None if it is valid, or else a sentence that says why not, such as an unknown
+        function.
 
-        The host asks before a protocol sees the operation, so `execute` is only called with operations of the machine.
+        The replica calls this method before the protocol sees the operation, so `execute` only receives valid
+        operations.
         """
 
     @classmethod
     def is_query(cls, operation: Operation) -> bool:
-        """Return whether the operation never changes any state.
+        """Return whether the operation is read-only in every state.
 
-        For most machines its function tells that. Where it depends on the value, `queries` doesn't have the function.
+        By default, this checks whether the operation's function is in `queries`. If it depends on the operation's
+        value, override this method and leave the function out of `queries`.
         """
         return operation["f"] in cls.queries
 
     @abstractmethod
     def execute(self, operation: Operation) -> Executed:
-        """Return the result and the effect of the operation in the present state, and change nothing."""
+        """Compute the result and the effect of the operation in the current state, without changing the state."""
 
     @abstractmethod
     def apply_effect(self, effect: Any) -> None:
-        """Change the state by an effect that `execute` returned, here or on another replica; None changes nothing."""
+        """Apply an effect that `execute` returned on this or another replica. An effect of None must change nothing."""
 
     @abstractmethod
     def snapshot(self) -> Any:
-        """Return the whole state as a JSON value, which later operations don't change."""
+        """Return the whole state as a JSON value. Later operations must not modify the returned value."""
 
     @abstractmethod
     def restore(self, snapshot: Any) -> None:
-        """Replace the whole state by what `snapshot` returned; None gives the initial state."""
+        """Replace the whole state with a value that `snapshot` returned. None resets the machine to its initial state."""
 
     def apply(self, operation: Operation) -> Any:
         """Execute the operation and apply its effect. Returns the result."""
@@ -98,5 +110,5 @@ class Machine(ABC):
         return executed.result
 
     def digest(self) -> str:
-        """Twelve hexadecimal digits; equal for equal states."""
+        """Return a hash of the state as twelve hexadecimal digits. Equal states have equal digests."""
         return hashlib.sha256(_as_text(self.snapshot())).hexdigest()[:12]

@@ -1,14 +1,16 @@
-"""Members: the replicas that count now, in majorities above all.
+"""Cluster membership: the set of replicas that currently count toward majorities.
 
-A cluster has replicas that may never count, or not yet: spare ones, caches, replicas that have left. Who counts is a part of
-the state that a protocol replicates, and changes while it runs. These principles keep such a change safe:
+Not every replica is a member. A cluster can also have spares, caches and replicas that have left. The membership is
+part of the replicated state, and can change during a run. These rules keep a membership change safe:
 
-- **Catch up first, then vote.** A newcomer takes no part in any majority before it has what the members have.
-- **One change at a time.** The next change begins when the last one is committed, and a leader begins none before it has
-  committed an entry of its own term. Otherwise two majorities may have no member in common.
-- **A change counts for a replica from when it is in its log**, committed or not; if the entry is overwritten, so is the change.
-- **A replica without its disk is a new one.** It has forgotten what it promised: it must leave, and join again.
-- **Who has left disturbs nobody.** It may not know that it has left, and goes on asking for votes.
+- **Catch up before voting.** A new replica counts in no majority until it has the members' data.
+- **Make one change at a time.** A change may begin only after the previous change is committed, and after the leader
+  has committed an entry of its own term. Otherwise two majorities may have no member in common.
+- **A replica uses a new membership as soon as the change is in its log**, whether or not it is committed. If the entry
+  is overwritten, the change is undone.
+- **A replica that lost its disk is a new replica.** It has forgotten its promises, so it must leave and join again.
+- **A removed replica must not disrupt the cluster.** It may not know that it was removed, and may keep requesting
+  votes.
 """
 
 from __future__ import annotations
@@ -20,7 +22,8 @@ Value = TypeVar("Value", bound=Any)
 
 
 class Members:
-    """The members of a cluster, or of two at once: while one group takes over from another, both have to agree.
+    """The members of a cluster. During a membership change it can hold two groups, and a quorum then needs a majority
+    of both.
 
     >>> Members(["n1", "n2", "n3"]).majority
     2
@@ -35,22 +38,24 @@ class Members:
 
     @property
     def majority(self) -> int:
-        """The smallest number of replicas that can agree; with two groups, of the larger one."""
+        """The size of a majority of the members. With two groups, it is the majority of the larger group."""
         return max(len(group) // 2 + 1 for group in self.groups)
 
     def agree(self, replicas: Collection[str]) -> bool:
-        """Whether these replicas have a majority of each group. Others may be among them, and don't count."""
+        """Return whether `replicas` includes a majority of each group. Replicas that are not members are ignored."""
         return all(2 * len(group.intersection(replicas)) > len(group) for group in self.groups)
 
     def reached(self, values: Mapping[str, Value]) -> Value:
-        """Return the highest value that a majority of each group has reached. `values` has one for each member."""
+        """Return the highest value that a majority of each group has reached. `values` must have an entry for every
+        member.
+        """
         return min(sorted((values[member] for member in group), reverse=True)[len(group) // 2] for group in self.groups)
 
     def __contains__(self, replica: object) -> bool:
         return any(replica in group for group in self.groups)
 
     def __iter__(self) -> Iterator[str]:
-        """All members by name. Protocols must not depend on an order that differs from replica to replica."""
+        """Iterate over all members in numeric order, so that every replica sees the same order."""
         return iter(sorted(frozenset().union(*self.groups), key=lambda name: (len(name), name)))
 
     def __len__(self) -> int:

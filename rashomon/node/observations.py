@@ -1,30 +1,30 @@
-"""THE CONTRACT of observations: what a replica reports of its own state, so that a simulator can check invariants.
+"""Observations: facts that a replica reports about its own state, so that the simulator can check invariants.
 
-Clients notice a broken protocol late, if ever. The reports of all replicas together show it at once: two values in one slot,
-a promise that was forgotten, a leader that lacks an acknowledged write::
+Clients notice a broken protocol late, if at all. Comparing the observations of all replicas reveals a bug immediately,
+such as two values in one slot, a forgotten promise, or a leader that lacks an acknowledged write::
 
     n1 reports  Agreed("a slot holds one decree", "slot 7", "write x 1")
     n3 reports  Agreed("a slot holds one decree", "slot 7", "write x 2")     the invariant is violated
 
-`Protocol.observe` returns what has become true of a replica since the last call, and judges nothing itself.
-`rashomon.harness.invariants.observations` remembers the observations of all replicas, and compares them.
+`Protocol.observe` returns a replica's new observations, and checks nothing itself.
+`rashomon.harness.invariants.observations` stores the observations of all replicas and compares them.
 
-When `observe` is called
-    After the records of a handler are durable, and before its output leaves the replica. So no kill can undo an
-    observation, and no message arrives before the observations of the handler that sent it. A replica that is killed
-    before its sync has reported nothing. Real replicas are never asked, so a protocol must not collect observations
-    without a bound.
+**When `observe` is called.** The simulator calls it after a handler's records are durable, and before the handler's
+output leaves the replica. So a kill cannot undo an observation, and a message never arrives before the observations of
+the handler that sent it. A replica that is killed before its sync reports nothing. Real replicas never call `observe`,
+so a protocol must limit the number of observations that it keeps.
 
-What an invariant may demand
-    Only what the protocol promises under every fault that can happen to it. An observation that holds only as long as
-    no live replica is taken for dead is marked with `assumes_detector`; `IsMember` and `Excludes` tell which replicas are
-    taken for dead. After the first wrong suspicion, marked observations are ignored. The simulator itself knows who was
-    heard: a protocol that excludes a replica which it still hears switches nothing off. All invariants assume that disks
-    keep what was synced, so none is checked any more after a replica was wiped.
+**What an invariant may require.** An invariant must hold under every fault that the protocol claims to tolerate. Some
+invariants hold only while the failure detector never suspects a live replica. Mark their observations with
+`assumes_detector`, and report suspicions with `IsMember` and `Excludes`. After the first false suspicion, marked
+observations are ignored. The simulator knows which messages each replica received, so excluding a replica whose
+messages still arrive does not disable any check. All invariants assume that disks keep synced data, so checking stops
+once a replica's disk is wiped.
 
-Each observation names its `invariant` in a few words, such as `a slot holds one decree`. These words are fixed, because
-findings are grouped by them; the key or the replica belongs in `place`. Places, tokens, values and results are JSON values,
-or tuples where a list would not be hashable. `format` says how people read the value: see `rashomon.node.describe`.
+**Fields.** `invariant` names the invariant in a few words, such as `a slot holds one decree`. Findings are grouped by
+this name, so keep it constant, and put the key or replica in `place`. Places, tokens, values and results are JSON
+values. Use tuples instead of lists where a value must be hashable. `format` selects how the value is displayed: see
+`rashomon.node.describe`.
 """
 
 from __future__ import annotations
@@ -35,7 +35,9 @@ from typing import Any, NamedTuple, Self
 
 
 class Agreed(NamedTuple):
-    """`place` holds `value`, on every replica and for ever."""
+    """The observation that `place`, such as a log slot, holds `value`. No replica may ever report another value for
+    that place.
+    """
 
     invariant: str
     place: Hashable
@@ -44,9 +46,10 @@ class Agreed(NamedTuple):
 
 
 class NeverDecreases(NamedTuple):
-    """`value` of this replica never becomes smaller, not even after a kill: a promised ballot, the number of a view.
+    """The observation of a value that must never decrease on this replica, even after a kill, such as its promised
+    ballot.
 
-    Values are numbers, or tuples of numbers. `place` tells several values of one invariant apart.
+    Values are numbers or tuples of numbers. `place` distinguishes several values that belong to the same invariant.
     """
 
     invariant: str
@@ -56,17 +59,20 @@ class NeverDecreases(NamedTuple):
 
 
 class Exclusive(NamedTuple):
-    """`token` belongs for ever to this incarnation of this replica: the ballot with which it wants to lead."""
+    """The observation that this replica owns `token`, such as a ballot. No other replica or incarnation may ever report
+    it.
+    """
 
     invariant: str
     token: Hashable
 
 
 class BecomesLeader(NamedTuple):
-    """This replica leads under `token`, which it has reported as `Exclusive`, and can now serve clients.
+    """The observation that this replica is now the leader and can serve clients. It has already reported `token` as
+    `Exclusive`.
 
-    `known` has the last sequence number that it knows of each client. Every request (queries apart) that was acknowledged
-    before the token was first reported must be among them: an acknowledged request is never lost.
+    `known` maps each client to the last sequence number that the replica knows. It must cover every request, except
+    queries, that was acknowledged before the token was first reported. Otherwise an acknowledged request was lost.
     """
 
     invariant: str
@@ -76,16 +82,16 @@ class BecomesLeader(NamedTuple):
 
 
 class IsMember(NamedTuple):
-    """Whether this replica counts itself a member. A kill ends the membership."""
+    """The observation of whether this replica considers itself a member of the cluster. A kill ends the membership."""
 
     active: bool
 
 
 class Excludes(NamedTuple):
-    """This replica acts, until it reports otherwise, as if `replicas` were dead.
+    """The observation that this replica treats `replicas` as dead, until it reports otherwise.
 
-    If one of them is a member while this one is a member, and this one hasn't heard it for `timeout_seconds` by its own
-    clock, then the failure detector was wrong.
+    The simulator counts this as a false suspicion if both replicas are members, and this replica has received nothing
+    from the excluded replica for `timeout_seconds` on its own clock.
     """
 
     replicas: tuple[str, ...]
@@ -100,17 +106,19 @@ _COMPARED_EVERY = 8
 
 
 def is_state_compared(number: int) -> bool:
-    """Whether a replica that has applied `number` changes should report a digest of its state.
+    """Return whether a replica that has applied `number` changes should report a digest of its state.
 
-    Computing a digest takes longer than applying a change, so only the first 16 states and then every eighth are compared.
+    Computing a digest takes longer than applying a change, so only the first 16 states and then every eighth are
+    compared.
     """
     return number <= _FIRST_COMPARED or number % _COMPARED_EVERY == 0
 
 
 class Observations(deque[Observation]):
-    """Observations that a protocol collects as they happen, until `observe` returns them.
+    """A buffer in which a protocol collects observations until `observe` returns them.
 
-    Only the latest `LIMIT` are kept: more than happen between two calls, and a bound where nobody calls.
+    Only the latest `LIMIT` observations are kept. That is more than occur between two calls, and it bounds the memory
+    of real replicas, which never call `observe`.
     """
 
     LIMIT = 1_024
@@ -119,7 +127,7 @@ class Observations(deque[Observation]):
         super().__init__(observations, maxlen=self.LIMIT)
 
     def __reduce__(self) -> tuple[type[Self], tuple[()], None, Iterator[Observation]]:
-        """Lets a protocol be copied: that of `deque` passes the limit, which `__init__` doesn't take."""
+        """Support copying and pickling. The inherited method would pass `maxlen`, which `__init__` does not accept."""
         return type(self), (), None, iter(self)
 
     def take(self) -> list[Observation]:

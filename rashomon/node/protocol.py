@@ -1,32 +1,35 @@
-"""THE CONTRACT of a replication protocol.
+"""The interface of a replication protocol.
 
-A protocol is a plain object without I/O. Its handlers take a client's request, a peer's message or a timer, change the
-object's own fields, and act on the world only through the `Io` they were given. The same object, unchanged, runs in a Flask
-replica in a container, in the same replica as a local process, and in a simulator on a virtual clock. So a protocol must
-keep these rules:
+A protocol is a plain object that does no I/O. Its handlers receive a client's request, a peer's message or an expired
+timer. They update the object's fields, and do everything else through `self.io`. The same class therefore runs
+unchanged in a container, in a local process and in the simulator.
 
-- handlers never block, never read a wall clock (use `io.now()`), never use global randomness (use `io.random`), and
-  never iterate over an unordered set where the order could be seen from outside;
-- messages, records, results and statuses are JSON values. They are copied in the call: what a handler changes afterwards
-  reaches nobody;
-- a link is fair-loss: messages may be lost, delayed, repeated or reordered, and retrying is the protocol's task;
-- clocks of different replicas can't be compared: any of them may be skewed.
+A protocol must follow these rules:
 
-What the host guarantees in return:
+- Handlers must not block. They use `io.now()` instead of a system clock, and `io.random` instead of global random
+  numbers. Their output must not depend on the iteration order of a set.
+- Messages, records, results and statuses must be JSON values. They are copied when they are passed to `io`, so later
+  changes to the objects have no effect.
+- Links are fair-loss: messages may be lost, delayed, duplicated or reordered. The protocol is responsible for retries.
+- The clocks of different replicas cannot be compared, because any of them may be skewed.
 
-- handlers run one at a time;
-- what a handler appended to the journal is durable BEFORE anything that the same handler (or a later one) sent or
-  replied leaves the replica. The host may run many handlers, sync once, and then let all of their output go (group
-  commit). A kill loses what was appended and not yet synced;
-- `recover` is called once, before every other handler, with all durable records in order (an empty list for a replica
-  that is new or was wiped). Timers, open requests and everything else that was only in memory are gone by then. It may append,
-  compact and send as any handler;
-- a reply to a client that no longer waits is dropped; a request that is never replied to becomes `info` for its client
-  when its timeout expires. Clients repeat such a request, unless `recognizes_repetitions` is false: see `Request`.
+The host, which is the real replica or the simulator, guarantees the following:
 
-`help(rashomon.Protocol)` describes the handlers and the class attributes, `help(rashomon.Io)` what handlers can do.
+- Handlers run one at a time.
+- The records that a handler appends to the journal are durable before any message or reply of that handler, or of a
+  later handler, leaves the replica. The host may run many handlers, sync once, and then release all their output (group
+  commit). A kill loses the records that are not yet synced.
+- `recover` is called once, before any other handler, with all durable records in order. The list is empty for a new or
+  wiped replica. Timers, pending requests and all other in-memory state do not survive a restart. `recover` may append,
+  compact and send like any other handler.
+- A reply to a client that is no longer waiting is dropped. A request that gets no reply has the outcome `info` when the
+  client's timeout expires. The client then retries it, unless `recognizes_repetitions` is false: see `Request`.
 
-An example for a single replica, which survives a kill. Its other methods do nothing. docs/api.md has one for three::
+`help(rashomon.Protocol)` describes the handlers and the class attributes. `help(rashomon.Io)` describes the operations
+that handlers can use.
+
+This example is a protocol for a single replica that survives a kill. It omits `on_message`, `on_timer` and `status`,
+which every protocol must also define. docs/api.md has a complete example for three replicas::
 
     class Alone(Protocol):
         name = "alone"
@@ -61,30 +64,31 @@ from rashomon.node.traits import ProtocolTraits
 __all__ = ["Io", "Outcome", "Protocol", "Request", "Status"]
 
 Message = dict[str, Any]
-"""What one replica sends to another: a JSON object. By convention, `type` names the kind of message."""
+"""A JSON object that one replica sends to another. By convention, the key `type` names the kind of message."""
 
 Record = dict[str, Any]
-"""What a replica writes to its journal: a JSON object. By convention, `type` names the kind of record."""
+"""A JSON object that a replica writes to its journal. By convention, the key `type` names the kind of record."""
 
 
 SERVER = "server"
-"""The part of a replica (`Io.parts`) for which the campaign names no other."""
+"""The default value in `Io.parts`, for a replica to which the campaign assigns no special purpose."""
 SPARE = "spare"
-"""The part of a replica that is no member when the cluster begins, and may join."""
+"""The value in `Io.parts` for a replica that is not a member when the cluster starts, and may join later."""
 
 ADMINISTRATOR = "administrator"
-"""The client of all requests that replicas join or leave. Their number means nothing: a change can be asked for again."""
+"""The client name in membership change requests. Their sequence number is meaningless, because they are safe to repeat."""
 
 
 class Request(NamedTuple):
     """A client's request to execute `operation`.
 
-    `(client, sequence)` identifies the request. A client that got no answer, or `info`, sends the same pair again, perhaps to
-    another replica and seconds later. It asks whether the request was executed, and must get its result instead of a second
-    execution. A client has one request open at a time, and its sequence numbers only grow, so a replica needs to remember only
-    the last request of each client.
+    The pair `(client, sequence)` identifies the request. If a client gets no reply, or the outcome `info`, it retries
+    with the same pair, possibly at another replica and seconds later. If the request was already executed, the protocol
+    must return the original result instead of executing it again. A client has one pending request at a time, and its
+    sequence numbers only increase, so a replica only needs to remember each client's last request.
 
-    `token` identifies this delivery of the request, and tells the host where the reply goes. A protocol only passes it back.
+    `token` identifies this particular delivery of the request. The host uses it to route the reply, and a protocol can
+    ignore it.
     """
 
     client: str
@@ -94,16 +98,17 @@ class Request(NamedTuple):
 
 
 class Outcome(NamedTuple):
-    """What a replica answers a client.
+    """A replica's reply to a client. Create it with `Outcome.ok`, `Outcome.fail` or `Outcome.info`.
 
-    ok      the operation happened, and returned `result`
-    fail    this request has changed nothing, and never will on any replica; `error` has the reason
-    info    the outcome is unknown; `error` has the reason
+    - `ok`: the operation took effect and returned `result`.
+    - `fail`: this request had no effect, and will never have an effect on any replica. `error` gives the reason.
+    - `info`: the outcome is unknown. `error` gives the reason.
 
-    `fail` speaks of the request that it answers alone, not of earlier ones with the same `(client, sequence)`: the client knows
-    that one of these may have been executed. So a replica may always refuse what it has neither stored nor passed on.
+    `fail` refers only to this delivery of the request. The client knows that an earlier attempt with the same
+    `(client, sequence)` may have been executed. So a replica may always reply `fail` to a request that it has neither
+    stored nor forwarded.
 
-    `leader` is a hint which replica to ask instead.
+    `leader` optionally names the replica that the client should try next.
     """
 
     type: Literal["ok", "fail", "info"]
@@ -113,33 +118,40 @@ class Outcome(NamedTuple):
 
     @classmethod
     def ok(cls, result: Any) -> Outcome:
+        """Report that the operation took effect and returned `result`, which must be a JSON value."""
         return cls("ok", result=result)
 
     @classmethod
     def fail(cls, error: str, leader: str | None = None) -> Outcome:
+        """Report that this request certainly had no effect. `leader` optionally names the replica to try next."""
         return cls("fail", error=error, leader=leader)
 
     @classmethod
     def info(cls, error: str, leader: str | None = None) -> Outcome:
+        """Report that the outcome of the request is unknown. `leader` optionally names the replica to try next."""
         return cls("info", error=error, leader=leader)
 
 
 class Status(TypedDict):
-    """What a replica reports of itself: for people, and for fault targets such as `leader`. No protocol may rely on it.
+    """The dictionary that `Protocol.status` returns. It is shown to users, and selects fault targets such as `leader`.
 
-    role            one of the protocol's `roles`
-    leader          the replica that this one believes to lead; its own name, if its role is the protocol's `leader_role`
-    term            its view, term or ballot, as a person would write it; None if it has none
-    log_index       the last index of its log
-    commit_index    the last index that it knows to be decided, and has applied
-    digest          `self.machine.digest()`: of the state after `commit_index`
-    members         the replicas that count now, as far as this one knows; may be missing: all of them, always
-    details         a dict with anything more that helps to understand a run; may be missing. `rashomon availability` reads
-                    `waits_for_lease`, true while only another replica's lease keeps this one from going on, and `to_replay`,
-                    how many updates it has to execute before it can lead
+    A protocol's correctness must not depend on it. The keys are:
 
-    Without a log, both indexes count the changes that the machine has applied. A replica that is killed and restarted with the
-    same indexes must have the same digest.
+    - `role`: one of the protocol's `roles`.
+    - `leader`: the name of the replica that this replica believes to be the leader, or None. A replica whose role is
+      the protocol's `leader_role` reports its own name.
+    - `term`: the current view, term or ballot, as a number or a readable string. None if the protocol has no terms.
+    - `log_index`: the index of the last entry in the replica's log.
+    - `commit_index`: the index of the last entry that the replica knows to be committed and has applied.
+    - `digest`: `self.machine.digest()`, the hash of the state after the entry at `commit_index`.
+    - `members` (optional): the current members, as far as this replica knows. If the key is missing, all replicas are
+      members.
+    - `details` (optional): a dictionary with any other information that helps to understand a run.
+      `rashomon availability` reads two of its keys. `waits_for_lease` is true while the replica is blocked only by
+      another replica's lease. `to_replay` is the number of updates that it must execute before it can lead.
+
+    A protocol without a log reports the number of applied changes as both indexes. A replica that restarts with the
+    same indexes must report the same digest.
     """
 
     role: str
@@ -153,13 +165,14 @@ class Status(TypedDict):
 
 
 class Io(ABC):
-    """All that a protocol can do to the world. The host implements it, and the protocol has it as `self.io`.
+    """The interface through which a protocol sends messages, replies to clients, sets timers and writes to disk.
 
-    id        this replica's name, such as `n1`
-    peers     the names of all other replicas, sorted by number
-    random    a `random.Random`, the only source of randomness
+    The real replica and the simulator each implement it, and a protocol accesses it as `self.io`. Messages, records and
+    results are copied when they are passed in. The attributes are:
 
-    Messages, records and results are copied in the call.
+    - `id`: this replica's name, such as `n1`.
+    - `peers`: the names of all other replicas, in numeric order.
+    - `random`: a seeded `random.Random`, which must be the protocol's only source of randomness.
     """
 
     id: str
@@ -168,106 +181,120 @@ class Io(ABC):
 
     @functools.cached_property
     def replicas(self) -> tuple[str, ...]:
-        """All replicas, this one included, sorted by number (`n2` before `n10`)."""
+        """The names of all replicas, including this replica, in numeric order (`n2` before `n10`)."""
         return tuple(sorted((*self.peers, self.id), key=replica_number))
 
     @functools.cached_property
     def majority(self) -> int:
-        """The smallest size at which any two groups of replicas share a member. See `rashomon.node.members` if they change."""
+        """The size of a majority of all replicas. If the membership can change, use `rashomon.node.members` instead."""
         return (len(self.peers) + 1) // 2 + 1
 
     @functools.cached_property
     def parts(self) -> Mapping[str, str]:
-        """By replica: what it is for, such as `server`, `spare`, `cache` or `group 2`. It stays so for the whole run."""
+        """Maps each replica to its purpose, such as `server`, `spare`, `cache` or `group 2`. It is fixed for the whole
+        run.
+        """
         return dict.fromkeys(self.replicas, SERVER)
 
     @functools.cached_property
     def first_members(self) -> tuple[str, ...]:
-        """The replicas that count when the cluster begins: all that aren't spare.
+        """The initial members of the cluster, which are all replicas except the spares.
 
-        Empty for a replica that starts without its data in a cluster that has begun: it waits until a member tells it more.
+        The tuple is empty on a replica that starts without data in a cluster that is already running. Such a replica
+        must wait until a member contacts it.
         """
         return tuple(replica for replica in self.replicas if self.parts[replica] != SPARE)
 
     @abstractmethod
     def now(self) -> float:
-        """Seconds on this replica's own clock, which never goes back while the replica runs."""
+        """Return the time on this replica's clock, in seconds. The time never decreases while the replica runs."""
 
     @abstractmethod
     def send(self, peer: str, message: Message) -> None:
-        """Send one message, once, without waiting. It may be lost. Sending to oneself is an error."""
+        """Send a message to another replica, without blocking or retrying. The message may be lost. `peer` must be in
+        `peers`.
+        """
 
     @abstractmethod
     def append(self, record: Record) -> None:
-        """Add a record to the journal. It is durable before anything sent or replied from now on leaves the replica."""
+        """Append a record to the journal. The record is durable before any later message or reply leaves the replica."""
 
     @abstractmethod
     def compact(self, records: Sequence[Record]) -> None:
-        """Replace the whole journal by `records`, atomically: after a kill it holds all of the old ones or all of these."""
+        """Atomically replace the whole journal with `records`. After a kill, it holds either all the old or all the new
+        records.
+        """
 
     @abstractmethod
     def reply(self, request: Request, outcome: Outcome) -> None:
-        """Answer a request. Only the first reply to a token counts."""
+        """Reply to a client's request. Further replies to the same delivery of the request are ignored."""
 
     @abstractmethod
     def set_timer(self, name: str, seconds: float) -> None:
-        """Call `on_timer(name)` once, `seconds` from now on this replica's clock; replaces a timer of the same name."""
+        """Call `on_timer(name)` once, after `seconds` on this replica's clock. This replaces any timer with the same name."""
 
     @abstractmethod
     def cancel_timer(self, name: str) -> None:
-        """Cancel the timer, if there is one. A cancelled timer is never delivered."""
+        """Cancel the named timer, if it is set. A canceled timer never fires."""
 
     @abstractmethod
     def log(self, text: str) -> None:
-        """Write a line to the replica's log file, for people."""
+        """Write a line of text to the replica's log file."""
 
 
 class ProtocolOptions(BaseModel):
-    """The base of a protocol's options: every field has a default and a description; unknown names are refused."""
+    """The base class of a protocol's options. Give every field a default and a description. Unknown options are rejected."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
     promise_depends_on: ClassVar[frozenset[str] | None] = None
-    """The options on which the protocol's promise depends. `rashomon explore` draws all others: sizes, switches and choices.
-    None: the class doesn't say, so only the options in `ProtocolTraits.explored_values` are drawn."""
+    """The names of the options that affect the protocol's guarantees.
+
+    `rashomon explore` leaves these options alone, and randomizes all other sizes, switches and choices. With the
+    default, None, it randomizes only the options in `ProtocolTraits.explored_values`.
+    """
 
 
 class Protocol(ABC):
-    """One replica's side of a replication protocol.
+    """The base class of replication protocols. An instance implements the protocol on one replica.
 
-    Its handlers execute operations on `self.machine`, and send, reply, set timers and write to disk by `self.io`: see
-    `help(rashomon.Io)`. `help("rashomon.node.protocol")` has the rules, and what a protocol can rely on.
+    A subclass must set `name` and `promises`, and must implement `recover`, `on_request`, `on_message`, `on_timer` and
+    `status`. The handlers execute operations on `self.machine`. They use `self.io` to send messages, reply, set timers
+    and write to disk: see `help(rashomon.Io)`. `help("rashomon.node.protocol")` lists the rules for handlers, and the
+    guarantees that they can rely on.
 
-    `self.machine` has the state that clients see. A primary that also needs the state after undecided operations makes another
-    machine, `type(self.machine)()`, and fills it with `restore(self.machine.snapshot())`.
+    `self.machine` holds the state that clients see. A primary that also needs the state after uncommitted operations
+    can create a second machine with `type(self.machine)()`, and initialize it with `restore(self.machine.snapshot())`.
 
-    Class attributes describe the protocol. `name` and `promises` are needed; the others have defaults.
+    These class attributes describe the protocol:
 
-    name                     as in campaigns: `multi-paxos`
-    promises                 one sentence for people: the consistency that it promises, and under which faults
-    consistency              the promised consistency in a word or two; `linearizable` and `causal` have more checks
-    tolerates                for people: how many replicas may fail while the protocol goes on
-    roles                    every role that `status()` can report
-    leader_role              the role of the replica that leads, in your own word, such as `head`; None: there is none. Faults
-                             can have it as their target, and a run begins when a replica has it
-    progresses_with          which replicas must be up and connected before clients get answers again: `majority` or `all`. At
-                             the end of a simulated run a minority is killed if a majority is enough, else nobody; then an
-                             operation has to succeed within `liveness_seconds`. If it depends on options: see `needs_all`
-    recognizes_repetitions   False: it would execute a repeated request again. Then clients never repeat one that may have been
-                             executed
-    Options                  the class of its options, with which `self.options` is made
-    invariants_class         the subclass of `rashomon.Invariants` that checks what replicas write, send and reply, or its path
-                             as `package.module:Class`, which only the harness imports; None: only generic invariants apply
-    changes_members          whether replicas can join and leave: see `on_change`
-    known_parts              the parts that a campaign may give its replicas (`Io.parts`); None: any
-    machines                 the state machines that it can replicate, by name, each with the functions that it offers, as in
-                             `{"kv": frozenset({"read", "write"})}`; None: any, completely
-    machines_reason          if `machines` is given: why it can't replicate others, as the rest of a sentence
-    background_messages      types of messages that carry no news, such as heartbeats: descriptions of a run leave them out
-    message_templates        by type of message or record, how it is described to people: see `rashomon.node.describe`
-    traits                   a `ProtocolTraits`: the types of messages and records that trigger faults in `rashomon explore`,
-                             the option values to randomize, and the variants that `rashomon cost` and `rashomon availability`
-                             measure. Unlike the other attributes, it is not inherited
+    - `name` (required): the protocol's name in campaigns and reports, such as `multi-paxos`.
+    - `promises` (required): one sentence that says which consistency the protocol guarantees, and under which faults.
+    - `consistency`: the consistency level, in a word or two. `linearizable` and `causal` enable additional checks.
+    - `tolerates`: a phrase that says how many replicas may fail while the protocol stays available.
+    - `roles`: every role that `status()` can report.
+    - `leader_role`: the role of the leader, such as `head`, or None if the protocol has no leader. Faults can target
+      the replica with this role, and a run starts only when a replica has it.
+    - `progresses_with`: `majority` or `all`, the replicas that must be up and connected for operations to succeed. At
+      the end of a simulated run, an operation must succeed within `liveness_seconds`. With `majority`, a minority of
+      the replicas is killed before this check. If the value depends on options, override `needs_all`.
+    - `recognizes_repetitions`: whether the protocol deduplicates retried requests. If false, clients never retry a
+      request that may have been executed.
+    - `Options`: the subclass of `ProtocolOptions` that defines the options. `self.options` is an instance of it.
+    - `invariants_class`: the subclass of `rashomon.Invariants` that checks the replicas' records, messages and replies.
+      It can also be a path `package.module:Class`, which only the harness imports. With None, only the generic
+      invariants apply.
+    - `changes_members`: whether replicas can join and leave the cluster. See `on_change`.
+    - `known_parts`: the values that a campaign may assign to replicas in `Io.parts`. None allows any value.
+    - `machines`: maps the name of each supported state machine to its supported functions, as in
+      `{"kv": frozenset({"read", "write"})}`. None means that all machines and functions are supported.
+    - `machines_reason`: a clause for error messages that explains why the protocol supports only `machines`.
+    - `background_messages`: the types of routine messages, such as heartbeats, that traces omit.
+    - `message_templates`: maps each message or record type to the template that describes it in traces. See
+      `rashomon.node.describe`.
+    - `traits`: a `ProtocolTraits` with the message and record types that trigger faults in `rashomon explore`, the
+      option values to randomize, and the variants that `rashomon cost` and `rashomon availability` measure. Unlike the
+      other attributes, it is not inherited.
     """
 
     name: ClassVar[str]
@@ -293,7 +320,7 @@ class Protocol(ABC):
         self.machine = machine
         self.options = options
         self.observations = Observations()
-        """What the next call of `observe` returns."""
+        """The buffer of observations that the next call of `observe` returns."""
 
     @abstractmethod
     def recover(self, records: Sequence[Record]) -> None:
@@ -301,7 +328,9 @@ class Protocol(ABC):
 
     @abstractmethod
     def on_request(self, request: Request) -> None:
-        """Handle a client's request, whose operation the machine knows. Reply now, later or never."""
+        """Handle a client's request. The machine has already validated the operation. The protocol may reply now, later
+        or never.
+        """
 
     @abstractmethod
     def on_message(self, sender: str, message: Message) -> None:
@@ -312,47 +341,54 @@ class Protocol(ABC):
         """Handle a timer that has expired."""
 
     def on_change(self, request: Request) -> None:
-        """Handle an administrator's request that a replica becomes a member, or is none any more.
+        """Handle a request to add a replica to the cluster's members, or to remove it.
 
-        Its operation is `{"f": "join", "key": "n4", "value": None}`, or `leave`. Reply `ok` when that is so for good, also if
-        it has been so before; `fail` if it certainly won't be, with the leader if this replica doesn't lead; `info` if that
-        isn't known. Only protocols with `changes_members` are asked. See `rashomon.node.members`.
+        The operation is `{"f": "join", "key": "n4", "value": None}`, or the same with `leave`. Reply `ok` once the
+        change is permanent, or if it was already made. Reply `fail` if the change will certainly not happen, and name
+        the leader if it is another replica. Reply `info` if the outcome is unknown.
+
+        This handler is only called if `changes_members` is true. See `rashomon.node.members`.
         """
         self.io.reply(request, Outcome.fail(f"the members of {self.name} can't change"))
 
     @abstractmethod
     def status(self) -> Status:
-        """Report role, leader and progress. No side effects; may be called at any time after `recover`."""
+        """Return the replica's role, leader and progress as a `Status`.
+
+        This method may be called at any time after `recover`, and must have no side effects.
+        """
 
     def position(self) -> int | None:
-        """Return the last place of its log that this replica has applied; None if it has no log.
+        """Return the index of the last log entry that this replica has applied, or None if it has no log.
 
-        By default that is the value of `self.applied`, if there is such a field.
+        The default implementation returns `self.applied` if that attribute exists.
         """
         return getattr(self, "applied", None)
 
     def observe(self) -> Iterable[Observation]:
-        """Report what has become true of this replica since the last call, so that a simulator can check invariants.
+        """Return the observations made since the last call. The simulator compares them across replicas to check
+        invariants.
 
-        A handler adds what it has done; two replicas with different entries in one place are a violation::
+        Handlers add observations to `self.observations`. In this example, it is a violation if two replicas report
+        different entries for the same index::
 
             from rashomon.node.observations import Agreed
 
-            self.observations.append(Agreed("a place holds one entry", place, entry))
+            self.observations.append(Agreed("an index holds one entry", index, entry))
 
-        `help("rashomon.node.observations")` has all kinds. A protocol may also override this method, which must be cheap when
-        nothing has changed.
+        `help("rashomon.node.observations")` lists all kinds of observations. A protocol may also override this method,
+        which must then be fast when nothing has changed.
         """
         return self.observations.take() if self.observations else ()
 
     @classmethod
     def needs_all(cls, options: Any) -> bool:
-        """Return whether with these options clients may get no answers as long as any one replica is down."""
+        """Return whether, with these options, a single failed replica can block clients until it recovers."""
         return cls.progresses_with == "all"
 
     @classmethod
     def unsupported_reason(cls, machine: type[Machine], functions: Iterable[str] = ()) -> str | None:
-        """Return in one sentence why the protocol can't replicate these functions of the machine; None if it can."""
+        """Return a sentence that says why the protocol cannot replicate these functions of the machine, or None if it can."""
         if cls.machines is None:
             return None
         if machine.name not in cls.machines:
@@ -365,7 +401,7 @@ class Protocol(ABC):
 
     @classmethod
     def describe(cls, message: Mapping[str, Any]) -> str:
-        """A message or a record in a few words."""
+        """Describe a message or journal record in a few words, using `message_templates`."""
         return describe_message(message, cls.message_templates)
 
 

@@ -1,4 +1,4 @@
-"""Classes by name, imported when they are first used: protocols, state machines, faults, workloads, checkers."""
+"""Registries that map names to classes, such as protocols, faults and checkers, and import each class on first use."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ Traits = TypeVar("Traits")
 
 
 class UnknownName(ValueError):
-    """A name that isn't registered, or can't be imported; the message is one sentence."""
+    """A name is not registered, or its class cannot be imported."""
 
 
 class RenamedWord(UnknownName):
-    """An old word of campaigns, commands or options that has a new name."""
+    """A campaign key, command or option was given by its former name. The message gives the new name."""
 
     def __init__(self, old: str, new: str) -> None:
         super().__init__(old, new)
@@ -67,17 +67,17 @@ RENAMED: Mapping[str, str] = {
     "--out": "--results",
     "--time-limit": "--duration",  # of `rashomon run`; a time limit is how long a search or a check may take
 }
-"""Old words of campaigns, commands and options, and the new ones. To be removed after the next release."""
+"""Maps former names of campaign keys, commands and options to their new names. To be removed after the next release."""
 
 
 def renamed(name: str, known: Iterable[str]) -> RenamedWord | None:
-    """The error for an old word whose new name is one of `known`; None for any other word."""
+    """Return a `RenamedWord` error if `name` is the former name of an entry in `known`, and None otherwise."""
     new = RENAMED.get(name)
     return RenamedWord(name, new) if new is not None and new in known else None
 
 
 def unknown_name(kind: str, name: str, known: Iterable[str]) -> UnknownName:
-    """The error for a name that isn't among `known`: `unknown protocol 'paxso': did you mean 'paxos'?`"""
+    """Return the error for a name that is not in `known`, such as `unknown protocol 'paxso': did you mean 'paxos'?`"""
     names = sorted(known)
     if error := renamed(str(name), names):
         return error
@@ -88,15 +88,16 @@ def unknown_name(kind: str, name: str, known: Iterable[str]) -> UnknownName:
 
 
 def find_code(name: str) -> tuple[Path, str] | None:
-    """Find the module of `package.module:Class` without importing it. None if there is none, or if it is no file.
+    """Locate the module of `package.module:Class` without importing it.
 
-    Returns its file, and the SHA-256 of all files that the import would run: packages are imported before their modules.
+    Returns the module's file and a SHA-256 hash of all files that the import would execute, including the enclosing
+    packages. Returns None if the module does not exist or is not a file.
     """
     digest, file = hashlib.sha256(), None
     folders: list[str] = []
     for number, part in enumerate(name.partition(":")[0].split(".")):
         try:
-            # `importlib.util.find_spec` would import the packages around a module.
+            # `importlib.util.find_spec` would import the enclosing packages.
             found = PathFinder.find_spec(part, folders) if number else importlib.util.find_spec(part)
             if found is None or (number and not folders):
                 return None
@@ -130,15 +131,18 @@ class Registry(Mapping[str, Any]):
 
     There are three kinds of names:
 
-        raft                     built in: `paths` has its `package.module:Class`
+        raft                     a built-in class, whose `package.module:Class` path is in `paths`
         viewstamped              an entry point of an installed package, in one of `groups`
-        my_package.vr:Protocol   any class
+        my_package.vr:Protocol   the path of any class
 
-    Raises `UnknownName`. Iterating gives the names of the first two kinds; a built-in name can't be replaced.
+    A failed lookup raises `UnknownName`. Iteration yields the first two kinds of names. An entry point cannot override
+    a built-in name.
     """
 
     def __init__(self, kind: str, paths: dict[str, str], groups: Sequence[str] = ()) -> None:
-        """`kind` names the classes in error messages. `groups` are those of entry points, such as `rashomon.checkers`."""
+        """`kind` is the word for these classes in error messages. `groups` lists entry point groups, such as
+        `rashomon.checkers`.
+        """
         self.kind = kind
         self.paths = paths
         self.groups = groups
@@ -176,6 +180,6 @@ class Registry(Mapping[str, Any]):
         """The entry points of installed packages."""
         if not self.groups:
             return {}
-        from importlib.metadata import entry_points  # takes longer to import than most users of a registry need
+        from importlib.metadata import entry_points  # imported here because it is slow to import and rarely needed
 
         return {point.name: point.value for group in self.groups for point in entry_points(group=group)}

@@ -1,9 +1,11 @@
-"""A replica over all restarts of its process: it is provisioned, killed, resumed with its journal, and provisioned anew.
+"""The life cycle of a real replica: it is provisioned, restarts from its journal after a kill, and can be provisioned
+again.
 
-Its folder holds two files. `provision.json` says what the replica runs, and how often it was started since it was
-provisioned (its incarnation). `journal` has the durable records of the protocol. Provisioning anew removes
-`provision.json` first and writes it last: a kill in between leaves a replica without a provision, never one that runs
-without its journal.
+Two files in the replica's directory hold its state. `provision.json` says which protocol the replica runs, and how many
+times it has started since it was provisioned (its incarnation). `journal` holds the protocol's durable records.
+
+Provisioning removes `provision.json` first and writes it last. A kill in between therefore leaves an unprovisioned
+replica, and never a replica that runs without its journal.
 """
 
 from __future__ import annotations
@@ -38,15 +40,17 @@ ReplicaName = Annotated[str, StringConstraints(pattern=r"^n[1-9][0-9]{0,3}$")]
 
 
 class BadProvision(ValueError):
-    """A provision with a wrong value; the message is one sentence."""
+    """A provisioning request has an invalid value."""
 
 
 class ProvisionCorrupt(Exception):
-    """The file `provision.json` can't be read any more; the message is one sentence."""
+    """The replica's saved configuration, `provision.json`, cannot be parsed."""
 
 
 class Provision(BaseModel):
-    """What a replica has to run: the body of `POST /control/provision`."""
+    """The configuration of a replica: its protocol, state machine and peers. This is the body of
+    `POST /control/provision`.
+    """
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
@@ -66,10 +70,10 @@ class Provision(BaseModel):
 
 
 class ResolvedProvision:
-    """A provision that was checked, with the classes that it names."""
+    """A validated `Provision`, together with the protocol and machine classes that it names."""
 
     def __init__(self, id: str, provision: Provision) -> None:
-        """Raises `BadProvision`."""
+        """Validate the provision for the replica `id`. Raises `BadProvision` if it is invalid."""
         others = sorted(set(provision.replicas) - {id})
         if id not in provision.replicas:
             raise BadProvision(f"{id} is not among the replicas {_join(provision.replicas)}")
@@ -92,7 +96,7 @@ class ResolvedProvision:
 
 
 class RunningParts(NamedTuple):
-    """What a replica runs between a start and the next stop."""
+    """The configuration, runtime and state machine of a replica that is running a protocol."""
 
     provision: Provision
     runtime: Runtime
@@ -100,16 +104,18 @@ class RunningParts(NamedTuple):
 
 
 class Replica:
-    """One replica. Safe to use from many threads."""
+    """A real replica, which starts, stops and resumes its protocol. Thread-safe."""
 
     def __init__(self, id: str, folder: Path, token: str, crash: Crash = crash) -> None:
-        """`token` is the secret of the cluster's replicas and the harness."""
+        """`token` is the secret that the harness and the cluster's replicas share."""
         self.id = id
         self.token = token
         self.running: RunningParts | None = None
-        """None before the first provision, and while the replica is being provisioned anew."""
+        """The running protocol's runtime and configuration. None until the replica is provisioned, and during
+        provisioning.
+        """
         self.client_lock = threading.Lock()
-        """Held while the replica is itself a client, see `rashomon.node.kv_service`."""
+        """Held while the replica acts as a client on behalf of a `/kv/KEY` request. See `rashomon.node.kv_service`."""
         self._clock = SkewableClock()
         self._crash = crash
         self._provision_file = folder / "provision.json"
@@ -119,9 +125,10 @@ class Replica:
         self._changing = threading.Lock()
 
     def resume(self) -> None:
-        """Run again what ran when the process ended. Does nothing if the replica has no provision.
+        """Restart the protocol from the saved provision and journal. Does nothing if the replica was never provisioned.
 
-        Raises `ProvisionCorrupt`, `JournalCorrupt`, or `BadProvision` if a class that it names doesn't exist any more.
+        Raises `ProvisionCorrupt` or `JournalCorrupt` for a damaged file, and `BadProvision` if the provision names a
+        class that no longer exists.
         """
         with self._changing:
             try:
@@ -141,7 +148,9 @@ class Replica:
             self._run(resolved, incarnation)
 
     def provision(self, provision: Provision) -> None:
-        """Erase the journal and run this. Raises `BadProvision`, and changes nothing then."""
+        """Erase the journal and start the given configuration. If it is invalid, raises `BadProvision` and changes
+        nothing.
+        """
         resolved = ResolvedProvision(self.id, provision)
         with self._changing:
             before = self.running
@@ -178,7 +187,7 @@ class Replica:
             self._stop()
 
     def status(self) -> dict[str, Any]:
-        """The body of `GET /status`. Raises `Busy`."""
+        """Return the body of `GET /status`. Raises `Busy` if a handler is blocking the protocol."""
         running = self.running
         status: dict[str, Any] = dict.fromkeys(
             ("run", "protocol", "machine", "role", "leader", "term", "log_index", "commit_index", "digest", "details")
@@ -253,7 +262,7 @@ def _join(names: Iterable[str]) -> str:
 
 
 def first_problem(error: ValidationError) -> str:
-    """The first problem of several, in one sentence: `heartbeat: Extra inputs are not permitted`."""
+    """Format the first error of a pydantic validation, such as `heartbeat: Extra inputs are not permitted`."""
     problem = error.errors(include_url=False, include_context=False, include_input=False)[0]
     place = ".".join(str(part) for part in problem["loc"])
     message = re.sub(r"\s+", " ", problem["msg"])

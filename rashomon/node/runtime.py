@@ -1,13 +1,13 @@
-"""The runtime hosts one protocol, and gives it the guarantees of `rashomon.node.protocol`.
+"""Runs a protocol in a real replica, with the guarantees that `rashomon.node.protocol` describes.
 
-One thread runs the handlers, in turns. In each turn it takes the events from the mailbox, runs their handlers one after
-another, syncs the journal once if anything was appended, and only then releases the messages and replies of the handlers
-(group commit)::
+One thread runs the event loop. Each iteration, called a turn, takes events from the mailbox and runs their handlers in
+order. It then syncs the journal once, if any record was appended. Only then does it release the handlers' messages and
+replies (group commit)::
 
     events  ->  handlers  ->  journal.sync()  ->  messages and replies leave
 
-If a handler raises, or the journal can't be synced, the process ends before any further output leaves: protocols survive a
-replica that is down, but not one that goes on in a wrong state.
+If a handler raises an exception or a sync fails, the process exits before it releases any more output. Protocols
+tolerate a crashed replica, but not a replica that continues in an inconsistent state.
 """
 
 from __future__ import annotations
@@ -48,41 +48,41 @@ EXIT_CORRUPT = 4
 EXIT_HANDLER_RAISED = 5
 EXIT_JOURNAL_FAILED = 6
 EXIT_DAMAGED_ITSELF = 7
-"""The journal can't be opened, and the replica itself had synced it like that: no other program has damaged it."""
+"""The exit code for a corrupt journal that the replica itself synced in that state, so no other program damaged it."""
 
 MAILBOX_LIMIT = 20_000
 TURN_LIMIT = 256
-"""How many events one turn handles at most."""
+"""The maximum number of events that one iteration of the event loop handles."""
 OPEN_REQUESTS_LIMIT = 224
-"""How many clients may wait at the same time: fewer than the server has threads, so that peers are always served."""
+"""The maximum number of pending client requests. It is below the server's thread count, so peers always get a thread."""
 LONGEST_WAIT_SECONDS = 30.0
 STOP_SECONDS = 5.0
 IDLE_SECONDS = 60.0
-"""How long a turn waits at most for an event."""
+"""The maximum time that the event loop waits for an event."""
 
 ADMINISTRATOR = "administrator"
-"""The client of requests that a replica joins or leaves."""
+"""The client name in membership change requests."""
 
 log = logging.getLogger(__name__)
 
 Crash = Callable[[int, str], None]
-"""Ends the process at once. Arguments: the exit code, and a sentence for the log."""
+"""The type of a function that ends the process immediately. It takes the exit code and a message for the log."""
 
 
 def crash(code: int, sentence: str) -> None:
-    """End the process at once: nothing that is still in memory is sent or written."""
+    """Log the message and end the process immediately, without sending or writing anything that is still in memory."""
     log.critical("%s", sentence)
     logging.shutdown()
     os._exit(code)
 
 
 def is_change(request: Request) -> bool:
-    """Whether the request is for a change of members, and not for the state machine: only then is its token below 0."""
+    """Return whether the request is a membership change. Only those requests have a negative token."""
     return request.token < 0
 
 
 class Busy(Exception):
-    """The replica can't take the request at present, and it certainly has no effect; the message is one sentence."""
+    """The replica cannot accept a request right now. The request certainly has no effect."""
 
 
 class Outbound(Interface):
@@ -95,7 +95,7 @@ class Outbound(Interface):
 
 
 class HostStatus(TypedDict):
-    """What the runtime reports of itself, beside the protocol's own status."""
+    """The runtime's own statistics, which `GET /status` reports in addition to the protocol's status."""
 
     mailbox: int
     handled: int
@@ -104,7 +104,7 @@ class HostStatus(TypedDict):
     journal_records: int
     syncs: int
     role_seconds: float
-    """How long the protocol has had its present role, leader and term."""
+    """The time since the protocol's role, leader or term last changed."""
     links: dict[str, LinkCounters]
 
 
@@ -119,7 +119,7 @@ Event = Request | Received
 
 
 class EventQueue:
-    """A bounded queue of events that wait to be handled. All threads may put events in; one takes them out."""
+    """A bounded queue of events that wait to be handled. Any thread may add events, and one thread takes them."""
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
@@ -131,7 +131,7 @@ class EventQueue:
         return len(self._events)
 
     def offer(self, events: Sequence[Event]) -> bool:
-        """Put the events in, if there is room for all of them. Returns whether there was."""
+        """Add all the events if there is room for them, or else add none. Returns whether they were added."""
         with self._changed:
             if len(self._events) + len(events) > self._limit:
                 return False
@@ -140,13 +140,13 @@ class EventQueue:
             return True
 
     def wake(self) -> None:
-        """Make `take` return, also if there are no events."""
+        """Make `take` return even if the queue is empty."""
         with self._changed:
             self._woken = True
             self._changed.notify()
 
     def take(self, limit: int, timeout_seconds: float) -> list[Event]:
-        """Wait for an event, then return up to `limit` events, oldest first. Returns none after the timeout or `wake`."""
+        """Wait for events and return up to `limit` of them, oldest first. The list may be empty after a timeout or `wake`."""
         with self._changed:
             self._changed.wait_for(lambda: self._events or self._woken, timeout_seconds)
             self._woken = False
@@ -154,7 +154,7 @@ class EventQueue:
 
 
 class _Client:
-    """A client that waits for the answer to one request."""
+    """A client request that is waiting for the protocol's reply."""
 
     def __init__(self) -> None:
         self.answered = threading.Event()
@@ -162,7 +162,7 @@ class _Client:
 
 
 class _RuntimeIo(Io):
-    """The protocol's `Io`. Everything is encoded at once, since the protocol may change its objects afterwards."""
+    """The `Io` of a real replica. It encodes every value immediately, because the protocol may modify the object later."""
 
     def __init__(
         self,
@@ -220,10 +220,10 @@ class _RuntimeIo(Io):
 
 
 class Runtime:
-    """Hosts one protocol from `start` to `stop`.
+    """Runs one protocol instance from `start` until `stop`.
 
-    `journal` must be open, and `links` have a sender for each peer; the runtime closes all of them. `crash` must not return,
-    except in tests: then the runtime handles nothing more.
+    `journal` must be open, and `links` must have a sender for each peer. The runtime closes all of them when it stops.
+    `crash` normally ends the process. If it returns, as it does in tests, the runtime handles no more events.
     """
 
     def __init__(
@@ -244,19 +244,23 @@ class Runtime:
         parts: Mapping[str, str] | None = None,
         is_newcomer: bool = False,
     ) -> None:
-        """`parts` has the replicas that are no plain servers. `is_newcomer`: see `Io.first_members`."""
+        """`parts` gives the purpose of each replica that is not a plain server. `is_newcomer` makes `Io.first_members`
+        empty.
+        """
         self.journal = journal
         self.clock = clock
         self.timers = Timers(clock)
         self.machine = machine
         self.acts = acts
-        """Where the replica writes what it does; None if nobody judges it."""
+        """The log of the replica's actions, or None if this run does not check invariants."""
         self.outgoing: list[tuple[str, bytes]] = []
-        """Messages of this turn: peer and encoded message."""
+        """The messages to send after the next sync, as (peer, encoded message) pairs."""
         self.answers: list[tuple[int, bytes]] = []
-        """Replies of this turn: token and encoded outcome."""
+        """The replies to release after the next sync, as (request token, encoded outcome) pairs."""
         self.has_logged = False
-        """Whether the protocol has logged anything in this turn, as it does when its role changes."""
+        """Whether the protocol wrote a log line in this iteration of the event loop, which hints that its role may have
+        changed.
+        """
         self._role: tuple[str, str | None, str | int | None] | None = None
         self._role_since = time.monotonic()
         self._links = links
@@ -268,7 +272,7 @@ class Runtime:
         self._tokens = count(1)
         self._handled = 0
         self._handling = threading.Lock()
-        """Held while handlers run: no other thread may use the protocol then."""
+        """The lock that gives one thread at a time access to the protocol. It is held while handlers run."""
         self._stopping = False
         peers = tuple(sorted(links, key=replica_number))
         self.protocol = protocol(_RuntimeIo(self, id, peers, rng, parts or {}, is_newcomer), machine, options)
@@ -282,7 +286,7 @@ class Runtime:
             self._thread.start()
 
     def stop(self) -> None:
-        """Handle no more events, answer waiting clients that the outcome is unknown, and close journal and links."""
+        """Stop handling events, reply `info` to all waiting clients, and close the journal and the links."""
         self._stopping = True
         self._mailbox.wake()
         if self._thread.is_alive():
@@ -303,18 +307,19 @@ class Runtime:
             self.acts.close()
 
     def perform(self, client: str, sequence: int, operation: Operation, timeout_seconds: float) -> bytes:
-        """Let the protocol execute an operation that the machine knows. Returns the encoded outcome.
+        """Submit a validated operation to the protocol and wait for the reply. Returns the encoded outcome.
 
-        The outcome is `info` if there is no answer within `timeout_seconds`, or within 30 seconds. Raises `Busy`.
+        The outcome is `info` if no reply arrives within `timeout_seconds`, which is capped at 30 seconds. Raises `Busy`
+        if the replica cannot accept the request.
         """
         return self._perform(1, client, sequence, operation, timeout_seconds)
 
     def change_members(self, operation: Operation, timeout_seconds: float) -> bytes:
-        """Ask for a change of members, as `Protocol.on_change` says. Returns the encoded outcome. Raises `Busy`."""
+        """Submit a membership change to `Protocol.on_change`, and return the encoded outcome. Can raise `Busy`."""
         return self._perform(-1, ADMINISTRATOR, 0, operation, timeout_seconds)
 
     def _perform(self, sign: int, client: str, sequence: int, operation: Operation, timeout_seconds: float) -> bytes:
-        """The sign of the request's token says whether it is for the state machine, see `is_change`."""
+        """Queue a request and wait for its reply. `sign` is the sign of the token: -1 marks a membership change."""
         timeout_seconds = min(timeout_seconds, LONGEST_WAIT_SECONDS)
         waiting = _Client()
         with self._clients_lock:
@@ -336,16 +341,16 @@ class Runtime:
         return encode_outcome(Outcome.info(f"no answer within {timeout_seconds:g} s"))
 
     def deliver(self, sender: str, messages: Sequence[Message]) -> None:
-        """Take messages of a peer. Raises `Busy`, and takes none of them then."""
+        """Queue messages from a peer. If the mailbox has no room for all of them, queues none and raises `Busy`."""
         if not self._mailbox.offer([Received(sender, message) for message in messages]):
             raise Busy("the mailbox is full")
 
     def wake(self) -> None:
-        """Look at the timers again. Must be called after the clock was set."""
+        """Wake the event loop so that it recomputes when the next timer is due. Call this after changing the clock."""
         self._mailbox.wake()
 
     def protocol_status(self) -> Status:
-        """The protocol's own status. Raises `Busy` if a handler runs for more than two seconds."""
+        """Return the protocol's `status()`. Raises `Busy` if handlers keep the protocol locked for more than two seconds."""
         if not self._handling.acquire(timeout=2):
             raise Busy("a handler has been running for 2 s")
         try:
@@ -401,7 +406,7 @@ class Runtime:
         self._finish_turn()
 
     def _handle_timers(self) -> None:
-        # Bounded: a handler may set a timer that is due at once.
+        # The loop is bounded because a handler may set a timer that is due immediately.
         for _ in range(TURN_LIMIT):
             name = self.timers.pop_due()
             if name is None:
@@ -452,12 +457,12 @@ def encode(value: Any) -> bytes:
 
 
 def encode_outcome(outcome: Outcome) -> bytes:
-    """The body with which `/op` answers this outcome."""
+    """Encode an outcome as the response body of `POST /op`."""
     if outcome.type == "ok":
         return encode({"type": "ok", "result": outcome.result})
     return encode({"type": outcome.type, "error": outcome.error, "leader": outcome.leader})
 
 
 def rng_for_incarnation(seed: int, id: str, incarnation: int) -> random.Random:
-    """The random source of one incarnation of one replica. The same arguments give the same numbers."""
+    """Return the random generator for one incarnation of a replica. The same arguments give the same random numbers."""
     return random.Random(f"{seed}/{id}/{incarnation}")

@@ -1,4 +1,4 @@
-"""Serves a Flask app with waitress, on a listening socket and in a thread of its own."""
+"""Serves a Flask app with waitress in a background thread."""
 
 from __future__ import annotations
 
@@ -14,17 +14,19 @@ from waitress import wasyncore
 from waitress.server import create_server
 
 CONNECTIONS_LIMIT = 2000
-"""Every client and every peer keeps a connection open, and those of dead processes stay for a while."""
+"""The maximum number of open connections. It is high because clients and peers keep connections open, and connections
+of killed processes linger.
+"""
 IDLE_CONNECTION_SECONDS = 600
 BACKLOG = 1024
 
 
 _LOCAL_HOST = re.compile(r"([\w-]+|[\d.]+|\[[\da-f:.]+\])(:\d+)?", re.ASCII | re.IGNORECASE)
-"""A name without a dot (`localhost`, or the name of a container) or an IP address, perhaps with a port."""
+"""Matches a host name without a dot (such as `localhost` or a container name) or an IP address, with an optional port."""
 
 
 class CannotListen(Exception):
-    """The address is taken or invalid; the message is one sentence."""
+    """The address to listen on is in use or invalid."""
 
 
 def listen(host: str, port: int) -> socket.socket:
@@ -34,7 +36,8 @@ def listen(host: str, port: int) -> socket.socket:
         # Otherwise the connections of a killed replica would block its port for a minute.
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         listener.bind((host, port))
-        # At once: with SO_REUSEADDR two processes can bind the same address, and only the second `listen` fails.
+        # Listen immediately: with SO_REUSEADDR two processes can bind the same address, and only the second `listen`
+        # fails.
         listener.listen(BACKLOG)
     except (OSError, OverflowError) as error:
         listener.close()
@@ -45,10 +48,10 @@ def listen(host: str, port: int) -> socket.socket:
 
 
 def refuse_web_pages(app: Flask) -> None:
-    """Answer 403 to requests that a web page has made its reader's browser send to this machine.
+    """Respond with 403 to requests that a web page sends to this server through a visitor's browser.
 
-    Browsers add an `Origin` if a request can change something. A page whose own name leads to this machine (DNS rebinding)
-    can also read answers, but then its name is the `Host`.
+    Browsers add an `Origin` header to requests that can change state. A page can also make its own domain resolve to
+    this machine (DNS rebinding) and read responses, but then the `Host` header contains that domain.
     """
 
     @app.before_request
@@ -81,9 +84,9 @@ class Server:
         self._thread.start()
 
     def close(self) -> None:
-        """Stop serving. Requests that are being answered have a second to finish; then all connections are closed."""
+        """Stop serving. Requests in progress get one second to finish, and then all connections are closed."""
         self._waitress.task_dispatcher.shutdown(timeout=1)
-        # The server's thread uses the sockets until it ends, which it does when it has none left.
+        # The server thread uses the sockets until it exits, and it exits when its socket map is empty.
         sockets: dict[int, Any] = {}
 
         def take_sockets() -> None:

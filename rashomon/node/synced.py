@@ -1,17 +1,19 @@
-"""What a process has synced to its disk, so that everything else can be taken away: a loss of power that hits one replica.
+"""Records which data a replica has synced, so that the harness can emulate a power loss by discarding everything else.
 
-After a kill the operating system still has what was written to files, so a replica that forgets a sync loses nothing::
+A kill alone does not expose a missing sync, because the operating system keeps the written data. So there are two
+steps::
 
-    record_syncs(folder)       in the replica, when it starts
-    lose_unsynced(folder)      in the harness, after the kill: the folder is as of its last syncs
+    record_syncs(directory)       in the replica, when it starts
+    lose_unsynced(directory)      in the harness, after the kill: reverts each file to its last sync
 
-`os.fsync` and `os.fdatasync` themselves are replaced. So what counts is which calls took place, not what the code above them
-believes. The folder `synced` in the replica's folder remembers
+Recording replaces `os.fsync` and `os.fdatasync`, so it reflects the calls that really happened. The records are kept in
+the subdirectory `synced`::
 
-    names/NAME      a link to the file that had this name when the folder was synced
-    sizes/INODE     the size of a file when it was synced, a checksum, and its first bytes
+    names/NAME      a hard link to the file that had this name when the directory was synced
+    sizes/INODE     the size of a file at its last sync, a checksum, and its first bytes
 
-Files may grow, and their first bytes may be written over. Other bytes that were written over stay as they are, synced or not.
+Appended data and changes to a file's first 64 bytes can be reverted. Other overwritten bytes are kept, whether or not
+they were synced.
 """
 
 from __future__ import annotations
@@ -28,12 +30,14 @@ from rashomon.node.durable import write_all
 
 _HEAD_BYTES = 64
 _RECORD = struct.Struct(">QI")
-"""The size of a file, and the checksum of what follows its first bytes."""
-_FOR_THE_HARNESS = "acts.jsonl"  # what the replica did, see `rashomon.node.acts`: evidence that no fault may take away
+"""The layout of a sync record: the file's size, and the checksum of the content after its first `_HEAD_BYTES` bytes."""
+_FOR_THE_HARNESS = "acts.jsonl"  # the action log is evidence for the harness, so a power loss must not change it
 
 
 def record_syncs(folder: Path) -> None:
-    """Record every sync of this process from now on. `folder` has all of its files, which one thread at a time changes."""
+    """Record every sync of this process from now on. Its files must be in `directory`, and be changed by one thread at
+    a time.
+    """
     names, sizes = _records(folder)
     names.mkdir(parents=True, exist_ok=True)
     sizes.mkdir(exist_ok=True)
@@ -43,9 +47,9 @@ def record_syncs(folder: Path) -> None:
 
 
 def lose_unsynced(folder: Path) -> int:
-    """Undo what a process that has ended had changed in `folder` and not synced. Returns how many bytes were lost.
+    """Revert the unsynced changes that a terminated process made in `directory`. Returns the number of bytes lost.
 
-    Raises `FileNotFoundError` if the process didn't record its syncs.
+    Raises `FileNotFoundError` if the process did not record its syncs.
     """
     names, sizes = _records(folder)
     synced, lost_bytes = _files(names), 0
@@ -68,9 +72,10 @@ def lose_unsynced(folder: Path) -> int:
 
 
 def content_as_synced(file: Path) -> bytes | None:
-    """Return the content of a file when the process last synced it.
+    """Return the content that a file had when the process last synced it.
 
-    None if that isn't known, or if the file has been changed since by anything but writes to its first bytes and its end.
+    Returns None if there is no record of that sync, or if the synced content has since changed anywhere but in its
+    first bytes.
     """
     names, sizes = _records(file.parent)
     try:
@@ -84,10 +89,10 @@ def content_as_synced(file: Path) -> bytes | None:
 
 
 def _recording(sync: Callable[[Any], None], folder: Path) -> Callable[[Any], None]:
-    """Return `sync`, followed by a record of what it has made durable."""
+    """Wrap the function `sync` so that each call also records which data became durable."""
     _, sizes = _records(folder)
     checked: dict[int, tuple[int, int]] = {}
-    """By inode: the size of the file at its last sync, and the checksum."""
+    """Maps each inode to the file's size and checksum at its last sync."""
 
     def sync_and_record(file: Any) -> None:
         descriptor = file if isinstance(file, int) else file.fileno()
@@ -95,9 +100,9 @@ def _recording(sync: Callable[[Any], None], folder: Path) -> Callable[[Any], Non
         if stat.S_ISDIR(status.st_mode):
             sync(file)
             _record_names(folder)
-            checked.clear()  # another file may get an inode that was free by now
+            checked.clear()  # a new file may reuse the inode of a removed file
             return
-        # The descriptor itself may be for writing only, and only Linux can open a file again by its descriptor.
+        # Find the file by name, because the descriptor may be write-only and only Linux can reopen a descriptor.
         name = next((name for name, inode in _files(folder).items() if inode == status.st_ino), None)
         if name is None:  # a power loss doesn't touch this file
             sync(file)
@@ -114,7 +119,8 @@ def _recording(sync: Callable[[Any], None], folder: Path) -> Callable[[Any], Non
         sync(file)
         record = os.open(sizes / str(status.st_ino), os.O_WRONLY | os.O_CREAT, 0o600)
         try:
-            write_all(record, _RECORD.pack(status.st_size, checksum) + head)  # so short that a kill can't cut it
+            # Short enough that a kill cannot interrupt the write.
+            write_all(record, _RECORD.pack(status.st_size, checksum) + head)
         finally:
             os.close(record)
 
@@ -129,7 +135,7 @@ def _record_names(folder: Path) -> None:
         if recorded.get(name) != inode:
             new.unlink(missing_ok=True)
             new.hardlink_to(folder / name)
-            new.replace(names / name)  # at once: a kill must find the old file or the new one
+            new.replace(names / name)  # atomic, so that a kill leaves either the old or the new file
     for name in recorded.keys() - files.keys():
         (names / name).unlink()
     for gone in _files(sizes).keys() - set(map(str, files.values())):
@@ -141,7 +147,7 @@ def _records(folder: Path) -> tuple[Path, Path]:
 
 
 def _files(folder: Path) -> dict[str, int]:
-    """Return the inode of each file."""
+    """Map the name of each regular file in the directory to its inode, leaving out the action log."""
     with os.scandir(folder) as entries:
         return {
             entry.name: entry.inode()

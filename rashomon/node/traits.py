@@ -24,8 +24,9 @@ COMMON_OPTION_VALUES: Mapping[str, Sequence[Any]] = {
     "snapshot_every": (2, 5, 20, 100),
     "window": (1, 2, 16),
 }
-"""The values to explore in every protocol that has an option of this name. No promise depends on these options, as long as
-clocks drift less than `max_drift`."""
+"""The values that `rashomon explore` tries for any protocol option with one of these names. They do not affect a
+protocol's guarantees, as long as clocks drift less than `max_drift`.
+"""
 
 
 @dataclass(frozen=True)
@@ -36,13 +37,17 @@ class ProtocolVariant:
     """The options that differ from the defaults."""
     _: KW_ONLY
     workload: str | None = None
-    """For `cost`: the workload. None selects the first one with a write and a read that the protocol supports."""
+    """The workload that `rashomon cost` uses. None selects the first supported workload that has a write and a read."""
     reads_from: str | None = None
-    """For `cost`: the replica that receives reads. None selects the leader."""
+    """The replica to which `rashomon cost` sends reads. None selects the leader."""
     label: str = ""
-    """For `availability`: the text after the protocol's name in the title of the row. The default shows the options."""
+    """The text after the protocol's name in the row title of `rashomon availability`. By default, the title shows the
+    options.
+    """
     cycle_seconds: int = 3
-    """For `availability`: a period after which the protocol's heartbeats and checkpoints repeat, at one write per second."""
+    """The period, in seconds, after which the protocol's heartbeats and checkpoints repeat at one write per second.
+    `rashomon availability` uses it.
+    """
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -50,26 +55,34 @@ class ProtocolTraits:
     """How to explore and measure a protocol. Assign it to the class attribute `traits`; subclasses do not inherit it."""
 
     trigger_messages: Sequence[str] = ()
-    """The types of messages whose sending or delivery may trigger a fault in `rashomon explore`. Empty: any message."""
+    """The message types whose sending or delivery may trigger a fault in `rashomon explore`. If empty, any message may."""
     trigger_records: Sequence[str] = ()
-    """The types of journal records whose writing may trigger a fault. Empty: any record."""
+    """The journal record types whose writing may trigger a fault in `rashomon explore`. If empty, any record may."""
     option_values: Mapping[str, Sequence[Any]] = field(default_factory=dict)
-    """The values that an exploration chooses from, in addition to the default, for each option that the campaign does not
-    set. The protocol must keep its promise with all of them. These extend `COMMON_OPTION_VALUES`, and take precedence over
-    the scaling of timeouts and the values that follow from `ProtocolOptions.promise_depends_on`."""
+    """Maps option names to the values that `rashomon explore` tries in addition to the default.
+
+    Options that the campaign sets are left alone. The protocol must keep its guarantees with all of these values. They
+    extend `COMMON_OPTION_VALUES`, and take precedence over randomized timeouts and the values derived from
+    `ProtocolOptions.promise_depends_on`.
+    """
     cost_variants: Sequence[ProtocolVariant] = (ProtocolVariant(),)
     """The configurations that `rashomon cost` measures."""
     cost_rank: int | None = None
-    """The position in the table of `rashomon cost`, lowest first. Protocols without a rank come last."""
+    """The protocol's position in the table of `rashomon cost`, lowest first. Protocols without a rank come last."""
     availability_variants: Sequence[ProtocolVariant] = (ProtocolVariant(),)
     """The configurations that `rashomon availability` measures."""
     availability_note: str = ""
-    """A sentence below that table. `{0}`, `{1}` and so on stand for the seconds that each variant loses in a year, and
-    `{replay_seconds}` for the value of `--replay`."""
+    """A sentence to print below the table of `rashomon availability`. `{0}`, `{1}` and so on stand for each variant's
+    downtime in seconds per year, and `{replay_seconds}` stands for the value of `--replay`.
+    """
     harmless_bugs: Mapping[str, str] = field(default_factory=dict)
-    """For the self-test: maps each bug of `rashomon.node.bugs.host` that this protocol survives to the reason."""
+    """Maps each generic bug (see `rashomon.node.bugs.host`) that cannot break this protocol to the reason.
+    `rashomon selftest` uses it.
+    """
     options_for_bugs: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
-    """For the self-test: maps bugs of `rashomon.node.bugs.host` to the options without which they have no effect."""
+    """Maps generic bugs (see `rashomon.node.bugs.host`) to the protocol options that `rashomon selftest` must set for
+    them to have an effect.
+    """
 
     @property
     def explored_values(self) -> Mapping[str, Sequence[Any]]:
