@@ -29,8 +29,8 @@ def main(arguments: list[str] | None = None) -> int:
     options = _parser().parse_args(arguments)
     _log_to_stderr(options.id)
     stop = threading.Event()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: stop.set())
+    for signal_number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(signal_number, lambda *_: stop.set())
     if options.exit_with_stdin:
         threading.Thread(target=_exit_with_stdin, name="stdin", daemon=True).start()
     return _run(options, stop)
@@ -47,12 +47,12 @@ def _run(options: argparse.Namespace, stop: threading.Event) -> int:
 
     try:
         token = _token()
-        folder = _lock_folder(options.data)
+        directory = _lock_directory(options.data)
         if options.record_syncs:
-            record_syncs(folder)
+            record_syncs(directory)
         public_listener = listen(options.host, options.port)
         control_listener = listen(options.host, options.control_port)
-        replica = Replica(options.id, folder, token)
+        replica = Replica(options.id, directory, token)
         replica.resume()
         if replica.running is None and options.serve:
             peers = {name: f"http://{name}:{options.port}" for name in options.serve if name != options.id}
@@ -65,7 +65,7 @@ def _run(options: argparse.Namespace, stop: threading.Event) -> int:
         log.error("%s", error)
         return EXIT_BAD_INPUT
     except JournalCorrupt as error:
-        synced = content_as_synced(folder / "journal") if options.record_syncs else None
+        synced = content_as_synced(directory / "journal") if options.record_syncs else None
         if synced is None or not is_damaged(synced):
             log.error("%s", error)
             return EXIT_CORRUPT
@@ -127,17 +127,19 @@ def _token() -> str:
     return token
 
 
-def _lock_folder(folder: Path) -> Path:
+def _lock_directory(directory: Path) -> Path:
     """Create the directory if it is missing, and lock it until this process ends."""
     try:
-        folder.mkdir(parents=True, exist_ok=True)
-        lock = os.open(folder / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        directory.mkdir(parents=True, exist_ok=True)
+        lock = os.open(directory / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError as error:
-        raise BadArguments(f"the folder {folder} belongs to a replica that is running: choose another one") from error
+        raise BadArguments(
+            f"the folder {directory} belongs to a replica that is running: choose another one"
+        ) from error
     except OSError as error:
-        raise BadArguments(f"cannot write the folder {folder}: {error.strerror}") from error
-    return folder
+        raise BadArguments(f"cannot write the folder {directory}: {error.strerror}") from error
+    return directory
 
 
 def _exit_with_stdin() -> None:

@@ -48,8 +48,8 @@ class ActLog:
         self._acts.append(b'["send",%b,%b,%b]' % (_encode(peer), message, _encode(kind)))
 
     def reply(self, request: Request, outcome: Outcome, position: int | None) -> None:
-        told = [outcome.type, outcome.result]
-        self._acts.append(_encode(["reply", "", _request(request), [told, position]]))
+        response = [outcome.type, outcome.result]
+        self._acts.append(_encode(["reply", "", _request(request), [response, position]]))
 
     def request(self, request: Request) -> None:
         """Record that a request is about to be handled. The line is written immediately, with its own timestamp."""
@@ -66,18 +66,18 @@ class ActLog:
     def end_turn(self) -> None:
         """Write the buffered actions. Call this after syncing the journal and before releasing messages and replies."""
         if self._acts:
-            acts, self._acts = self._acts, []
-            self._write_line("acts", b"[%b]" % b",".join(acts))
+            actions, self._acts = self._acts, []
+            self._write_line("acts", b"[%b]" % b",".join(actions))
 
     def close(self) -> None:
         os.close(self._descriptor)
 
-    def _write_line(self, what: str, value: bytes) -> None:
+    def _write_line(self, kind: str, value: bytes) -> None:
         if self._ended:
             return
         if self._size + len(value) > LIMIT_BYTES:
-            self._ended, what, value = True, "end", b"true"
-        self._write(b'{"time":%d,"%b":%b}\n' % (time.monotonic_ns(), what.encode(), value))
+            self._ended, kind, value = True, "end", b"true"
+        self._write(b'{"time":%d,"%b":%b}\n' % (time.monotonic_ns(), kind.encode(), value))
 
     def _write(self, line: bytes) -> None:
         write_all(self._descriptor, line)

@@ -59,8 +59,8 @@ class MemberOrder(BaseModel):
 class Refused(Exception):
     """Raised to reject an HTTP request with a status code and an error message."""
 
-    def __init__(self, status: int, sentence: str) -> None:
-        super().__init__(sentence)
+    def __init__(self, status: int, message: str) -> None:
+        super().__init__(message)
         self.status = status
 
 
@@ -70,16 +70,16 @@ def public_app(replica: Replica) -> Flask:
 
     @app.post("/op")
     def op() -> Response:
-        repeated, status = b"", 200
+        echoed_id, status = b"", 200
         try:
             body = _body_object()
             if "id" in body:
-                repeated = b'"id":%d,' % _field(body, "id", int)
+                echoed_id = b'"id":%d,' % _field(body, "id", int)
             outcome = _perform(replica, body)
-        except Refused as refused:
+        except Refused as rejection:
             # The protocol has never seen the request, so it certainly has no effect.
-            status, outcome = refused.status, encode({"type": "fail", "error": str(refused), "leader": None})
-        return _json(status, b"{" + repeated + outcome[1:])
+            status, outcome = rejection.status, encode({"type": "fail", "error": str(rejection), "leader": None})
+        return _json(status, b"{" + echoed_id + outcome[1:])
 
     @app.post("/messages")
     def messages() -> Response:
@@ -119,20 +119,20 @@ def control_app(replica: Replica, shut_down: Callable[[], None]) -> Flask:
 
     @app.post("/control/ping")
     def ping_peer() -> Response:
-        order = PingOrder.model_validate(_body_object())
+        body = PingOrder.model_validate(_body_object())
         if not pings.acquire(blocking=False):
             raise Refused(503, f"{PINGS_LIMIT} pings are on their way already")
         try:
-            return _json(200, encode(replica.ping(order.peer, order.timeout_seconds)))
+            return _json(200, encode(replica.ping(body.peer, body.timeout_seconds)))
         except KeyError as error:
-            raise Refused(400, f"{replica.id} has no peer {order.peer!r}") from error
+            raise Refused(400, f"{replica.id} has no peer {body.peer!r}") from error
         finally:
             pings.release()
 
     @app.post("/control/members")
     def members() -> Response:
-        order = MemberOrder.model_validate(_body_object())
-        return _json(200, _change_members(replica, order))
+        body = MemberOrder.model_validate(_body_object())
+        return _json(200, _change_members(replica, body))
 
     @app.post("/control/shutdown")
     def shutdown() -> Response:
@@ -161,7 +161,7 @@ def _app(replica: Replica) -> Flask:
             raise Refused(503, str(busy)) from busy
 
     @app.errorhandler(Refused)
-    def refused(error: Refused) -> Response:
+    def rejected(error: Refused) -> Response:
         return _json(error.status, encode({"error": str(error)}))
 
     @app.errorhandler(ValidationError)
@@ -176,8 +176,8 @@ def _app(replica: Replica) -> Flask:
 
 
 def _check_token(replica: Replica) -> None:
-    shown = request.headers.get(TOKEN_HEADER, "")
-    if not hmac.compare_digest(shown.encode(), replica.token.encode()):
+    presented = request.headers.get(TOKEN_HEADER, "")
+    if not hmac.compare_digest(presented.encode(), replica.token.encode()):
         raise Refused(403, f"{request.path} asks for the cluster's token in the header {TOKEN_HEADER}")
 
 
@@ -204,18 +204,18 @@ def _perform(replica: Replica, body: dict[str, Any]) -> bytes:
         raise Refused(503, f"{replica.id} is too busy: {busy}") from busy
 
 
-def _change_members(replica: Replica, order: MemberOrder) -> bytes:
+def _change_members(replica: Replica, change: MemberOrder) -> bytes:
     """Ask the protocol to add or remove a replica. Returns the encoded outcome."""
     running = replica.running
     if running is None:
         raise Refused(503, f"{replica.id} is not provisioned")
     if not running.runtime.protocol.changes_members:
         raise Refused(400, f"the members of {running.provision.protocol} can't change")
-    if order.replica not in running.provision.replicas:
-        raise Refused(400, f"{order.replica} is none of the replicas {', '.join(running.provision.replicas)}")
+    if change.replica not in running.provision.replicas:
+        raise Refused(400, f"{change.replica} is none of the replicas {', '.join(running.provision.replicas)}")
     try:
-        operation = Operation(f=order.f, key=order.replica, value=None)
-        return running.runtime.change_members(operation, order.timeout_seconds)
+        operation = Operation(f=change.f, key=change.replica, value=None)
+        return running.runtime.change_members(operation, change.timeout_seconds)
     except Busy as busy:
         raise Refused(503, f"{replica.id} is too busy: {busy}") from busy
 

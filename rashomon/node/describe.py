@@ -19,7 +19,7 @@ from typing import Any
 MessageTemplates = Mapping[str, str | Sequence[str]]
 """Maps each message or record type to a template, or to a list of alternative templates."""
 
-_LONGEST = 90
+_MAX_FIELD_LENGTH = 90
 """The maximum number of characters in the description of one field. Longer descriptions are truncated."""
 
 
@@ -164,7 +164,7 @@ def _modes(value: Any) -> str:
     return _shorten(", ".join(parts) or "nothing")
 
 
-def _given_back(value: Any) -> str:
+def _released_items(value: Any) -> str:
     """Format the items that a cache releases. Each key maps to the permission that the cache keeps, if any.
 
     For example, `{"x": null, "y": "read"}` becomes `x, the right to write y`.
@@ -228,7 +228,7 @@ _FORMATS: Mapping[str, Callable[[Any], str]] = {
     "updates": _updates,
     "steps": _steps,
     "modes": _modes,
-    "given-back": _given_back,
+    "given-back": _released_items,
     "versions": _versions,
     "view": _view,
     "view-rank": _view_rank,
@@ -249,4 +249,4 @@ _FORMATTER = _Formatter()
 
 
 def _shorten(text: str) -> str:
-    return text if len(text) <= _LONGEST else text[: _LONGEST - 3] + "..."
+    return text if len(text) <= _MAX_FIELD_LENGTH else text[: _MAX_FIELD_LENGTH - 3] + "..."

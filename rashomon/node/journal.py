@@ -190,9 +190,9 @@ def _recover(data: bytes, path: Path) -> tuple[list[Record], int]:
     records: list[Record] = []
     offset = _FILE_HEADER_BYTES
     while offset < len(data):
-        frame = _whole_frame(data, offset)
+        frame = _intact_frame(data, offset)
         if frame is None:
-            later = _next_whole_frame(data, offset + 1)
+            later = _next_intact_frame(data, offset + 1)
             if later is None:
                 break
             raise JournalCorrupt(
@@ -224,7 +224,7 @@ def is_damaged(data: bytes) -> bool:
     return False
 
 
-def _whole_frame(data: bytes, offset: int) -> _Frame | None:
+def _intact_frame(data: bytes, offset: int) -> _Frame | None:
     """Return the frame that begins at `offset`, or None if it is incomplete or its checksum is wrong."""
     if len(data) - offset < _HEADER.size:
         return None
@@ -236,10 +236,10 @@ def _whole_frame(data: bytes, offset: int) -> _Frame | None:
     return _Frame(number, payload, begin + length) if _checksum(number, payload) == checksum else None
 
 
-def _next_whole_frame(data: bytes, offset: int) -> int | None:
+def _next_intact_frame(data: bytes, offset: int) -> int | None:
     """Return the offset of the first intact frame at or after `offset`, or None if there is no such frame."""
     while (offset := data.find(_FRAME_MAGIC, offset)) >= 0:
-        if _whole_frame(data, offset) is not None:
+        if _intact_frame(data, offset) is not None:
             return offset
         offset += 1
     return None

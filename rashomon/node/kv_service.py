@@ -25,7 +25,7 @@ from rashomon.node.runtime import Busy, encode
 LONGEST_SECONDS = 10.0
 """The time limit for a `/kv/KEY` request, including the wait for a leader and for the leader's response."""
 _RETRY_SECONDS = 0.1
-_PASSED_ON = "X-Rashomon-Passed-On"
+_FORWARDED_HEADER = "X-Rashomon-Passed-On"
 """Marks a request that another replica forwarded. Such a request is not forwarded again."""
 
 
@@ -43,13 +43,13 @@ def add_kv_service(app: Flask, replica: Replica) -> None:
             replica.client_lock
         ):  # a client has one operation open at a time, and its numbers grow, also after a restart
             try:
-                answer = running.runtime.perform(f"{replica.id}-by-hand", time.time_ns(), operation, timeout_seconds)
+                reply = running.runtime.perform(f"{replica.id}-by-hand", time.time_ns(), operation, timeout_seconds)
             except Busy as busy:
                 return {"type": "fail", "error": str(busy)}
-        outcome: dict[str, Any] = json.loads(answer)
+        outcome: dict[str, Any] = json.loads(reply)
         return outcome
 
-    def pass_on(leader: str, timeout_seconds: float) -> Response | None:
+    def forward(leader: str, timeout_seconds: float) -> Response | None:
         """Forward the request to the leader and return its response. Returns None if the leader certainly did not
         receive it.
         """
@@ -61,11 +61,11 @@ def add_kv_service(app: Flask, replica: Replica) -> None:
         except OSError:
             return None
         try:
-            connection.request(request.method, quote(request.path), request.get_data(), {_PASSED_ON: replica.id})
-            answer = connection.getresponse()
-            return Response(answer.read(), answer.status, mimetype="application/json")
+            connection.request(request.method, quote(request.path), request.get_data(), {_FORWARDED_HEADER: replica.id})
+            response = connection.getresponse()
+            return Response(response.read(), response.status, mimetype="application/json")
         except (OSError, http.client.HTTPException) as error:
-            return _answer(504, f"{leader} did not answer ({error}): whether it happened is unknown")
+            return _error_response(504, f"{leader} did not answer ({error}): whether it happened is unknown")
         finally:
             connection.close()
 
@@ -73,24 +73,28 @@ def add_kv_service(app: Flask, replica: Replica) -> None:
     def kv(key: str) -> Response:
         value = _value(request.get_data()) if request.method == "PUT" else None
         operation = Operation(f="read" if request.method == "GET" else "write", key=key, value=value)
-        until = time.monotonic() + LONGEST_SECONDS
-        while (left := until - time.monotonic()) > 0:
-            outcome = perform(operation, left)
+        deadline = time.monotonic() + LONGEST_SECONDS
+        while (remaining := deadline - time.monotonic()) > 0:
+            outcome = perform(operation, remaining)
             if outcome["type"] == "ok":
                 return Response(
                     encode(outcome["result"] if request.method == "GET" else value), 200, mimetype="application/json"
                 )
             if outcome["type"] == "refused":
-                return _answer(400, outcome["error"])
+                return _error_response(400, outcome["error"])
             if outcome["type"] == "info":
-                return _answer(504, f"{outcome['error']}: whether it happened is unknown")
+                return _error_response(504, f"{outcome['error']}: whether it happened is unknown")
             leader = outcome.get("leader")
-            if _PASSED_ON in request.headers:
+            if _FORWARDED_HEADER in request.headers:
                 break
-            if leader not in (None, replica.id) and (passed := pass_on(leader, left)) and passed.status_code != 503:
-                return passed
+            if (
+                leader not in (None, replica.id)
+                and (forwarded := forward(leader, remaining))
+                and forwarded.status_code != 503
+            ):
+                return forwarded
             time.sleep(_RETRY_SECONDS)
-        return _answer(503, f"it did not happen: {outcome['error']}")
+        return _error_response(503, f"it did not happen: {outcome['error']}")
 
 
 def _value(body: bytes) -> Any:
@@ -101,5 +105,5 @@ def _value(body: bytes) -> Any:
         return body.decode("utf-8", "replace")
 
 
-def _answer(status: int, error: str) -> Response:
+def _error_response(status: int, error: str) -> Response:
     return Response(encode({"error": error}), status, mimetype="application/json")

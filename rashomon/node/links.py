@@ -50,7 +50,7 @@ class LinkCounters(TypedDict):
     queued: int
 
 
-class _Waiting(NamedTuple):
+class _QueuedMessage(NamedTuple):
     since: float
     message: bytes
 
@@ -78,7 +78,7 @@ class Sender:
         self._queue_limit = queue_limit
         self._connection = _Connection(address, token, timeout_seconds)
         self._changed = threading.Condition()
-        self._queue: deque[_Waiting] = deque()
+        self._queue: deque[_QueuedMessage] = deque()
         self._closing = False
         self._sent = self._delivered = self._dropped = 0
         self._thread = threading.Thread(target=self._work, name=f"link {source}->{target}", daemon=True)
@@ -96,7 +96,7 @@ class Sender:
             if len(self._queue) >= self._queue_limit:
                 self._queue.popleft()
                 self._dropped += 1
-            self._queue.append(_Waiting(time.monotonic(), message))
+            self._queue.append(_QueuedMessage(time.monotonic(), message))
             self._changed.notify()
 
     def counters(self) -> LinkCounters:
@@ -229,23 +229,23 @@ class _Connection:
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._socket.settimeout(_seconds_left(deadline))
         self._socket.sendall(f"{self._head}Content-Length: {len(body)}\r\n\r\n".encode("ascii") + body)
-        answer = b""
-        while (match := _ANSWER.match(answer)) is None or len(answer) < match.end() + int(match["length"]):
-            if len(answer) > _ANSWER_LIMIT_BYTES:
+        response = b""
+        while (match := _RESPONSE_HEAD.match(response)) is None or len(response) < match.end() + int(match["length"]):
+            if len(response) > _MAX_RESPONSE_BYTES:
                 raise ConnectionError("the peer answers with something else than HTTP")
             self._socket.settimeout(_seconds_left(deadline))
             part = self._socket.recv(65536)
             if not part:
                 raise ConnectionError("the peer closed the connection")
-            answer += part
+            response += part
         return int(match["status"])
 
 
-_ANSWER = re.compile(
+_RESPONSE_HEAD = re.compile(
     rb"HTTP/1\.1 (?P<status>\d{3}) .*?\r\nContent-Length: (?P<length>\d+)(?=\r\n).*?\r\n\r\n", re.S | re.I
 )
 """Matches the status line and headers of a response. The replica's server always sends `Content-Length`."""
-_ANSWER_LIMIT_BYTES = 65536
+_MAX_RESPONSE_BYTES = 65536
 
 
 def _seconds_left(deadline: float) -> float:

@@ -22,7 +22,7 @@ from typing import Any, ClassVar, NamedTuple, TypedDict
 import orjson
 
 
-def _as_text(state: Any) -> bytes:
+def _canonical_json(state: Any) -> bytes:
     """Encode a state as canonical JSON. Equal states give equal bytes, and tuples are treated as lists."""
     try:
         return orjson.dumps(state, default=list, option=orjson.OPT_SORT_KEYS | orjson.OPT_NON_STR_KEYS)
@@ -111,4 +111,4 @@ class Machine(ABC):
 
     def digest(self) -> str:
         """Return a hash of the state as twelve hexadecimal digits. Equal states have equal digests."""
-        return hashlib.sha256(_as_text(self.snapshot())).hexdigest()[:12]
+        return hashlib.sha256(_canonical_json(self.snapshot())).hexdigest()[:12]

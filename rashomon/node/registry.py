@@ -81,9 +81,9 @@ def unknown_name(kind: str, name: str, known: Iterable[str]) -> UnknownName:
     names = sorted(known)
     if error := renamed(str(name), names):
         return error
-    near = [known for known in names if name and known.startswith(f"{name}_")]
-    near = near or difflib.get_close_matches(str(name), names, n=1, cutoff=0.5)
-    hint = f"did you mean {near[0]!r}?" if near else f"known are {', '.join(names)}"
+    similar = [known for known in names if name and known.startswith(f"{name}_")]
+    similar = similar or difflib.get_close_matches(str(name), names, n=1, cutoff=0.5)
+    hint = f"did you mean {similar[0]!r}?" if similar else f"known are {', '.join(names)}"
     return UnknownName(f"unknown {kind} {name!r}: {hint}")
 
 
@@ -94,16 +94,16 @@ def find_code(name: str) -> tuple[Path, str] | None:
     packages. Returns None if the module does not exist or is not a file.
     """
     digest, file = hashlib.sha256(), None
-    folders: list[str] = []
-    for number, part in enumerate(name.partition(":")[0].split(".")):
+    directories: list[str] = []
+    for depth, part in enumerate(name.partition(":")[0].split(".")):
         try:
             # `importlib.util.find_spec` would import the enclosing packages.
-            found = PathFinder.find_spec(part, folders) if number else importlib.util.find_spec(part)
-            if found is None or (number and not folders):
+            spec = PathFinder.find_spec(part, directories) if depth else importlib.util.find_spec(part)
+            if spec is None or (depth and not directories):
                 return None
-            folders = list(found.submodule_search_locations or ())
-            if found.has_location and found.origin is not None:
-                file = Path(found.origin).resolve()
+            directories = list(spec.submodule_search_locations or ())
+            if spec.has_location and spec.origin is not None:
+                file = Path(spec.origin).resolve()
                 digest.update(file.read_bytes())
         except (ImportError, ValueError, OSError):
             return None
@@ -113,8 +113,8 @@ def find_code(name: str) -> tuple[Path, str] | None:
 def imported_class(name: str, base: type[Base]) -> type[Base] | None:
     """Return the class `package.module:Class` if that module is imported already and the class derives from `base`."""
     module, _, attribute = name.partition(":")
-    found = getattr(sys.modules.get(module), attribute, None)
-    return found if isinstance(found, type) and issubclass(found, base) else None
+    candidate = getattr(sys.modules.get(module), attribute, None)
+    return candidate if isinstance(candidate, type) and issubclass(candidate, base) else None
 
 
 def declared_traits(owner: object, kind: type[Traits]) -> Traits:

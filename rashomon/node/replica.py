@@ -158,9 +158,9 @@ class Replica:
             if before is None or before.provision.run != provision.run:
                 self._acts_file.unlink(missing_ok=True)
             elif provision.acts:
-                acts = ActLog(self._acts_file)
-                acts.note("newcomer" if provision.newcomer else "wiped", True)
-                acts.close()
+                action_log = ActLog(self._acts_file)
+                action_log.note("newcomer" if provision.newcomer else "wiped", True)
+                action_log.close()
             remove_file(self._provision_file)
             Journal.create(self._journal_file).close()
             self._save(provision, 1)
@@ -251,10 +251,10 @@ class Replica:
             running.runtime.stop()
 
 
-def _check_class(found: Any, kind: type[Any], name: str) -> Any:
-    if not (isinstance(found, type) and issubclass(found, kind)):
+def _check_class(candidate: Any, kind: type[Any], name: str) -> Any:
+    if not (isinstance(candidate, type) and issubclass(candidate, kind)):
         raise BadProvision(f"{name!r} is not a {kind.__name__.lower()}")
-    return found
+    return candidate
 
 
 def _join(names: Iterable[str]) -> str:
@@ -264,6 +264,6 @@ def _join(names: Iterable[str]) -> str:
 def first_problem(error: ValidationError) -> str:
     """Format the first error of a pydantic validation, such as `heartbeat: Extra inputs are not permitted`."""
     problem = error.errors(include_url=False, include_context=False, include_input=False)[0]
-    place = ".".join(str(part) for part in problem["loc"])
+    location = ".".join(str(part) for part in problem["loc"])
     message = re.sub(r"\s+", " ", problem["msg"])
-    return f"{place}: {message}" if place else message
+    return f"{location}: {message}" if location else message

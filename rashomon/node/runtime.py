@@ -153,7 +153,7 @@ class EventQueue:
             return [self._events.popleft() for _ in range(min(limit, len(self._events)))]
 
 
-class _Client:
+class _PendingRequest:
     """A client request that is waiting for the protocol's reply."""
 
     def __init__(self) -> None:
@@ -267,7 +267,7 @@ class Runtime:
         self._crash = crash
         self._mailbox = EventQueue(mailbox_limit)
         self._open_requests_limit = open_requests_limit
-        self._clients: dict[int, _Client] = {}
+        self._clients: dict[int, _PendingRequest] = {}
         self._clients_lock = threading.Lock()
         self._tokens = count(1)
         self._handled = 0
@@ -321,7 +321,7 @@ class Runtime:
     def _perform(self, sign: int, client: str, sequence: int, operation: Operation, timeout_seconds: float) -> bytes:
         """Queue a request and wait for its reply. `sign` is the sign of the token: -1 marks a membership change."""
         timeout_seconds = min(timeout_seconds, LONGEST_WAIT_SECONDS)
-        waiting = _Client()
+        waiting = _PendingRequest()
         with self._clients_lock:
             if self._stopping:
                 raise Busy("the replica is stopping")
@@ -437,10 +437,10 @@ class Runtime:
         if self.acts is not None:
             self.acts.end_turn()
         outgoing, self.outgoing = self.outgoing, []
-        answers, self.answers = self.answers, []
+        replies, self.answers = self.answers, []
         for peer, message in outgoing:
             self._links[peer].send(message)
-        for token, outcome in answers:
+        for token, outcome in replies:
             self._answer(token, outcome)
 
     def _answer(self, token: int, outcome: bytes) -> None:

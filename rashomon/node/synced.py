@@ -31,19 +31,19 @@ from rashomon.node.durable import write_all
 _HEAD_BYTES = 64
 _RECORD = struct.Struct(">QI")
 """The layout of a sync record: the file's size, and the checksum of the content after its first `_HEAD_BYTES` bytes."""
-_FOR_THE_HARNESS = "acts.jsonl"  # the action log is evidence for the harness, so a power loss must not change it
+_ACTION_LOG_NAME = "acts.jsonl"  # the action log is evidence for the harness, so a power loss must not change it
 
 
-def record_syncs(folder: Path) -> None:
+def record_syncs(directory: Path) -> None:
     """Record every sync of this process from now on. Its files must be in `directory`, and be changed by one thread at
     a time.
     """
-    names, sizes = _records(folder)
+    names, sizes = _records(directory)
     names.mkdir(parents=True, exist_ok=True)
     sizes.mkdir(exist_ok=True)
     for name in ("fsync", "fdatasync"):
         if hasattr(os, name):  # macOS has no `fdatasync`
-            setattr(os, name, _recording(getattr(os, name), folder))
+            setattr(os, name, _recording(getattr(os, name), directory))
 
 
 def lose_unsynced(folder: Path) -> int:
@@ -52,8 +52,8 @@ def lose_unsynced(folder: Path) -> int:
     Raises `FileNotFoundError` if the process did not record its syncs.
     """
     names, sizes = _records(folder)
-    synced, lost_bytes = _files(names), 0
-    for name, inode in _files(folder).items():
+    synced, lost_bytes = _inode_by_name(names), 0
+    for name, inode in _inode_by_name(folder).items():
         if synced.get(name) != inode:
             lost_bytes += (folder / name).stat().st_size
             (folder / name).unlink()
@@ -88,10 +88,10 @@ def content_as_synced(file: Path) -> bytes | None:
     return record[_RECORD.size :] + rest if is_same else None
 
 
-def _recording(sync: Callable[[Any], None], folder: Path) -> Callable[[Any], None]:
+def _recording(sync: Callable[[Any], None], directory: Path) -> Callable[[Any], None]:
     """Wrap the function `sync` so that each call also records which data became durable."""
-    _, sizes = _records(folder)
-    checked: dict[int, tuple[int, int]] = {}
+    _, sizes = _records(directory)
+    checksum_by_inode: dict[int, tuple[int, int]] = {}
     """Maps each inode to the file's size and checksum at its last sync."""
 
     def sync_and_record(file: Any) -> None:
@@ -99,23 +99,23 @@ def _recording(sync: Callable[[Any], None], folder: Path) -> Callable[[Any], Non
         status = os.fstat(descriptor)
         if stat.S_ISDIR(status.st_mode):
             sync(file)
-            _record_names(folder)
-            checked.clear()  # a new file may reuse the inode of a removed file
+            _record_names(directory)
+            checksum_by_inode.clear()  # a new file may reuse the inode of a removed file
             return
         # Find the file by name, because the descriptor may be write-only and only Linux can reopen a descriptor.
-        name = next((name for name, inode in _files(folder).items() if inode == status.st_ino), None)
+        name = next((name for name, inode in _inode_by_name(directory).items() if inode == status.st_ino), None)
         if name is None:  # a power loss doesn't touch this file
             sync(file)
             return
-        with (folder / name).open("rb", buffering=0) as readable:
+        with (directory / name).open("rb", buffering=0) as readable:
             head = readable.read(_HEAD_BYTES)
-            end, checksum = checked.get(status.st_ino, (_HEAD_BYTES, 0))
+            end, checksum = checksum_by_inode.get(status.st_ino, (_HEAD_BYTES, 0))
             if end > status.st_size:
                 end, checksum = _HEAD_BYTES, 0
             readable.seek(end)
             while end < status.st_size and (part := readable.read(status.st_size - end)):
                 end, checksum = end + len(part), zlib.crc32(part, checksum)
-            checked[status.st_ino] = end, checksum
+            checksum_by_inode[status.st_ino] = end, checksum
         sync(file)
         record = os.open(sizes / str(status.st_ino), os.O_WRONLY | os.O_CREAT, 0o600)
         try:
@@ -127,30 +127,30 @@ def _recording(sync: Callable[[Any], None], folder: Path) -> Callable[[Any], Non
     return sync_and_record
 
 
-def _record_names(folder: Path) -> None:
-    names, sizes = _records(folder)
-    files, recorded = _files(folder), _files(names)
+def _record_names(directory: Path) -> None:
+    names, sizes = _records(directory)
+    files, recorded = _inode_by_name(directory), _inode_by_name(names)
     new = names.with_name("new")
     for name, inode in files.items():
         if recorded.get(name) != inode:
             new.unlink(missing_ok=True)
-            new.hardlink_to(folder / name)
+            new.hardlink_to(directory / name)
             new.replace(names / name)  # atomic, so that a kill leaves either the old or the new file
     for name in recorded.keys() - files.keys():
         (names / name).unlink()
-    for gone in _files(sizes).keys() - set(map(str, files.values())):
-        (sizes / gone).unlink()  # another file may get this inode
+    for removed_inode in _inode_by_name(sizes).keys() - set(map(str, files.values())):
+        (sizes / removed_inode).unlink()  # another file may get this inode
 
 
 def _records(folder: Path) -> tuple[Path, Path]:
     return folder / "synced" / "names", folder / "synced" / "sizes"
 
 
-def _files(folder: Path) -> dict[str, int]:
+def _inode_by_name(folder: Path) -> dict[str, int]:
     """Map the name of each regular file in the directory to its inode, leaving out the action log."""
     with os.scandir(folder) as entries:
         return {
             entry.name: entry.inode()
             for entry in entries
-            if entry.is_file(follow_symlinks=False) and entry.name != _FOR_THE_HARNESS
+            if entry.is_file(follow_symlinks=False) and entry.name != _ACTION_LOG_NAME
         }
