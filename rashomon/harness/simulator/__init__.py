@@ -1,8 +1,9 @@
-"""The simulator: runs protocols in one thread, on virtual time and a virtual network. A run repeats exactly from its seed.
+"""The simulator runs protocols in one thread, on virtual time and a virtual network. A run repeats exactly from its
+seed.
 
     from rashomon.harness.simulator.run import simulate
 
-    result = simulate(spec)             # a RunSpec, as for any other run; nothing else decides what happens
+    result = simulate(spec)             # the RunSpec alone determines what happens
     result.events                       # the history, as in history.jsonl
     result.invariant_violations         # violations inside the cluster, which clients may not notice
 
@@ -14,15 +15,15 @@ Each module imports only modules that are listed below it.
     runtime         resumes the tasks of the clients and the nemesis on virtual time
     cluster         creates the replicas; faults kill, pause and measure them through it
     requests        carries a client's request to a replica, and times it out
-    replica         hosts one protocol: mailbox, timers, syncs, and what a crash leaves behind
-    isolated_copy   asks a copy of a replica what it would answer if it were cut off
-    world           what all replicas share: event loop, network, trace, and the monitor of invariants
+    replica         hosts one protocol: mailbox, timers, syncs, and the effects of a crash
+    isolated_copy   asks a copy of a replica how it would respond if it were cut off
+    world           the parts that all replicas share: event loop, network, trace, and the invariant monitor
     network         delays, reorders, duplicates and loses messages
-    disk, clock     a replica's journal, with torn writes; its clock, with offset and drift
+    disk, clock     a replica's journal, with partial writes; its clock, with offset and drift
     trace           the steps that are written to trace.jsonl
     event_loop      virtual time and the queue of events
 
-Where a message gets lost:
+A message can be lost in these places:
 
     packet loss                             `VirtualNetwork._delivery` decides, and `_send_named` drops the message
     the link is cut or overloaded           `VirtualNetwork._queued_delay`, when the message is sent

@@ -1,4 +1,4 @@
-"""The clock of a simulated replica: `rashomon.node.clock.SkewableClock` on virtual time, faster and for one thread."""
+"""The clock of a simulated replica. It is a faster, single-threaded `rashomon.node.clock.SkewableClock` on virtual time."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ from rashomon.harness.simulator.event_loop import SECOND, EventLoop
 
 
 class VirtualClock:
-    """A clock with an offset and a rate.
+    """A simulated replica's clock, with an adjustable offset and rate.
 
-    With offset `o` and rate `r` set at true time `t0`, it shows `t0 + o + (t - t0) * r` at true time `t`. It never goes back:
-    when it is set into the past, it stands still until the skewed time has caught up.
+    If offset `o` and rate `r` are set at true time `t0`, the clock shows `t0 + o + (t - t0) * r` at true time `t`. It
+    never runs backward: when it is set to an earlier time, it stalls until the skewed time has caught up.
     """
 
     def __init__(self, loop: EventLoop, offset_seconds: float = 0.0, rate: float = 1.0) -> None:
@@ -25,17 +25,17 @@ class VirtualClock:
             self.now()  # remember the latest time that the clock may have shown
         self.offset_seconds = offset_seconds
         self.rate = rate
-        # What it shows at true time `t` is `t * slope + start`.
+        # At true time `t`, the clock shows `t * slope + start`.
         self._slope = rate / SECOND
         self._start = self._loop.now * (1.0 - rate) / SECOND + offset_seconds
 
     def restart(self, offset_seconds: float, rate: float) -> None:
-        """Set the clock of a new process: it may show earlier times than the clock of the last process."""
+        """Reset the clock for a restarted replica. Unlike after `set`, it may then show an earlier time than before."""
         self.set(offset_seconds, rate)
         self._latest = 0.0
 
     def now(self) -> float:
-        """Return the time in seconds; never less than before."""
+        """Return the skewed time in seconds. The value never decreases until the replica restarts."""
         shown = self._loop.now * self._slope + self._start
         if shown > self._latest:
             self._latest = shown

@@ -1,7 +1,7 @@
-"""The simulated cluster as faults see it (`rashomon.faults.cluster.Cluster`). Everything takes effect at once.
+"""The simulator's implementation of `rashomon.faults.cluster.Cluster`, the interface that faults use.
 
-Measurements are real: a ping takes the way that messages take, and clocks and disks are read. Nothing is reported only
-because it was set.
+Changes take effect immediately. Measurements observe the simulated state instead of echoing the settings: a ping
+travels over the same links as messages, and clocks and disks are read.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ from rashomon.node.protocol import Outcome
 
 
 class _Asking:
-    """Asks for a change of members while virtual time passes."""
+    """Sends and retries the requests for one membership change on virtual time, until it is confirmed or times out."""
 
     def __init__(
         self,
@@ -76,7 +76,7 @@ class _Asking:
 
 
 class SimulatedCluster:
-    """The replicas that live in a `World`, and the operations by which faults act on them. They are not started yet."""
+    """Creates the replicas of a `World`, without starting them, and lets faults control and measure them."""
 
     def __init__(self, world: World, client_timeout_seconds: float) -> None:
         self.world = world
@@ -98,7 +98,7 @@ class SimulatedCluster:
         self.changes_members: bool = world.protocol.changes_members
         self.recognizes_repetitions: bool = world.protocol.recognizes_repetitions
         self.known_members = world.first_members
-        """The members when they were asked last."""
+        """The cluster's members, as of the last call of `members`."""
 
     def state(self, replica: str) -> ReplicaState:
         return self.hosts[replica].state
@@ -152,7 +152,7 @@ class SimulatedCluster:
         return WipeResult(before, target.disk.size_bytes)
 
     def lose_unsynced(self, replica: str) -> None:
-        """Nothing is left to be done: a simulated disk loses it whenever the replica is killed."""
+        """Do nothing, because a simulated disk already loses its unsynced data whenever the replica is killed."""
 
     def part(self, replica: str) -> str:
         return self.world.parts[replica]
@@ -185,7 +185,7 @@ class SimulatedCluster:
         return self.network.probe_delivery(link, messages)
 
     def packets_hit(self) -> None:
-        """A simulated network carries messages; the trace says what became of each."""
+        """Return None, because a simulated network has no packet counters. The trace records the fate of each message."""
 
     def set_disk(self, replica: str, disk: DiskState) -> None:
         self.hosts[replica].disk.state = disk
@@ -195,7 +195,7 @@ class SimulatedCluster:
         return DiskProbe(disk.outcome, (self._sync_ms + disk.state.slow_ms) / 1000)
 
     def deaths(self) -> list[Death]:
-        """Return the replicas that died on their own since the last call."""
+        """Return the deaths of replicas since the last call, not counting kills by faults."""
         unreported = []
         for name, replica in self.hosts.items():
             unreported += replica.deaths[self._reported_deaths[name] :]

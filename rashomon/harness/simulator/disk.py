@@ -1,7 +1,7 @@
-"""The disk of a simulated replica: records that were synced survive a kill, others may be lost.
+"""The disk of a simulated replica. Synced records survive a kill, and unsynced records may be lost.
 
-As in `rashomon.node.journal`, records gather in memory until a sync writes them. A sync that fails or is cut short by a kill
-may have written the first few records. Replacing the whole journal (`compact`) happens completely or not at all.
+As in `rashomon.node.journal`, records stay in memory until a sync writes them. A sync that fails or is interrupted by a
+kill may have written a prefix of the records. Replacing the whole journal (`compact`) is atomic.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from rashomon.node.protocol import Record
 
 
 class SyncFailed(Exception):
-    """The disk can't write; the message is one sentence. The replica must stop."""
+    """A simulated disk is full or reports an error, so the replica must stop."""
 
 
 class VirtualDisk:
-    """The records of one replica, each as JSON text."""
+    """The simulated journal of one replica. Each record is stored as encoded JSON."""
 
     def __init__(self) -> None:
         self.state: DiskState = HEALTHY_DISK
@@ -31,7 +31,7 @@ class VirtualDisk:
         """Whether there is anything to sync."""
         self._pending: list[bytes] = []
         self._replaces = False
-        """Whether the pending records replace the durable ones."""
+        """Whether the next sync replaces the durable records with the pending records, instead of appending them."""
 
     @property
     def size_bytes(self) -> int:
@@ -39,27 +39,27 @@ class VirtualDisk:
 
     @property
     def outcome(self) -> Literal["ok", "full", "failed"]:
-        """Return the outcome of a sync now."""
+        """The outcome that a sync would have in the disk's current state."""
         if self.state.full:
             return "full"
         return "failed" if self.state.sync_fails else "ok"
 
     def append(self, record: Record) -> bytes:
-        """Add a record, and return its text."""
+        """Add a record to be written at the next sync, and return its JSON encoding."""
         text = encode_to_keep(record)
         self._pending.append(text)
         self.dirty = True
         return text
 
     def compact(self, records: Sequence[Record]) -> list[bytes]:
-        """Replace all earlier records by `records`, at the next sync. Returns their texts."""
+        """Replace all earlier records with `records` at the next sync. Returns their JSON encodings."""
         texts = [encode_to_keep(record) for record in records]
         self._pending = list(texts)
         self._replaces = self.dirty = True
         return texts
 
     def sync(self) -> None:
-        """Write all pending records. Raises `SyncFailed`; then `tear` decides how many were written."""
+        """Write all pending records. If this raises `SyncFailed`, the caller uses `write_prefix` to keep some of them."""
         if self.outcome != "ok":
             why = "no space is left on the disk" if self.state.full else "the disk reports an error"
             raise SyncFailed(f"cannot write the journal ({why})")
@@ -67,7 +67,9 @@ class VirtualDisk:
         self.syncs += 1
 
     def tear(self, share: float) -> None:
-        """Write the first pending records, this share of them (0 to 1), and lose the others."""
+        """Make the first `share` (0 to 1) of the pending records durable, and discard the rest. A compaction needs a
+        share of 1.
+        """
         if not self._replaces:
             self.durable += self._pending[: round(share * len(self._pending))]
         elif share == 1.0:

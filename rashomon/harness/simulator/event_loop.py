@@ -1,11 +1,11 @@
-"""The event loop of a simulated run: virtual time, which passes only from one event to the next.
+"""The event loop of a simulated run. Virtual time jumps from one event to the next.
 
     loop = EventLoop()
     loop.call_later(5_000_000, print, "after five milliseconds")
     loop.run(SECOND)
 
-Events of the same instant happen in the order in which they were scheduled. Times are whole nanoseconds, so that rounding never
-decides an order.
+Events with the same time run in the order in which they were scheduled. Times are integer nanoseconds, so rounding
+never affects the order.
 """
 
 from __future__ import annotations
@@ -18,20 +18,21 @@ SECOND = 1_000_000_000
 MILLISECOND = 1_000_000
 
 MAX_EVENTS = 20_000_000
-"""The most events of one run, five times as many as ten minutes of five busy replicas have. Without a limit, replicas that
-answer each other without end would run for ever."""
+"""The maximum number of events in one run, five times as many as five busy replicas produce in ten minutes. Without a
+limit, replicas that reply to each other endlessly would keep a run from finishing.
+"""
 
 
 class TooManyEvents(Exception):
-    """The limit of events is reached; the message is one sentence."""
+    """A simulated run exceeded its maximum number of events."""
 
 
 class EventLoop:
-    """Virtual time, and the events to come. For one thread."""
+    """Holds the virtual time and the queue of future events. Not thread-safe."""
 
     def __init__(self, max_events: int = MAX_EVENTS) -> None:
         self.now = 0
-        """In nanoseconds."""
+        """The current virtual time, in nanoseconds."""
         self.events = 0
         """How many events have happened."""
         self.stopped = False
@@ -40,7 +41,7 @@ class EventLoop:
         self._heap: list[tuple[int, int, Callable[..., object], tuple[Any, ...]]] = []
 
     def call_at(self, time_ns: int, event: Callable[..., object], *arguments: Any) -> None:
-        """Call `event` at that time. A time in the past counts as now."""
+        """Call `event` at the virtual time `time_ns`. A time in the past is treated as the current time."""
         self._number += 1
         heapq.heappush(self._heap, (time_ns if time_ns > self.now else self.now, self._number, event, arguments))
 
@@ -58,7 +59,9 @@ class EventLoop:
         self.stopped = True
 
     def run(self, until_ns: int) -> None:
-        """Let time pass until `until_ns`, unless the loop is stopped. Raises `TooManyEvents`."""
+        """Run events until the virtual time reaches `until_ns` or the loop is stopped. Raises `TooManyEvents` at the
+        event limit.
+        """
         heap, pop = self._heap, heapq.heappop
         while heap and heap[0][0] <= until_ns and not self.stopped:
             self.now, _, event, arguments = pop(heap)

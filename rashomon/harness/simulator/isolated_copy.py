@@ -1,7 +1,8 @@
-"""What a replica would do if nobody reached it any more: found out with a copy of its protocol, which can't change anything.
+"""Finds out how a replica would behave if it were cut off, by running a copy of its protocol that cannot affect the
+run.
 
-A lease that is too long does harm only if its holder is cut off, and is asked just before the end. Few runs get there. A copy
-can be asked at any time.
+A lease that is too long causes a stale read only if its holder is cut off and receives a read just before the lease
+ends. Few runs produce that situation, but a copy can be put into it at any time.
 """
 
 from __future__ import annotations
@@ -17,13 +18,13 @@ from rashomon.node.codec import encode
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Message, Outcome, Protocol, Request
 
-_NOBODY = "nobody"  # the client of a query that only a copy gets
+_NOBODY = "nobody"  # the client name in queries that are sent only to a copy
 
-MAX_TIMERS = 500  # that expire meanwhile; a heartbeat is one
+MAX_TIMERS = 500  # the most timers, including heartbeats, that a copy may fire before the query
 
 
 class IsolatedIo:
-    """The `Io` of the copy: it has a clock and timers, and what it sends and writes is dropped."""
+    """The `Io` of a protocol's isolated copy. It has a clock and timers, and discards all messages and journal writes."""
 
     def __init__(self, original: Any, now: float, timers: Mapping[str, float]) -> None:
         self.id, self.peers, self.random = original.id, original.peers, random.Random(0)
@@ -32,7 +33,7 @@ class IsolatedIo:
         self.time = now
         self.timers = dict(timers)
         self.outcomes: list[Outcome] = []
-        """What the copy answers to the query. Requests of clients that it has open don't count."""
+        """The copy's replies to the probing query. Replies to the pending requests of real clients are not recorded."""
 
     def now(self) -> float:
         return self.time
@@ -53,9 +54,10 @@ class IsolatedIo:
 
 
 def answers_alone(protocol: Protocol, clock: Any, timers: Mapping[str, float], operation: Any, at: float) -> bool:
-    """Whether the replica would answer this query at the time `at` of its clock if no message reached it until then.
+    """Return whether the replica would reply `ok` to a query at time `at` on its clock, if it received no messages
+    until then.
 
-    `timers` has the time at which each expires. False if the protocol can't be copied.
+    `timers` maps each timer to its expiry time. Returns False if the protocol cannot be copied.
     """
     alone = IsolatedIo(protocol.io, clock.now(), timers)
     try:
@@ -69,7 +71,7 @@ def answers_alone(protocol: Protocol, clock: Any, timers: Mapping[str, float], o
                 return any(outcome.type == "ok" for outcome in alone.outcomes)
             alone.time = max(alone.time, alone.timers.pop(name))
             copy.on_timer(name)
-    except Exception:  # of a protocol that has a mistake, or holds what can't be copied
+    except Exception:  # the protocol has a bug, or holds an object that cannot be copied
         return False
     return False
 
@@ -83,10 +85,12 @@ def answer_from_old_messages(
     messages: Iterable[tuple[str, Message]],
     changes: Iterable[Operation],
 ) -> Outcome | None:
-    """Return the `ok` that the replica would give to a query if it heard only these old messages, so long after now.
+    """Test whether the replica would serve a possibly stale read `seconds` from now, if it received only these old
+    messages.
 
-    None if it would give none, or if none of the `changes` makes another answer right: what can't change is never too old.
-    The replica wakes up as after a pause: first its timers expire, then the query comes, then the messages.
+    The copy resumes as after a pause: its timers fire, then the query arrives, and then the messages arrive. Returns
+    the copy's `ok` reply. Returns None if the copy gives no such reply, or if none of `changes` would alter the query's
+    result, since a result that cannot change is never stale.
     """
     later = clock.now() + seconds
     alone = IsolatedIo(protocol.io, later, timers)
@@ -108,13 +112,13 @@ def answer_from_old_messages(
             copy.machine.apply(change)
             if encode(copy.machine.execute(query).result) != encode(answer.result):
                 return answer
-    except Exception:  # of a protocol that has a mistake, or holds what can't be copied
+    except Exception:  # the protocol has a bug, or holds an object that cannot be copied
         return None
     return None
 
 
 def _copy(protocol: Protocol, replaced: Mapping[int, Any]) -> Protocol:
-    """Copy a protocol with all that it has, except functions and what is `replaced`, by id."""
+    """Deep-copy a protocol. Functions are shared, and objects whose `id` is a key of `replaced` are substituted."""
     shared: list[Any] = []
 
     class Pickler(pickle.Pickler):

@@ -1,15 +1,16 @@
-"""The last requests of a simulated run: a client that is alone has to get an answer, though nothing else happens.
+"""The final liveness check of a simulated run: a lone client must get a response even when there is no other traffic.
 
-As long as many clients send requests, a protocol may forget to send a lost message again: the next request brings the others up
-to date. So when everything is healed and all clients have stopped, one more asks each replica in turn to change the state. At
-first half of the messages between replicas get lost, then the network is reliable:
+While many clients are active, a protocol that never retransmits lost messages can still work, because the next request
+brings the other replicas up to date. So after all faults are healed and all clients have stopped, one more client sends
+a write to each replica in turn. At first, half of the messages between replicas are lost. Then the network becomes
+reliable:
 
-    client       change                        change (the same request)
-    messages     |-- half get lost --|------------- all arrive ------------------->|
+    client       write                         write (the same request)
+    messages     |-- half are lost --|------------- all arrive ------------------->|
     seconds      0              0.05 to 1                                 `liveness_seconds`
 
-Every outcome is an answer, also `fail` and `info`. A replica may forget one request, but not also its repetition on a reliable
-network. The operations are not in the history: nobody reads afterwards.
+Any outcome counts as a response, including `fail` and `info`. A replica may drop the first attempt, but must respond to
+the retry on the reliable network. These operations are not recorded in the history, since no read follows them.
 """
 
 from __future__ import annotations
@@ -32,23 +33,23 @@ from rashomon.node.protocol import Outcome
 _LOST_SHARE = 0.5
 _LOSSY_SECONDS = (0.05, 1.0)
 _ATTEMPTS = 2
-_MOST_PLANNED = 200  # operations of the workload, among which are some that change the state
+_MOST_PLANNED = 200  # how many of the workload's operations to search for writes
 
 
 class Unanswered(NamedTuple):
-    """A request that nobody has answered."""
+    """A request of the final liveness check that got no response."""
 
     sentence: str
     time_ns: int
-    """When it was sent first."""
+    """The time at which the request was first sent."""
 
 
 def send_last_requests(
     cluster: SimulatedCluster, runtime: SimulatedRuntime, workload: Workload, process: int, replicas: Sequence[str]
 ) -> Unanswered | None:
-    """Send a request to each replica, one after the other; return the first that gets no answer in time.
+    """Send a write to each replica in turn. Returns the first request that gets no response in time, or None.
 
-    `process` is the number of the client, which no other has used.
+    `process` is the client's process number, which no other client may have used.
     """
     rng = rng_for(cluster.world.seed, "last request")
     changes = _changes(cluster.world, workload, process)
@@ -60,7 +61,7 @@ def send_last_requests(
 
 
 def _changes(world: World, workload: Workload, process: int) -> Iterator[Operation]:
-    """Return the operations of the client that may change the state."""
+    """Generate the workload's operations for this client, leaving out the queries."""
     planned = (workload.bind(workload.plan(process, number), {}) for number in range(_MOST_PLANNED))
     return (operation for operation in planned if not world.is_query(operation))
 
@@ -84,11 +85,13 @@ class _LastRequest:
         self._operation = operation
         self._attempts = 0
         self._is_answered = False
-        # Long enough for protocols that say after some seconds that the outcome is unknown.
+        # Long enough for protocols that reply `info` only after several seconds.
         self._timeout_seconds = cluster.world.settings.liveness_seconds / _ATTEMPTS
 
     def wait_for_answer(self, rng: random.Random) -> Unanswered | None:
-        """Send the request; return what to say if it gets no answer."""
+        """Send the request over a lossy network, and retry it once. Returns None if it gets a response, or else a
+        description.
+        """
         network, began_ns = self._world.network, self._world.time_ns
         lost_before = network.counts()["lost"].copy()
         lossy_seconds = math.exp(rng.uniform(*map(math.log, _LOSSY_SECONDS)))

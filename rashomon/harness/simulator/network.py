@@ -1,33 +1,38 @@
-"""The network of a simulated run: when each message arrives, how often, or why it is lost.
+"""The network of a simulated run. It decides when each message arrives, whether it is duplicated, and whether it is
+lost.
 
-Each link has two directions: requests flow from its source to its target, answers flow back. Messages between replicas are
-requests. What happens to a message depends on three things:
+Each link has two directions: requests flow from its source to its target, and responses flow back. All messages between
+replicas count as requests. Three things determine what happens to a message:
 
-    delay           `delay_ms`, the distance between `places`, and a random jitter. Messages keep their order, except for the
-                    share `overtaking`
-    condition       of the link, set by a fault (`rashomon.faults.cluster.Condition`). Cutting a link also loses the messages
-                    that are on their way
-    packet faults   the shares of lost, duplicated and late messages (`rashomon.faults.cluster.PacketFaults`): those of the
-                    run, and those that a fault adds
+- **Delay** is the sum of `delay_ms`, the distance between `places`, and random jitter. Messages stay in order, except
+  for the fraction `overtaking`.
+- **The link's condition** is set by faults (`rashomon.faults.cluster.Condition`). Cutting a link also loses the
+  messages in flight.
+- **Packet faults** are the fractions of lost, duplicated and late messages (`rashomon.faults.cluster.PacketFaults`).
+  They combine the run's baseline with the faults that are active.
 
-Three more things happen only if the run asks for them. Messages of one type may be slower on one link than all others
-(`uneven_ms`), so that later messages of other types overtake them. Copies of old messages arrive when something begins at their
-receiver (`old_copies`): a new incarnation, a snapshot, an election. And old answers arrive once more when a replica asks
-something with a number or a text that it has used long before, as an id (`old_answers`):
+Three more behaviors are optional:
 
-    n1->n2 ask {number: 7}     n2->n1 answer {number: 7}     ...     n1->n2 ask {number: 7}     the old answer
+- With `uneven_ms`, some message types are slower on some links, so later messages of other types overtake them.
+- With `old_copies`, duplicates of old messages arrive when their receiver enters a new phase, such as a restart, a
+  snapshot or an election.
+- With `old_answers`, an old response is delivered again when a replica reuses a request ID (any integer or string
+  field) that it used long before::
 
-The random numbers of a message follow from its name: its direction, its type (or its client) and its number among the messages
-of that type, such as `n1->n2 accept 3`. So a change of one message changes no random number of another.
+    n1->n2 request {id: 7}     n2->n1 response {id: 7}     ...     n1->n2 request {id: 7}     the old response
 
-Overrides say what happens to single messages instead. Shrinking a run adds them. They may name a message by its time, which
-still fits when earlier messages are left out:
+A message's random numbers derive from its name, such as `n1->n2 accept 3`. The name consists of the direction, the type
+(or the client), and the message's position among the messages of that type. A change to one message therefore does not
+change the random numbers of other message types.
+
+An override sets the fate of a single message. Shrinking a run adds overrides. An override can also identify a message
+by its time, which still works when earlier messages are removed:
 
     n1->n2 accept 3           the third `accept` from n1 to n2
-    n1->n2 accept @1.25       the first `accept` that is sent from 1.25 s on
-    n1->n2 accept @1.25+2     the third `accept` that is sent from 1.25 s on
+    n1->n2 accept @1.25       the first `accept` that is sent at or after 1.25 s
+    n1->n2 accept @1.25+2     the third `accept` that is sent at or after 1.25 s
 
-The value is a `Delivery`, for late and duplicated messages perhaps with milliseconds: `late 731.5`.
+An override's value is a `Delivery`. For late and duplicated messages, a delay in milliseconds may follow: `late 731.5`.
 """
 
 from __future__ import annotations
@@ -62,10 +67,10 @@ from rashomon.node.codec import decode
 Delivery = Literal["lost", "on time", "late", "duplicated"]
 DELIVERIES: tuple[Delivery, ...] = get_args(Delivery)
 DeliveryOverrides = Mapping[str, str]
-"""For names of messages, what happens to them."""
+"""Maps message names, such as `n1->n2 accept 3`, to the delivery that is forced on them, such as `lost`."""
 
 Override = tuple[Delivery, int | None]
-"""A delivery, and how late the message or its copy is, in nanoseconds. None: as drawn."""
+"""A forced delivery, and the delay of the late message or duplicate in nanoseconds. A delay of None is chosen at random."""
 
 _ENVELOPE_BYTES = 60  # HTTP headers and the like around a message on a real link
 _PING = "ping"
@@ -73,37 +78,37 @@ _TEST_MESSAGE = "sounding"  # the type is part of the seed of `probe_delivery`, 
 _PING_BYTES = {"requests": 130, "responses": 90}
 _MAX_QUEUE_NS = SECOND  # a message that would wait longer for a slow link is dropped, as in `rashomon.node.links`
 _MAX_JITTER = 20  # times the mean, for exponential jitter
-_MODE_CLEAR = Mode.CLEAR  # an enumeration looks its members up anew each time
-_MAX_OLD_COPIES = 8  # of one type for one receiver, that wait until something begins there
+_MODE_CLEAR = Mode.CLEAR  # cached, because looking up an enum member is slow
+_MAX_OLD_COPIES = 8  # the number of old messages that are kept for each type and receiver
 _OLD_COPIES_AT_ONCE = (0, 1, 1, 2, 5)
 _OLD_COPY_DELAYS_MS = (0.001, 30.0)  # after the event
-_RARE_AFTER_NS = SECOND // 2  # a type of message that a link didn't carry for so long is rare
-_SAME_QUESTION_NS = SECOND // 2  # a number that is sent again within this time belongs to the same question
+_RARE_AFTER_NS = SECOND // 2  # a message type is rare if the link has not carried it for this long
+_SAME_QUESTION_NS = SECOND // 2  # an ID that is sent again within this time belongs to the same request
 _CUTTING = (Mode.RESET, Mode.DROP, Mode.REFUSE)
 
 Deliver = Callable[..., object]
 
 
 class _MessageType:
-    """All messages of one type in one direction."""
+    """The counters and the random stream for all messages of one type in one direction of a link."""
 
     __slots__ = ("draw", "extra_ns", "latest", "sent", "sent_at")
 
     def __init__(self, draw: Callable[[], float], extra_ns: int) -> None:
         self.draw = draw
-        """Returns the next random number, from 0 up to 1."""
+        """Returns the next random number of this message type, in the range [0, 1)."""
         self.sent = 0
-        """How many were sent."""
+        """The number of messages of this type that were sent."""
         self.sent_at = -_RARE_AFTER_NS
-        """When the last one was sent; only kept up to date if the run has old copies."""
+        """The time at which the last message of this type was sent. It is only updated if `old_copies` is enabled."""
         self.extra_ns = extra_ns
-        """How much longer they take than other messages. If they do, they keep their order only among themselves."""
+        """The additional delay of this message type. If it is nonzero, these messages stay in order only among themselves."""
         self.latest = 0
-        """As in `LinkDirection`, for messages that take longer."""
+        """The arrival time of the last in-order message of this type. It is only used if `extra_ns` is nonzero."""
 
 
 class _OldCopy(NamedTuple):
-    """A copy of a message that has arrived, or is about to."""
+    """A saved copy of a sent message, which the network may deliver again later."""
 
     direction: LinkDirection
     kind: str
@@ -113,12 +118,12 @@ class _OldCopy(NamedTuple):
     arguments: tuple[Any, ...]
     arrival: int
     step: Step | None
-    """Of the trace, where the message was sent."""
+    """The trace step that recorded the sending of the message, or None if the run is not traced."""
 
 
 @dataclass(slots=True)
 class _Question:
-    """A message with a number, which a later message in the other direction has as well: its answer."""
+    """A message with an ID, and its presumed response: a later message in the opposite direction with the same ID."""
 
     sent_at: int
     answer: _OldCopy | None
@@ -142,20 +147,22 @@ class LinkDirection:
         self.condition = CLEAR
         """The condition of the link if it affects this direction, else CLEAR."""
         self.packet_faults = NO_PACKET_FAULTS
-        """Only those that faults have added. The fields below include the packet faults of the run."""
+        """The packet faults that active faults have added. `lost`, `duplicated` and `late` also include the run's
+        baseline.
+        """
         self.lost = self.duplicated = self.late = 0.0
         self.late_ns = 0
         self.reliable = True
-        """Whether there are no packet faults at all."""
+        """True if this direction has no packet faults at all."""
         self.message_types: dict[str, _MessageType] = {}
         self.latest = 0
-        """When the last message that keeps its order arrives."""
+        """The arrival time of the last message that is delivered in order."""
         self.free_at = 0
-        """When a slow link has passed everything that was sent so far."""
+        """The time at which a bandwidth-limited link will have transmitted everything that was sent so far."""
 
 
 class VirtualNetwork:
-    """All links of a cluster. Is a `rashomon.faults.cluster.Network`."""
+    """All links of a simulated cluster. Implements `rashomon.faults.cluster.Network`."""
 
     def __init__(
         self,
@@ -168,17 +175,17 @@ class VirtualNetwork:
     ) -> None:
         self.begun = False
         self.began_ns = 0
-        """When the run began: times of the trace and of overrides count from here."""
+        """The virtual time at which the run began. Times in the trace and in overrides are relative to it."""
         self._loop = loop
         self._seed = seed
         self._seed_names: tuple[str | int, ...] = ()
-        """Add to the names of random sources of messages, once `lose_messages` was called."""
+        """Additional names for seeding the messages' random streams. `lose_messages` sets them."""
         self._settings = settings
         self._overrides = {name: _parse_override(text) for name, text in (overrides or {}).items()}
         self._timed_overrides = _timed_overrides(self._overrides)
         self._trace = trace
         self._needs_names = trace is not None or bool(overrides) or settings.old_copies > 0 or settings.old_answers
-        """Whether messages need names even when nothing happens to them."""
+        """Whether every message needs a name, even if it is delivered normally."""
         self._affected: dict[str, Counter[str]] = {delivery: Counter() for delivery in ("lost", "late", "duplicated")}
         self._conditions = dict.fromkeys(all_links(replicas), CLEAR)
         self.requests = {link: LinkDirection(link, "requests", settings) for link in self._conditions}
@@ -189,18 +196,22 @@ class VirtualNetwork:
         self._uneven_ms = settings.uneven_ms
         self._old_copies_share = settings.old_copies
         self._old_copies: dict[str, dict[str, list[_OldCopy]]] = {replica: {} for replica in replicas}
-        """By receiver and type: as likely of a rare type as of a frequent one."""
+        """The saved old messages, by receiver and then by type. Grouping by type makes rare types as likely to be
+        chosen as frequent types.
+        """
         self._old_copies_rng = rng_for(seed, "old copies")
         self._has_old_answers = settings.old_answers
         self._questions: dict[tuple[str, str, str, int | str], dict[str, _Question]] = {}
-        """By sender, receiver, and a field with a whole number or a text; then by type, the latest last."""
+        """The exchanges seen so far, keyed by (sender, receiver, field, value) and then by message type, with the most
+        recent last.
+        """
         self._old_answers_rng = rng_for(seed, "old answers")
         self.baseline_packet_faults = PacketFaults(settings.lost, settings.duplicated, settings.late, settings.late_ms)
         for link in self._conditions:
             self._set_packet_faults(link, NO_PACKET_FAULTS)
 
     def counts(self) -> dict[str, Counter[str]]:
-        """Count messages between replicas by type: `sent`, and those that packet faults `lost`, made `late` or `duplicated`."""
+        """Count the messages between replicas by type. The keys are `sent`, `lost`, `late` and `duplicated`."""
         sent: Counter[str] = Counter()
         for link, direction in self.requests.items():
             if link.source != CLIENT:
@@ -239,9 +250,10 @@ class VirtualNetwork:
             direction.delay_ns = self.responses[link].delay_ns = delay_ns
 
     def lose_messages(self, share: float, *reason: str | int) -> None:
-        """From now on, lose this share of the messages between replicas, until `stop_baseline_faults` is called.
+        """Lose the fraction `share` of the messages between replicas, until `stop_baseline_faults` is called.
 
-        Which ones follows from the seed and `reason`, not from what was sent before. So they are the same in a shorter run.
+        The choice of messages depends on the seed and `reason`, and not on earlier traffic. A shrunk run therefore
+        loses the same messages.
         """
         self._seed_names = reason
         self.baseline_packet_faults = PacketFaults(lost=share)
@@ -252,7 +264,11 @@ class VirtualNetwork:
                 self._set_packet_faults(link, direction.packet_faults)
 
     def stop_baseline_faults(self) -> None:
-        """Let only faults lose, duplicate or delay messages from now on: no protocol promises progress on a lossy network."""
+        """Stop the run's baseline loss, duplication and delay, because no protocol guarantees progress on a lossy
+        network.
+
+        The packet faults that active faults have added remain in effect.
+        """
         self.baseline_packet_faults = PacketFaults(late_ms=self.baseline_packet_faults.late_ms)
         self._old_copies_share = 0.0
         self._has_old_answers = False
@@ -280,9 +296,9 @@ class VirtualNetwork:
         return DeliveryStats(messages, deliveries["lost"], deliveries["duplicated"], deliveries["late"])
 
     def ping(self, link: Link, timeout_seconds: float, target: Literal["up", "down", "paused"]) -> Ping:
-        """Return the result of a request over the link and its answer. `target` is the state of the link's target.
+        """Simulate a request and its response over the link. `target` is the state of the replica at the link's target.
 
-        Packet faults don't affect it: a connection sends lost packets again.
+        Packet faults do not affect a ping, because TCP retransmits lost packets.
         """
         taken = 0
         for direction in (self.requests[link], self.responses[link]):
@@ -306,14 +322,14 @@ class VirtualNetwork:
     # ---- sending messages
 
     def send(self, direction: LinkDirection, kind: str, text: bytes, deliver: Deliver, *arguments: Any) -> Mode:
-        """Send a message; each time that it arrives, `deliver` is called with the arguments and the text.
+        """Send a message. Each time it arrives, `deliver` is called with `arguments` and the encoded message.
 
-        Returns the mode of the link, of which the sender notices refused and reset connections at once.
+        Returns the link's mode, because a sender immediately notices a refused or reset connection.
         """
         message_type = direction.message_types.get(kind) or self._add_type(direction, kind)
         message_type.sent += 1
         draw = message_type.draw
-        # Always four random numbers, so that those of later messages don't depend on what happens to this one.
+        # Always take four random numbers, so that the numbers of later messages do not depend on this message's fate.
         place, mishap, lateness, order = draw(), draw(), draw(), draw()
         if self._exponential:
             jitter = -math.log(1.0 - place)
@@ -386,14 +402,16 @@ class VirtualNetwork:
         return mode
 
     def _keep_copy(self, copy: _OldCopy) -> None:
-        """Keep copies of all ages."""
+        """Save a copy of a message. If the buffer is full, evict a random copy, so that it holds copies of all ages."""
         copies = self._old_copies[copy.direction.target].setdefault(copy.kind, [])
         if len(copies) == _MAX_OLD_COPIES:
             copies.pop(self._old_copies_rng.randrange(_MAX_OLD_COPIES))
         copies.append(copy)
 
     def deliver_old_copies(self, replica: str) -> None:
-        """Something begins at the replica: deliver some old messages once more, if the run asks for that."""
+        """Deliver a few old messages to the replica again, if `old_copies` is enabled. Called when the replica enters a
+        new phase.
+        """
         by_type, rng = self._old_copies[replica], self._old_copies_rng
         for _ in range(rng.choice(_OLD_COPIES_AT_ONCE) if by_type else 0):
             copies = by_type[rng.choice(list(by_type))]
@@ -414,10 +432,10 @@ class VirtualNetwork:
         )
 
     def _compare_numbers(self, message: _OldCopy) -> None:
-        """Note the ids in a message: it may ask something, and it may answer what its receiver has asked.
+        """Record the IDs in a message, which may be a request, a response to an earlier request, or both.
 
-        Any whole number or text may be an id. If the message asks something with an id of long ago, the old answer arrives once
-        more.
+        Any integer or string field may be an ID. If the message reuses the ID of a much earlier request, the response
+        to that request is delivered again.
         """
         content, now = decode(message.text), self._loop.now
         source, target = message.direction.source, message.direction.target
@@ -450,7 +468,7 @@ class VirtualNetwork:
         return "late" if lateness < direction.late else "on time"
 
     def _queued_delay(self, direction: LinkDirection, size: int) -> int | None:
-        """Return how much longer a message takes because of the link's condition; None if it is lost."""
+        """Return the delay in nanoseconds that the link's condition adds to a message, or None if the message is lost."""
         condition, now = direction.condition, self._loop.now
         if condition is CLEAR:
             return 0
@@ -483,12 +501,14 @@ class VirtualNetwork:
         extra_ns = 0
         if self._uneven_ms and direction.link.source != CLIENT and kind not in (_PING, _TEST_MESSAGE):
             share = random_share_for(self._seed, "uneven", direction.name, kind)
-            extra_ns = round(self._uneven_ms * max(0.0, 2.0 * share - 1.0) * MILLISECOND)  # none for half of them
+            extra_ns = round(self._uneven_ms * max(0.0, 2.0 * share - 1.0) * MILLISECOND)  # zero for half of the types
         message_type = direction.message_types[kind] = _MessageType(draw, extra_ns)
         return message_type
 
     def _draw_anew(self, direction: LinkDirection, kind: str, message_type: _MessageType) -> None:
-        """Begin a new random source with the next message: most types have none, and making a source takes time."""
+        """Give the message type a new random stream when its next message is sent. Creating streams is slow, and most
+        are never used.
+        """
         begun: Callable[[], float] | None = None
 
         def draw() -> float:
@@ -529,7 +549,7 @@ class VirtualNetwork:
 
 
 def _parse_override(text: str) -> Override:
-    """Read `lost` or `late 731.5`."""
+    """Parse the value of an override, such as `lost` or `late 731.5`."""
     for delivery in DELIVERIES:
         if text.startswith(delivery):
             milliseconds = text.removeprefix(delivery)
@@ -539,17 +559,17 @@ def _parse_override(text: str) -> Override:
 
 @dataclass
 class _TimedOverride:
-    """The override of a message that is named by its time: sent from `from_ns` on, after `skip` others of its type."""
+    """An override that identifies its message by time: it skips `skip` messages of the type sent at or after `from_ns`."""
 
     from_ns: int
     skip: int
     override: Override
     passed: int = 0
-    """How many have been sent since then."""
+    """The number of messages of this type that have been sent since `from_ns`."""
 
 
 def _timed_overrides(overrides: Mapping[str, Override]) -> dict[str, deque[_TimedOverride]]:
-    """Return the overrides of messages that are named by their time, in the order of time, for each direction and type."""
+    """Group the overrides that identify messages by time. Returns a queue in time order for each direction and type."""
     found: dict[str, list[_TimedOverride]] = {}
     for name, override in overrides.items():
         kind, _, which = name.rpartition(" ")
@@ -560,7 +580,11 @@ def _timed_overrides(overrides: Mapping[str, Override]) -> dict[str, deque[_Time
 
 
 def _sort_by_time(overrides: list[_TimedOverride]) -> list[_TimedOverride]:
-    """Sorted by time and number. Only the first one counts messages, so the `skip` of the next starts where it ends."""
+    """Sort overrides by time and `skip`.
+
+    Only the first override in a queue counts messages, so each `skip` is made relative to the previous override with
+    the same time.
+    """
     ordered = sorted(overrides, key=lambda timed: (timed.from_ns, timed.skip))
     for earlier, later in reversed(list(pairwise(ordered))):
         if earlier.from_ns == later.from_ns:
@@ -574,7 +598,7 @@ def _probability_of_either(one: float, other: float) -> float:
 
 
 def _condition_delay(condition: Condition, size: int) -> int:
-    """Return how much longer a message takes on an idle link in this condition (nanoseconds)."""
+    """Return the delay in nanoseconds that the condition adds to a message of `size` bytes on an idle link."""
     if condition.mode is Mode.SLOW:
         return size * SECOND // condition.rate_bytes_per_second
     return condition.latency_ms * MILLISECOND

@@ -1,12 +1,12 @@
-"""One replica of a simulated cluster: runs a protocol as `rashomon.node.runtime` does, with the same guarantees.
+"""One replica of a simulated cluster. It runs a protocol with the same guarantees as `rashomon.node.runtime`.
 
-A replica works in turns:
+A replica works in turns, which are the iterations of its event loop:
 
-    handle timers and messages  ->  sync the journal  ->  send messages and answers
-    (takes no virtual time)         (takes a while; messages that arrive wait for the next turn)
+    handle timers and messages  ->  sync the journal  ->  send messages and replies
+    (takes no virtual time)         (takes virtual time; arriving messages wait for the next turn)
 
-A kill during the sync loses the messages and answers of the turn, and its records. As on a real disk, some or all of the
-records may be written nevertheless.
+A kill during the sync loses the turn's messages, replies and records. As on a real disk, some or all of the records may
+nevertheless have been written.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from rashomon.node.runtime import ADMINISTRATOR, MAILBOX_LIMIT, TURN_LIMIT, is_c
 
 CONNECTION_CLOSED = Outcome.info("connection closed before the answer")
 
-_OK = encode({"type": "ok"})[:-1]  # how the text of such an outcome begins
+_OK = encode({"type": "ok"})[:-1]  # the prefix of every encoded `ok` outcome
 
 READ_FROM_NEWS = "a read is answered only from what was learned after it came"
 
@@ -44,18 +44,20 @@ _NEVER = float("inf")
 OnOutcome = Callable[[Outcome], None]
 
 Written = Literal["nothing", "some", "all"]
-"""The records that a sync has written when a kill interrupts it. With `all`, some of the turn's messages have left too."""
+"""How many records a sync has written when a kill interrupts it. With `all`, some pending messages may also have been
+sent.
+"""
 
 
 class WaitingClient(NamedTuple):
-    """A client that waits for the answer to its request."""
+    """A client that is waiting for the reply to its request."""
 
     client: str
     on_outcome: OnOutcome
 
 
 class ReplicaIo(Io):
-    """The `Io` of a protocol, from one start of the replica to its end. Everything is encoded at once."""
+    """The `Io` of a simulated replica, for one incarnation. It encodes every message, record and reply immediately."""
 
     def __init__(self, replica: SimulatedReplica) -> None:
         self.id = replica.id
@@ -115,7 +117,7 @@ class ReplicaIo(Io):
 
 
 class SilentIo(ReplicaIo):
-    """The `Io` of a protocol that only reads its journal: nothing that it does has an effect."""
+    """An `Io` that discards all output. It is used to test whether a protocol can recover from a compacted journal."""
 
     def send(self, peer: str, message: Message) -> None: ...
 
@@ -133,7 +135,7 @@ class SilentIo(ReplicaIo):
 
 
 class SimulatedReplica:
-    """A protocol while it is up, its disk, its clock, and the messages that wait for it."""
+    """A simulated replica: its protocol instance (while it is up), its disk, its clock and its mailbox."""
 
     def __init__(self, world: World, name: str, hosts: Mapping[str, SimulatedReplica]) -> None:
         """`hosts` must hold all replicas of the cluster by the time the first one starts."""
@@ -145,50 +147,54 @@ class SimulatedReplica:
         self.disk = VirtualDisk()
         self.clock = VirtualClock(world.loop)
         self.protocol: Protocol | None = None
-        """None while the replica is down."""
+        """The running protocol instance, or None while the replica is down."""
         self.incarnation = 0
         """How many times the replica was started."""
         self.is_newcomer = False
-        """Whether it has lost its disk, in a cluster whose members can change: then it counts only when it has joined."""
+        """Whether the replica lost its disk in a cluster with membership changes, and so must rejoin as a new member."""
         self.paused = False
         self.handled = 0
         """How many messages and timers the replica has handled."""
         self.log_lines: list[tuple[int, str]] = []
-        """Each with its virtual time, of which the setup is a part."""
+        """The replica's log, as (virtual time, text) pairs. The times count from the start of the cluster's setup."""
         self.role: tuple[str, str | None, str | int | None] | None = None
         """The role, leader and term that the protocol last reported."""
         self.role_since_ns = 0
-        """Since when they are these, in virtual time."""
+        """The virtual time at which the role, leader or term last changed."""
         self._has_logged = False
-        """Whether the protocol has logged anything in this turn, as it does when its role changes."""
+        """Whether the protocol wrote a log line since its last sync, which hints that its role may have changed."""
         self.deaths: list[Death] = []
-        """Every time that it exited on its own."""
+        """The times that this replica exited without being killed, such as after an exception or a failed sync."""
         self.outgoing: list[tuple[str, str, bytes]] = []
-        """Messages of this turn: peer, type, text."""
+        """The messages to send after the next sync, as (peer, message type, encoded message)."""
         self.answers: list[tuple[Request, bytes]] = []
-        """Answers of this turn, as JSON text."""
+        """The replies to release after the next sync, as (request, encoded outcome)."""
         self.acts: list[Act] = []
-        """What the replica has done in this turn, as far as its invariants judge it."""
+        """The replica's actions since its last sync, limited to the kinds of action that invariants check."""
         self._compactions = 0
-        """How many times the journal was replaced, at the last sync."""
+        """The disk's count of compactions as of the last sync."""
         self.judges_records = world.judge.judges_records
         self.judged_messages = world.judge.messages
         self._judged_answers = world.judge.received_messages
         self.timers: dict[str, tuple[float, int, str]] = {}
-        """By name: when the timer expires by the replica's clock, its number, which no earlier timer has, and its name."""
+        """Maps each timer's name to (expiry time on the replica's clock, unique timer ID, name)."""
         self._timer_number = 0
         self._next_due = _NEVER
-        """No timer expires before this, by the replica's clock."""
+        """A lower bound on the next timer's expiry time, on the replica's clock."""
         self._heard_at: dict[str, float] = {}
-        """When this incarnation last handled a message of each peer, by the replica's clock."""
+        """Maps each peer to the time, on the replica's clock, at which this incarnation last handled a message from it."""
         self._started_at = 0.0
         self._earlier_lives_seconds = 0.0
         self._turn_began = 0.0
-        """What `elapsed_seconds` was when the present turn began."""
+        """The value of `elapsed_seconds` when the replica began to handle its current batch of events."""
         self._mailbox: deque[tuple[str | None, Any, float]] = deque()
-        """Messages with their senders, and when they were sent by the clock of this replica; requests of clients with None."""
+        """The queued events, as (sender, message, send time on this replica's clock). For a client request, the sender
+        is None.
+        """
         self._last_messages: deque[tuple[str, bytes]] = deque(maxlen=_LAST_MESSAGES)
-        """The last ones that were handled, with their senders. A network may deliver them again."""
+        """The most recently handled messages, with their senders. They are replayed to an isolated copy to test for
+        stale reads.
+        """
         self._waiting_clients: dict[int, WaitingClient] = {}
         self._syncing = False
         self._synced_while_paused = False
@@ -206,7 +212,7 @@ class SimulatedReplica:
         return "paused" if self.paused else "up"
 
     def start(self) -> None:
-        """Start with what is on the disk."""
+        """Start the replica, and let the protocol recover from the records on its disk."""
         self.incarnation += 1
         self._next_due = _NEVER
         self._heard_at.clear()
@@ -234,9 +240,10 @@ class SimulatedReplica:
         self._end_turn()
 
     def kill(self, why: str | None = None, written: Written | None = None) -> None:
-        """End the replica at once. `why` is given if it exits on its own.
+        """Stop the replica immediately. `why` is the reason if the replica exits by itself, and None if a fault kills
+        it.
 
-        `written` applies if the replica is syncing. By default it follows from the seed.
+        If a sync is in progress, `written` says how many of its records reach the disk. By default, the seed decides.
         """
         if self.protocol is None:
             return
@@ -263,7 +270,7 @@ class SimulatedReplica:
         return "some" if share < 2 / 3 else "all"
 
     def _tear_sync(self, written: Written) -> None:
-        """Leave on the disk what a sync has written when a kill interrupts it."""
+        """Apply the effects of a sync that a kill interrupts: write none, some or all of its records."""
         if written == "nothing":
             return
         if written == "some":
@@ -313,11 +320,11 @@ class SimulatedReplica:
 
     @property
     def unskewed_seconds(self) -> float:
-        """What the clock would show now if no fault had ever changed it."""
+        """The time that the replica's clock would show now if no fault had ever changed it."""
         return self.world.loop.now / SECOND + self._natural_skew()[0]
 
     def _natural_skew(self) -> tuple[float, float]:
-        """Return the present offset and rate of the clock if no fault had ever changed it."""
+        """Return the offset and rate that the clock would have now if no fault had ever changed it."""
         offset, drift = self.world.natural_skew(self.id)
         return offset + self.world.loop.now / SECOND * (drift - 1.0), drift
 
@@ -330,15 +337,19 @@ class SimulatedReplica:
             self._schedule_timer(*timer)
 
     def silence(self, peer: str) -> float:
-        """Return for how many seconds the replica, which is up, hasn't heard the peer, by its own clock."""
+        """Return the seconds, on this replica's clock, since it last handled a message from `peer`, or else since it
+        started.
+        """
         return self.clock.now() - self._heard_at.get(peer, self._started_at)
 
     def elapsed_seconds(self) -> float:
-        """Return how many seconds have passed on the replica's clock, in all its lives: a restart doesn't set this back."""
+        """Return the time on the replica's clock, accumulated over all incarnations, so that a restart never reduces it."""
         return self.clock.now() + self._earlier_lives_seconds
 
     def answers_alone(self, operation: Any, at: float) -> bool:
-        """Whether the replica would answer this query when `elapsed_seconds` is `at`, if nobody reached it until then."""
+        """Return whether the replica would reply `ok` to a query when `elapsed_seconds` is `at`, if it were cut off
+        until then.
+        """
         if self.protocol is None:
             return False
         timers = {name: due for due, _, name in self.timers.values()}
@@ -347,9 +358,10 @@ class SimulatedReplica:
     # ---- messages and requests
 
     def receive_message(self, sender: str, sent_at: float, text: bytes) -> None:
-        """Take a message of a peer. `sent_at` is what `elapsed_seconds` of this replica was when the message was sent.
+        """Queue a message from a peer.
 
-        Only types of messages that invariants judge when they arrive have it.
+        `sent_at` is this replica's `elapsed_seconds` at the time of sending. It is only set for the message types whose
+        arrival an invariant checks.
         """
         if self.protocol is None or len(self._mailbox) >= MAILBOX_LIMIT:
             return
@@ -358,7 +370,7 @@ class SimulatedReplica:
             self._take_turn()
 
     def receive_request(self, client: str, sequence: int, token: int, on_outcome: OnOutcome, text: bytes) -> None:
-        """Take a request of a client. `token` identifies it."""
+        """Queue a request from a client. `token` identifies this delivery of the request."""
         if self.protocol is None:
             self.world.loop.call_later(MILLISECOND // 2, on_outcome, CONNECTION_CLOSED)
             return
@@ -379,7 +391,7 @@ class SimulatedReplica:
                 self._take_turn()
 
     def receive_change(self, token: int, operation: Operation, on_outcome: OnOutcome) -> None:
-        """Take a request that a replica joins or leaves. `token`, below 0, identifies it."""
+        """Queue a membership change request. `token` identifies the request, and is negative."""
         if self.protocol is None or len(self._mailbox) >= MAILBOX_LIMIT:
             on_outcome(CONNECTION_CLOSED)
             return
@@ -390,10 +402,10 @@ class SimulatedReplica:
             self._take_turn()
 
     def _try_read(self, query: Operation) -> None:
-        """Check that old messages aren't enough to answer a query: the others may have changed the state since."""
+        """Report a violation if old messages alone would let the replica serve this read, since its result could be stale."""
         assert self.protocol is not None
         if self.protocol.status().get("members") == [self.id]:
-            return  # the only member needs nobody's agreement
+            return  # a sole member does not need to consult other replicas
         world, seconds = self.world, self.world.settings.liveness_seconds
         timers = {name: due for due, _, name in self.timers.values()}
         messages = [(sender, decode(text)) for sender, text in self._last_messages]
@@ -439,14 +451,16 @@ class SimulatedReplica:
         return self._syncing
 
     def run_handler(self, handler: Callable[[], object]) -> None:
-        """Run code of the protocol as one turn, to force a step of a scenario. The replica must be up and not syncing."""
+        """Run `handler` as if it were a protocol handler, to force a step of a scenario. The replica must be up and not
+        syncing.
+        """
         assert self.state == "up" and not self._syncing
         self._turn_began = self.elapsed_seconds()
         handler()
         self._end_turn()
 
     def _take_turn(self) -> None:
-        """Handle the timers and messages that wait. An exception in a handler ends the replica."""
+        """Handle the expired timers and the queued messages. An exception in a handler crashes the replica."""
         protocol, mailbox = self.protocol, self._mailbox
         if protocol is None:
             return
@@ -476,7 +490,9 @@ class SimulatedReplica:
         self._end_turn()
 
     def _handle_timers(self, protocol: Protocol) -> None:
-        """Handle expired timers, the earliest first. A handler may set timers that expire at once, so the number is limited."""
+        """Handle expired timers, earliest first. The loop is bounded, because a handler may set a timer that is due
+        immediately.
+        """
         now = self.clock.now()
         for _ in range(TURN_LIMIT):
             if self._next_due > now:
@@ -531,7 +547,7 @@ class SimulatedReplica:
         self._release_output()
 
     def _judge_compaction(self) -> None:
-        """Check that a replica that starts with the new journal is in the state of this one."""
+        """Check that a replica that recovers from the compacted journal would have the same state as this replica."""
         assert self.protocol is not None
         judge, time_ns = self.world.judge, self.world.time_ns
         try:
@@ -547,7 +563,7 @@ class SimulatedReplica:
             judge.recovered(time_ns, self.id, status, partial(_clients_of, reader))
 
     def _release_output(self) -> None:
-        """The turn is durable: check its invariants, send its output, and take the next turn if anything waits."""
+        """After the handlers' records are durable, check the invariants, send the output, and schedule any waiting work."""
         assert self.protocol is not None
         if self._has_logged:
             self._has_logged = False
@@ -564,7 +580,7 @@ class SimulatedReplica:
             answers, self.answers = self.answers, []
             self._send_output(outgoing, answers)
         if self._mailbox or self._next_due <= self.clock.now():
-            # As an event of its own: a protocol whose timers always expire at once would never return from here.
+            # Schedule a separate event, so that a protocol whose timers are always due cannot recurse forever.
             self.world.loop.call_later(0, self._take_turn_if_free, self.incarnation)
 
     def _take_turn_if_free(self, incarnation: int) -> None:
@@ -607,19 +623,19 @@ class SimulatedReplica:
         self._has_logged = True
 
     def add_step(self, what: str, **more: Any) -> None:
-        """Add a step to the trace, if there is one."""
+        """Add a step to the trace, if the run is traced."""
         if self.trace is not None:
             self.trace.add(self.world.time_ns, what, self.id, **copy(more))
 
 
 def _clients_of(protocol: Protocol) -> Any:
-    """Return a copy of the protocol's client table; None if it has none of the usual kind."""
+    """Return a copy of `protocol.clients` if it is a `ClientTable`, and None otherwise."""
     clients = getattr(protocol, "clients", None)
     return copy(clients) if isinstance(clients, ClientTable) else None
 
 
 def encode_outcome(outcome: Outcome) -> bytes:
-    """Return an outcome as JSON text, as replicas answer it."""
+    """Encode an outcome as JSON, in the same format as a real replica's response."""
     if outcome.type == "ok":
         return encode({"type": "ok", "result": outcome.result})
     return encode({"type": outcome.type, "error": outcome.error, "leader": outcome.leader})

@@ -32,9 +32,11 @@ class RequestSender:
         on_outcome: OnOutcome,
         timeout_seconds: float | None = None,
     ) -> None:
-        """Send an operation once. `on_outcome` is called once, at the latest when the timeout expires: by default the clients'.
+        """Send an operation without retrying. `on_outcome` is called exactly once, at the latest when the timeout
+        expires.
 
-        As in `systems/shipped_client.py`, only a refused connection proves that the operation had no effect.
+        `timeout_seconds` defaults to the clients' timeout. As with a real cluster, a refused connection is the only
+        network error that proves that the operation had no effect.
         """
         world, target = self._world, self._hosts[replica]
         request = _PendingRequest(target, world.new_token(), client, number, on_outcome)
@@ -51,7 +53,9 @@ class RequestSender:
             world.loop.call_later(round(timeout_seconds * SECOND), request.finish, no_answer)
 
     def ask_for_change(self, replica: str, operation: Operation, seconds: float, on_outcome: OnOutcome) -> None:
-        """Ask a replica that another one joins or leaves, directly, as an administrator would. `on_outcome` is called once."""
+        """Send a membership change request directly to a replica, bypassing the network. `on_outcome` is called exactly
+        once.
+        """
         world = self._world
         request = _PendingChange(self._hosts[replica], -world.new_token(), on_outcome)
         world.loop.call_later(MILLISECOND // 2, request.arrive, operation)
@@ -59,7 +63,7 @@ class RequestSender:
 
 
 class _PendingChange:
-    """A change of members that a replica was asked for. Its first outcome counts."""
+    """A membership change request that is waiting for its outcome. Only the first outcome is reported."""
 
     __slots__ = ("_on_outcome", "_replica", "_token")
 
@@ -79,7 +83,7 @@ class _PendingChange:
 
 
 class _PendingRequest:
-    """An operation that was sent. Its first outcome counts."""
+    """A client request that is waiting for its outcome. Only the first outcome is reported."""
 
     __slots__ = ("_arrived", "_client", "_number", "_on_outcome", "_replica", "token")
 
@@ -92,7 +96,9 @@ class _PendingRequest:
         self._on_outcome: OnOutcome | None = on_outcome
 
     def arrive(self, client: str, number: int, text: bytes) -> None:
-        """Deliver the operation to the replica. A duplicate is dropped, as TCP does: otherwise a `fail` would prove nothing."""
+        """Deliver the operation to the replica. Duplicates are dropped, as in TCP, or else a `fail` reply would prove
+        nothing.
+        """
         if not self._arrived:
             self._arrived = True
             self._replica.receive_request(client, number, self.token, self.finish, text)

@@ -1,11 +1,11 @@
-"""Runs a spec on a simulated cluster, in virtual time.
+"""Runs a `RunSpec` on a simulated cluster, in virtual time.
 
     result = simulate(spec)
-    again = simulate(spec, trace=True)    # the same run, event by event, with every step of it
+    again = simulate(spec, trace=True)    # exactly the same run, with a trace of every step
 
-What happens follows from the spec alone: no file, thread, clock or random number from outside has a part in it. The phases
-are those of every run (`rashomon.harness.engine.phases`), with a test of liveness after the healing: a majority, drawn by the
-seed, has to go on answering while the other replicas are down.
+The spec alone determines the run. No file, thread, real clock or outside random number affects it. The run has the
+usual phases (`rashomon.harness.engine.phases`), and a liveness test after the faults are healed: a randomly chosen
+majority must keep serving requests while the other replicas are down.
 """
 
 from __future__ import annotations
@@ -47,11 +47,11 @@ from rashomon.node.protocol import SERVER, SPARE
 
 MAX_SETUP_SECONDS = 20.0  # of virtual time, until the cluster has a leader
 LIVENESS_GRACE_SECONDS = 1.0
-"""Operations prove progress if they were sent so long after the other replicas were killed."""
+"""In the liveness test, an operation proves progress only if it was sent at least this long after the minority was killed."""
 
 
 _IMPAIRED = {"isolated": "could reach nobody", "deaf": "heard nobody", "mute": "were heard by nobody"}
-"""What is said of replicas, by `SimulationSpec.minority`."""
+"""Maps each value of `SimulationSpec.minority` to the phrase that describes the impaired replicas in messages."""
 
 
 @dataclass(frozen=True)
@@ -59,34 +59,37 @@ class Stalled:
     """A liveness violation: no operation succeeded though a majority was up and connected."""
 
     sentence: str
-    """`no progress for 60 s with n1, n2, n3 connected`"""
+    """The description of the stall, such as `no progress for 60 s with n1, n2, n3 connected`."""
     time_ns: int
-    """When the wait began."""
+    """The time at which the run began to wait for progress."""
     replicas: tuple[str, ...]
 
 
 @dataclass
 class SimulationResult:
-    """Everything that a simulated run leaves. Times are nanoseconds of virtual time since the run began."""
+    """The results of a simulated run. Times are in nanoseconds of virtual time since the run began."""
 
     events: list[Event]
-    """The history."""
+    """The events of the run's history."""
     statuses: list[Sample]
-    """As in `statuses.jsonl`."""
+    """The sampled statuses of the replicas, as stored in `statuses.jsonl`."""
     invariant_violations: list[InvariantViolation]
     detector_wrong: str | None
-    """When the failure detector first took a live replica for dead; None if it never did, or the protocol has none."""
+    """A description of the first time that the failure detector suspected a live replica, or None if it never did."""
     stalled: Stalled | None
     trace: list[Step] | None
-    """Every step, if asked for."""
+    """Every step of the run, or None if tracing was not requested."""
     logs: dict[str, list[str]]
     """The lines that each replica has logged."""
     coverage: dict[str, Counter[str]]
-    """How often things happened: messages `sent`, `lost`, `late` and `duplicated` by type; of `replicas`: lives, deaths of
-    their own, messages and timers handled; `elections`: changes of the leader."""
+    """Counters of the run's activity.
+
+    `sent`, `lost`, `late` and `duplicated` count messages by type. `replicas` counts starts (`lives`), exits that were
+    not kills (`deaths`), and handled messages and timers (`handled`). `elections` counts leader changes.
+    """
     injections: list[PlannedInjection]
     virtual_seconds: float
-    """The whole duration, setup included."""
+    """The run's total duration in virtual time, including the setup."""
     loop_events: int
     seconds: dict[str, float | None]
     """The duration of `setup`, `work` and `recovery`, as in results.json."""
@@ -105,20 +108,20 @@ def simulate(
 ) -> SimulationResult:
     """Run the spec on a simulated cluster.
 
-    `trace` records every step. Without `statuses` a run is a little faster. The run ends early at the first violation of an
-    invariant with `stop_at_violation`, at the time `until_ns`, or when `interrupt` is set. None of these options changes
-    anything else about the run.
+    `trace` records every step. `statuses=False` skips recording the replicas' statuses, which is slightly faster. The
+    run ends early at the first invariant violation if `stop_at_violation` is set, at the time `until_ns`, or when
+    `interrupt` is set. None of these options changes anything else about the run.
 
-    Raises `BadInput` for what can't be simulated, and `RunFailed` if the cluster doesn't come up.
+    Raises `BadInput` if the spec cannot be simulated, and `RunFailed` if the cluster does not start.
     """
     with sequentially(), _rare_garbage_collection():
-        # Without a variable, so that the simulation is garbage as soon as it has returned.
+        # The simulation is not stored in a variable, so that it can be freed as soon as it returns.
         return _Simulation(spec, trace, stop_at_violation, progress, interrupt, statuses, sample_seconds).run(until_ns)
 
 
 @contextmanager
 def _rare_garbage_collection() -> Iterator[None]:
-    """Collect garbage rarely within the block: most objects of a simulation live until its end."""
+    """Make garbage collection rare within the block, because most objects of a simulation live until it ends."""
     before = gc.get_threshold()
     gc.set_threshold(100_000, 20, 100)
     try:
@@ -151,7 +154,9 @@ class _InMemoryHistory:
         return self.events
 
     def note_observation(self, f: str, text: str, replicas: Sequence[str] = (), **more: Any) -> None:
-        """Append what only a simulation can see; see `rashomon.harness.checkers.invariants`."""
+        """Append an event that only a simulation can observe, such as an invariant violation. See
+        `rashomon.harness.checkers.invariants`.
+        """
         self.append({**observation(f, text, replicas), **more})
 
 
@@ -227,11 +232,11 @@ class _Simulation:
         )
 
     def _log(self, lines: Iterable[tuple[int, str]]) -> list[str]:
-        """Return the lines with their times on the clock of the history: below 0 during the setup."""
+        """Prefix each log line with its time on the history's clock. Times during the setup are negative."""
         return [f"{(time - self.world.began_ns) / SECOND:.6f} {text}" for time, text in lines]
 
     def _set_up(self) -> None:
-        """Start all replicas, and wait until one leads if the protocol has leaders."""
+        """Start all replicas. If the protocol has a leader, wait until a replica becomes the leader."""
         for replica in self.cluster.hosts.values():
             replica.start()
         if not self.runtime.run_loop(MAX_SETUP_SECONDS, self._is_healthy, every_ms=20):
@@ -263,7 +268,7 @@ class _Simulation:
         )
 
     def _wait_for_laggards(self) -> None:
-        """Check that every replica catches up, now that everything is healed and no client asks for anything."""
+        """Check that every replica catches up, now that all faults are healed and the clients have stopped."""
         seconds = self.spec.simulation.liveness_seconds
         if not (seconds and self.world.judge.catches_up):
             return
@@ -283,7 +288,8 @@ class _Simulation:
         before = positions()
         if self.runtime.run_loop(seconds / 2, are_equal, every_ms=10):
             return
-        # A leader may still be working off the requests of clients that have given up: those that follow it are not stuck.
+        # A leader may still be processing requests of clients that timed out, so a replica that is advancing is not
+        # stuck.
         after = positions()
         furthest = max(position or 0 for position in after.values())
         if any(position == before.get(name) and position != furthest for name, position in after.items()):
@@ -294,7 +300,7 @@ class _Simulation:
             self.world.invariants.add_violation(CATCHES_UP, sentence, self.world.time_ns)
 
     def _test_last_requests(self) -> None:
-        """Measure whether a client that is alone gets answers, unless it is known already that clients get none."""
+        """Check that a lone client gets responses. Skipped if the run has already shown that the cluster is stalled."""
         settings, clients = self.spec.simulation, self.spec.clients
         has_recovered = self.phases.seconds["recovery"] is not None or self.spec.scenario is not None
         if not (settings.last_requests and settings.liveness_seconds and has_recovered) or self.stalled is not None:
@@ -308,10 +314,13 @@ class _Simulation:
             self.history.note_observation(STALLED, unanswered.sentence, replicas)
 
     def _test_liveness(self) -> None:
-        """Measure whether the replicas that the protocol needs answer in time while the others are dead or cut off."""
+        """Check that the smallest set of replicas that the protocol needs makes progress while the others are down or
+        cut off.
+        """
         limit_seconds = self.spec.simulation.liveness_seconds
         if limit_seconds and self.cluster.changes_members:
-            # The last change may be known to a single member, and the others can't go by it if that is killed.
+            # Wait until all members know the last membership change, since the only replica that knows it might be
+            # killed.
             self.runtime.run_loop(limit_seconds, self._agree_about_members, every_ms=10)
         replicas = self.cluster.members()
         if not limit_seconds:
@@ -335,7 +344,7 @@ class _Simulation:
         self._impair(others, minority)
         self.world.watch_for_late_successes()
         meanwhile = "" if minority == "killed" or not others else f" while {', '.join(others)} {_IMPAIRED[minority]}"
-        # Not at once: a replica may have helped with an operation just before it was killed.
+        # Allow a grace period, because a replica may have helped with an operation just before it was killed.
         grace_ns = round(LIVENESS_GRACE_SECONDS * SECOND)
         half_time = began + round(limit_seconds * SECOND / 2)
         if self.phases.wait_for_recovery(began + grace_ns, limit_seconds) is not None:
@@ -349,7 +358,9 @@ class _Simulation:
             self.history.append(observation(STALLED, sentence, left, self._doubt_about_stall(half_time)))
 
     def _doubt_about_stall(self, since_ns: int) -> str | None:
-        """Return why the protocol may not be to blame that no client has seen a success since then, or None."""
+        """Return a reason why the protocol may not be to blame for a stall since `since_ns`, or None if there is no
+        such reason.
+        """
         if self.world.late_success_ns is None or self.world.late_success_ns < since_ns:
             return None
         seconds = self.spec.clients.timeout_seconds
@@ -358,22 +369,25 @@ class _Simulation:
         )
 
     def _agree_about_members(self) -> bool:
-        """Whether all members name the same ones."""
+        """Return whether every member reports the same membership."""
         members = set(self.cluster.members())
         return all(members == set((self.cluster.status(member) or {}).get("members", ())) for member in members)
 
     def _draw_needed(self, replicas: Sequence[str]) -> Collection[str]:
-        """Choose replicas with which the protocol has to make progress: all of them, or a majority of each part."""
+        """Choose the replicas with which the protocol must make progress: all replicas, or a random majority of each
+        group.
+        """
         if self.world.needs_all:
             return replicas
         rng, members = rng_for(self.spec.seed, "liveness"), dict[str, list[str]]()
         for replica in replicas:
             part = self.spec.part_of[replica]
-            members.setdefault(SERVER if part == SPARE else part, []).append(replica)  # a spare one has joined
+            # A spare that has joined counts as a server.
+            members.setdefault(SERVER if part == SPARE else part, []).append(replica)
         return [replica for names in members.values() for replica in rng.sample(names, len(names) // 2 + 1)]
 
     def _impair(self, replicas: Collection[str], how: str) -> None:
-        """Kill replicas, or cut their links. Healing everything ends both."""
+        """Kill the replicas or cut their links, depending on `how`. The final healing undoes either."""
         if how == "killed":
             for replica in replicas:
                 self.cluster.kill(replica)
@@ -391,7 +405,9 @@ class _Simulation:
         )
 
     def _was_asked(self, replicas: Sequence[str], since_ns: int) -> bool:
-        """Return whether each replica was sent an operation since then. In a scenario there may be no operation to answer."""
+        """Return whether clients sent an operation to each of the replicas since `since_ns`. A scenario may have sent
+        none.
+        """
         if self.spec.scenario is None and self.spec.clients.use_all(len(self.cluster.known_members)):
             return True
         operations = (event for event in self.history.events if isinstance(event["process"], int))
@@ -415,7 +431,7 @@ _encode = json.JSONEncoder(separators=(",", ":")).encode
 
 
 def write_result(folder: Path, result: SimulationResult) -> None:
-    """Write history, statuses and logs, as a run on real replicas leaves them."""
+    """Write the history, statuses and logs to the run directory, in the same files as a run on a real cluster."""
     _write_lines(folder / "history.jsonl", result.events)
     _write_lines(folder / "statuses.jsonl", result.statuses)
     logs = folder / "logs"

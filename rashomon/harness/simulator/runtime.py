@@ -16,7 +16,7 @@ _TICK_MS = 100
 
 
 SendOperation = Callable[[str, str, int, Operation, Callable[[Outcome], None]], None]
-"""Sends an operation to a replica once, as `Send` says, and calls back with its outcome."""
+"""The type of a function that sends an operation to a replica, without retries, and passes the outcome to a callback."""
 
 
 class EventLoopStopped(Exception):
@@ -24,7 +24,9 @@ class EventLoopStopped(Exception):
 
 
 class SimulatedRuntime(TaskRuntime):
-    """Virtual time. Waiting raises `EventLoopStopped` once the event loop is stopped or the user interrupts the run."""
+    """Runs tasks on virtual time. Waiting raises `EventLoopStopped` once the loop is stopped or the user interrupts the
+    run.
+    """
 
     interrupted = False  # an interrupted simulation ends at once: there is nothing to heal
 
@@ -45,7 +47,9 @@ class SimulatedRuntime(TaskRuntime):
     def run_loop(
         self, seconds: float, until: Callable[[], bool] | None, every_ms: int, tick: Tick | None = None
     ) -> bool:
-        """As `wait`; the condition is checked every so many milliseconds."""
+        """Run the event loop for up to `seconds`, checking `until` every `every_ms` milliseconds. Returns whether it
+        became true.
+        """
         loop = self.loop
         next_tick, end = loop.now, loop.now + round(seconds * SECOND)
         while until is None or not until():
@@ -87,7 +91,7 @@ class _LoopTasks(Tasks):
 
 
 class _LoopTask:
-    """A task that events of the loop resume."""
+    """A generator task that the event loop resumes when its request or wait completes."""
 
     def __init__(self, name: str, task: Task[None], group: _LoopTasks) -> None:
         self.name = name
@@ -96,7 +100,7 @@ class _LoopTask:
         self._group = group
         self._runtime = group.runtime
         self._wait_number = 0
-        """Tells the present wait from earlier ones: the event of a wait that was ended early still comes."""
+        """Identifies the current wait. The timer event of a wait that ended early still fires, and must be ignored."""
         self._may_end_early = False
 
     def resume(self, result: Any) -> None:

@@ -1,25 +1,26 @@
-"""The trace of a simulated run: every message and every step of a replica, in order.
+"""The trace of a simulated run: every message and every step of each replica, in order.
 
-One step a line in `trace.jsonl`::
+`trace.jsonl` has one step per line::
 
     {"time": 12000000, "what": "send", "replica": "n1", "peer": "n2", "key": "n1->n2 accept 3",
      "message": {"type": "accept", ...}}
 
-`time` is nanoseconds on the clock of the history, below 0 while the cluster is set up. `what` is one of
+`time` is in nanoseconds on the history's clock, and is negative during the cluster's setup. `what` is the kind of step:
 
-    send, lost, deliver      a message from `replica` to `peer` (deliver: to `replica` from `peer`). For requests and answers
-                             one of the two is `client`. `key` names the message: see
-                             `rashomon.harness.simulator.network`.
-                             `fate`: `lost`, `late` or `duplicated`, where packet faults had an effect; `late_ns`: how late;
-                             `why`: the reason of a loss
-    request, reply           an operation of a client reaches the replica, and its answer; `client`, `sequence`
-    change                   the replica is asked that another one joins or leaves: `operation`
-    timer                    a timer of the replica expires: `name`
-    append, compact, sync    `record` is appended to the journal; the journal is replaced; it is durable
-    log                      a line in the replica's log: `text`
-    start, kill, die         `incarnation`; `die`: the replica exits on its own, `why`
-    pause, resume, clock, disk, wipe
-    broken                   an invariant of the protocol is violated: `invariant`, `text`
+- `send`, `lost`: a message from `replica` to `peer` is sent or lost. `deliver`: a message from `peer` arrives at
+  `replica`. For client requests and responses, one of the two is `client`. `key` is the message's name (see
+  `rashomon.harness.simulator.network`). If a packet fault affected the message, `fate` is `lost`, `late` or
+  `duplicated`, and `late_ns` is the delay. `why` is the reason for a loss.
+- `request`, `reply`: a client's operation reaches the replica, or the replica replies. The fields are `client` and
+  `sequence`.
+- `change`: the replica receives the membership change request `operation`.
+- `timer`: the replica's timer `name` expires.
+- `append`, `compact`, `sync`: `record` is appended to the journal, the journal is replaced, or the journal becomes
+  durable.
+- `log`: the replica logs the line `text`.
+- `start`, `kill`, `die`: the replica's `incarnation` starts, is killed, or exits by itself for the reason `why`.
+- `pause`, `resume`, `clock`, `disk`, `wipe`: a fault changes the replica's state.
+- `broken`: the protocol's `invariant` is violated, as `text` describes.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from typing import Any
 
 Step = dict[str, Any]
 
-MAX_STEPS = 500_000  # of a longer run, the last ones are kept
+MAX_STEPS = 500_000  # a longer run keeps only its last steps
 
 
 class Trace:

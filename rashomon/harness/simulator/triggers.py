@@ -1,8 +1,10 @@
-"""Triggered faults: injected when a replica sends, receives or persists something, instead of at a time.
+"""Triggered faults, which are injected when a replica sends, receives or persists something, instead of at a planned
+time.
 
-A bug may need its fault between two messages, say after a vote was sent and before the next one is requested. At random times
-that is rare. Which events trigger a fault (`rashomon.harness.spec.Trigger`) follows from the run and its seed alone. In the
-scenario of the run the same faults are injected at their times, like any others.
+A bug may need a fault between two specific messages, such as after one vote is sent and before the next is requested.
+Faults at random times rarely hit such a window. The run and its seed alone determine which events trigger a fault (see
+`rashomon.harness.spec.Trigger`). When the run is saved as a scenario, these faults are listed with their times, like
+any other faults.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ from rashomon.harness.spec import FaultChoice, FaultStream, Trigger
 
 
 class Triggers:
-    """All streams of a nemesis that have a trigger."""
+    """Decides which replica events inject faults, for all of the nemesis's fault streams that have a trigger."""
 
     def __init__(self, streams: Sequence[FaultStream], duration_seconds: float, seed: int) -> None:
         self._streams = [
@@ -31,13 +33,15 @@ class Triggers:
         return bool(self._streams)
 
     def has_any_for(self, event: str, kind: str) -> bool:
-        """Return whether an event of a replica may trigger an injection. Replicas have thousands of events that never do."""
+        """Return whether any trigger matches this kind of event. This is a fast filter, since most events match no
+        trigger.
+        """
         return (event, kind) in self._events or (event, "") in self._events
 
     def injections_for(
         self, event: str, kind: str, replica: str, peer: str, now_ns: int, number: int
     ) -> Iterator[PlannedInjection]:
-        """Yield the injections that this event of a replica triggers, numbered from `number` on."""
+        """Yield the fault injections that a replica's event triggers, numbered consecutively from `number`."""
         for stream in self._streams:
             if stream.matches(event, kind):
                 planned = stream.inject(replica, peer, now_ns, number)
@@ -57,13 +61,13 @@ class _TriggeredStream:
         self._rng = random.Random(subseed(seed, name, "moments"))
         self._injected = 0
         self._next_at_ns = 0
-        """Until then events trigger nothing: the last fault and its cooldown last."""
+        """The time at which the previous fault and its cooldown end. Until then, events trigger no fault."""
 
     def matches(self, event: str, kind: str) -> bool:
         return event == self._trigger.event and self._trigger.kind in ("", kind)
 
     def inject(self, replica: str, peer: str, now_ns: int, number: int) -> PlannedInjection | None:
-        """Return the injection, or None if this event triggers none."""
+        """Return the fault injection that this event triggers, or None if it triggers no fault."""
         trigger = self._trigger
         at_ns = now_ns + round(trigger.after_ms * MILLISECOND)
         if now_ns < self._next_at_ns or at_ns >= self._end_ns or self._rng.random() >= trigger.share:

@@ -1,6 +1,6 @@
-"""The environment of simulated replicas: virtual time, the network, the trace, and the monitor of their invariants.
+"""The environment that simulated replicas share: virtual time, the network, the trace and the invariant monitor.
 
-The world holds no replicas. They use it, and `rashomon.harness.simulator.cluster` creates them.
+The world does not hold the replicas. `rashomon.harness.simulator.cluster` creates them, and they use the world.
 """
 
 from __future__ import annotations
@@ -32,7 +32,9 @@ _TRIED_READS = (8, 64, 512)
 _LAST_CHANGES = 100
 
 OnReplicaEvent = Callable[[str, str, str, str], None]
-"""Called with the event (see `rashomon.harness.spec.Trigger`), the type of the message or record, the replica and its peer."""
+"""The type of a callback for trigger events. It takes the event (see `rashomon.harness.spec.Trigger`), the type of the
+message or record, the replica and its peer.
+"""
 
 
 class World:
@@ -53,9 +55,10 @@ class World:
         allows_partitions: bool = False,
         stop_at_violation: bool = False,
     ) -> None:
-        """`parts` maps the name of every replica to its part. `model` specifies what `machine` must answer.
+        """`parts` maps each replica's name to its purpose, such as `server`. `model` specifies the correct results of
+        `machine`.
 
-        With `allows_partitions`, some reads are also tried on an isolated copy of their replica: see `is_read_tried`.
+        With `allows_partitions`, some reads are also tested on an isolated copy of their replica: see `is_read_tried`.
         """
         self.seed = seed
         self.settings = settings
@@ -65,7 +68,9 @@ class World:
         self.trace = trace
         self.begun = False
         self.began_ns = 0
-        """When the run began, after the setup. Times in the history and the trace count from here."""
+        """The virtual time at which the setup ended and the run began. Times in the history and the trace are relative
+        to it.
+        """
         self.protocol = protocol
         self._options = options
         self.needs_all = self.protocol.needs_all(self._options)
@@ -79,22 +84,26 @@ class World:
         self.on_violation: Callable[[InvariantViolation], None] = lambda violation: None
         self.on_replica_event: OnReplicaEvent | None = None
         self.on_turn: Callable[[Protocol], None] | None = None
-        """Called when a protocol has run the handlers of a turn, before their records are synced."""
+        """An optional callback that runs after a protocol has handled a batch of events, before their records are synced."""
         self.on_crash: Callable[[Exception], None] = lambda error: None
         """Called with an exception that a handler raised, before the replica exits."""
         self.message_filter: Callable[[str, str, str, bytes], bool] | None = None
-        """Called with sender, receiver, type and text of a message that leaves a replica. Returns whether to send it."""
+        """An optional filter for outgoing messages. It takes the sender, receiver, type and encoded message, and
+        returns whether to send it.
+        """
         self.late_success_ns: int | None = None
-        """When an `ok` last came after its client had given up, for a request since `watch_for_late_successes`."""
+        """The time of the last `ok` that came after its client had timed out. Only requests sent since
+        `watch_for_late_successes` count.
+        """
         self._unwatched_requests = 0
         self._stop_at_violation = stop_at_violation
         self._reported_violations = 0
         self._requests = 0
         self._reads = 0
         self.last_changes: deque[Operation] = deque(maxlen=_LAST_CHANGES)
-        """The last operations of clients that may change the state."""
+        """The most recent client operations that may change the state."""
         self._tries_reads = (
-            # A majority that goes on while the others are cut off may change everything that these could answer.
+            # A majority can make progress while the other replicas are cut off, which can make their reads stale.
             not self.needs_all
             and ConsistencyLevel.parse(self.protocol.consistency) is ConsistencyLevel.LINEARIZABLE
             and len(parts) >= MIN_REPLICAS_TO_LOSE_ONE
@@ -107,7 +116,7 @@ class World:
 
     @classmethod
     def from_spec(cls, spec: RunSpec, *, trace: Trace | None = None, stop_at_violation: bool = False) -> World:
-        """Return the world of a run."""
+        """Create the world for a `RunSpec`."""
         protocol = with_bugs(spec.system.name, spec.system.bugs)
         return cls(
             protocol,
@@ -126,17 +135,17 @@ class World:
     def use_clocks(
         self, silence: Silence, clock: Callable[[str], float], answers_alone: Callable[[str, Any, float], bool]
     ) -> None:
-        """Let the invariants about time read the clocks of the replicas. The first argument of each function is a replica."""
+        """Give the time-related invariants access to the replicas' clocks. Each function takes a replica's name first."""
         self._silence = silence
         self.judge.use_clocks(clock, answers_alone)
 
     @property
     def time_ns(self) -> int:
-        """Nanoseconds since the run began; below 0 during the setup."""
+        """The nanoseconds of virtual time since the run began. It is negative during the setup."""
         return self.loop.now - self.began_ns
 
     def begin(self) -> None:
-        """The setup is over, and the run begins."""
+        """Mark the end of the setup and the start of the run, which becomes time 0 in the history and the trace."""
         self.begun = self.network.begun = True
         self.began_ns = self.network.began_ns = self.loop.now
         if self.trace is not None:
@@ -146,7 +155,10 @@ class World:
     # ---- for replicas
 
     def is_read_tried(self, operation: Operation) -> bool:
-        """Whether to try this operation on a copy of its replica: the 8th, 64th and 512th read, since a copy takes time."""
+        """Return whether to test this operation on an isolated copy of its replica.
+
+        Copying is slow, so only the 8th, 64th and 512th reads are tested.
+        """
         if not self._tries_reads:
             return False
         if not self._machine.is_query(operation):
@@ -165,27 +177,28 @@ class World:
         return self.protocol(io, machine, self._options)
 
     def natural_skew(self, replica: str) -> tuple[float, float]:
-        """Return offset and rate of the replica's clock without any fault."""
+        """Return the offset and rate that the replica's clock has when no fault affects it."""
         settings = self.settings
         offset = settings.clock_offset_seconds * random_share_for(self.seed, "clock offset", replica)
-        # Clocks are right or as wrong as they may be: two that drift apart, or one alone, show more than many that drift a bit.
+        # Each clock is either exact or at the drift limit, because extreme differences expose more bugs than small
+        # differences.
         direction = int(3.0 * random_share_for(self.seed, "clock drift", replica)) - 1
         return offset, 1.0 + settings.clock_drift * direction
 
     def observe(self, replica: str, observations: Iterable[Observation]) -> None:
-        """Check the observations that the replica reports after a turn, when the turn is durable."""
+        """Check the observations that a replica reports after its records have become durable."""
         self.invariants.observe(self.time_ns, replica, observations)
         if len(self.invariants.violations) != self._reported_violations:
             self._report_violations()
 
     def judge_turn(self, replica: str, acts: Iterable[Act], acted_at: float) -> None:
-        """Judge what the replica did in a turn, when the turn is durable."""
+        """Check a replica's recorded actions against the invariants, after its records have become durable."""
         self.judge.judge(self.time_ns, replica, acts, acted_at)
         if len(self.invariants.violations) != self._reported_violations:
             self._report_violations()
 
     def end_run(self) -> None:
-        """Judge what is known only at the end."""
+        """Check the invariants that can only be decided at the end of the run."""
         self.judge.end_run(self.time_ns)
         self._report_violations()
 
@@ -207,6 +220,6 @@ class World:
         self.late_success_ns, self._unwatched_requests = None, self._requests
 
     def new_token(self) -> int:
-        """Return the number of the next request, counted from 1."""
+        """Return a unique token for the next request. Tokens count up from 1."""
         self._requests += 1
         return self._requests

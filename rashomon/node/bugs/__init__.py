@@ -1,17 +1,19 @@
-"""Seeded bugs: classic mistakes, one class each, that can be switched on to see what a rule is for, and which checker notices.
+"""Seeded bugs: classic protocol bugs that can be enabled to see why a rule exists, and which checker detects the
+violation.
 
-A seeded bug overrides one or two small methods of a correct protocol, whose own file knows nothing of it. Several can be
-switched on together. Bugs of the host (`rashomon.node.bugs.host`) fit every protocol: they break what a host guarantees, for
-example by releasing answers before the journal is synced. In a campaign::
+A seeded bug is a class that overrides one or two small methods of a correct protocol. The protocol's own code knows
+nothing about it. Several bugs can be enabled together. The generic bugs in `rashomon.node.bugs.host` apply to every
+protocol. They break a guarantee of the runtime, for example by releasing replies before the journal is synced. In a
+campaign::
 
     systems:
       - multi-paxos: {bugs: [promise-not-persisted]}
 
-`with_bugs` makes the class that a replica then runs::
+`with_bugs` creates the class that the replica runs::
 
     with_bugs("multi-paxos", ["promise-not-persisted", "replies-before-sync"])
 
-Your own seeded bug is named as `package.module:Class`. It is a subclass of `Bug` and of the protocol that it changes.
+To add a seeded bug, subclass both `Bug` and the protocol that it changes, and name the class as `package.module:Class`.
 """
 
 from __future__ import annotations
@@ -25,34 +27,40 @@ from rashomon.node.registry import Registry, UnknownName, unknown_name
 
 
 class Bug(Protocol):
-    """A seeded bug: one mistake in a protocol. The class overrides the methods that do it wrong, and describes the mistake."""
+    """The base class of seeded bugs. A subclass overrides protocol methods with faulty versions, and describes the bug."""
 
     mistake: ClassVar[str]
-    """One sentence: what such a replica does wrong."""
+    """One sentence that says what a replica with this bug does wrong."""
     rule: ClassVar[str]
-    """One sentence: the rule that it breaks."""
+    """One sentence that states the protocol rule that this bug breaks."""
     shows_under: ClassVar[tuple[str, ...]] = ()
-    """Faults under which the bug has an effect, as a campaign names them. Empty: it has one under load alone."""
+    """The names of the faults that expose this bug. If it is empty, client operations alone expose the bug."""
     needs_options: ClassVar[dict[str, Any]] = {}
-    """Options of the protocol without which the wrong code doesn't run at all."""
+    """The protocol options that must be set for the faulty code to run at all."""
     shows_at: ClassVar[dict[str, tuple[str, ...]]] = {}
-    """A hint. By fault: the triggers with which it shows the bug soonest, as an exploration's options name them. For example
-    `{"kill": ("send voted",)}`, if a replica has to die right after it has sent such a message."""
+    """A hint for the self-test. Maps each fault to the triggers that expose the bug soonest, written as in the options
+    of `rashomon explore`. For example, `{"kill": ("send voted",)}` kills a replica just after it sends a `voted`
+    message.
+    """
     shows_with: ClassVar[dict[str, Any]] = {}
-    """A hint: options of the protocol with which the bug shows sooner, if the defaults make it rare."""
+    """A hint for the self-test: protocol options that expose the bug sooner, if it is rare with the defaults."""
     hint_reason: ClassVar[str | None] = None
-    """Why the self-test needs a hint to find the bug in 200 runs. With this alone, the hint is `shows_under`."""
+    """The reason why the self-test needs a hint to find this bug in 200 runs. If no other hint is set, it uses
+    `shows_under`.
+    """
     harmless: ClassVar[str | None] = None
-    """Why a correct protocol survives the bug, for the few where it does. Checkers must not report these."""
+    """For the few bugs that a correct protocol survives, the reason why. Checkers must not report a violation for such
+    a bug.
+    """
 
     @classmethod
     def has_hint(cls) -> bool:
-        """Whether the self-test steers its search for this bug."""
+        """Return whether the self-test uses a hint to guide its search for this bug."""
         return bool(cls.hint_reason or cls.shows_at or cls.shows_with)
 
     @classmethod
     def summary(cls) -> str:
-        """A description for people, one sentence a line."""
+        """Return a description of the bug for users, with one sentence per line."""
         lines = [cls.mistake, f"The rule: {cls.rule[0].lower()}{cls.rule[1:]}"]
         if cls.harmless:
             lines.append(f"Harmless: {cls.harmless}.")
@@ -82,7 +90,7 @@ HOST_BUGS = {
     "handled-twice": "rashomon.node.bugs.host:HandledTwice",
     "retried-under-new-name": "rashomon.node.bugs.host:RetriedUnderNewName",
 }
-"""By name: the bugs that fit every protocol."""
+"""The generic seeded bugs, which apply to every protocol. Maps each bug's name to the path of its class."""
 
 BUGS: dict[str, dict[str, str]] = {
     "multi-paxos": {
@@ -205,14 +213,14 @@ BUGS: dict[str, dict[str, str]] = {
         "no-idempotence": "rashomon.node.bugs.two_phase_commit:NoIdempotence",
     },
 }
-"""By protocol and name: the bugs of one protocol."""
+"""The protocol-specific seeded bugs. Maps a protocol's name and then a bug's name to the path of the bug's class."""
 
 
 EVERY_PROTOCOL = "every protocol"
 
 
 def all_bugs() -> Iterator[tuple[str, str, type[Bug]]]:
-    """Yield protocol (or `every protocol`), name and class of each seeded bug."""
+    """Yield (protocol name, bug name, class) for every seeded bug. Generic bugs have the protocol name `every protocol`."""
     for protocol, places in [*BUGS.items(), (EVERY_PROTOCOL, HOST_BUGS)]:
         registry = Registry(f"bug of {protocol}", places)
         for name in registry:
@@ -220,14 +228,14 @@ def all_bugs() -> Iterator[tuple[str, str, type[Bug]]]:
 
 
 def bugs_of(protocol: str) -> Registry:
-    """All seeded bugs that can be switched on in this protocol, by name; its own first."""
+    """Return a registry of the seeded bugs that apply to this protocol. Protocol-specific bugs come before generic bugs."""
     return Registry(f"bug of {protocol}", {**BUGS.get(protocol, {}), **HOST_BUGS})
 
 
 def with_bugs(protocol: str, bugs: Sequence[str]) -> type[Protocol]:
-    """Return the protocol's class with these seeded bugs switched on; without any, the correct class.
+    """Return a subclass of the protocol with these seeded bugs enabled, or the protocol's own class if `bugs` is empty.
 
-    Raises `UnknownName` if a name is unknown, or the bug is one of another protocol.
+    Raises `UnknownName` if a name is unknown, or if a bug belongs to another protocol.
     """
     correct: type[Protocol] = PROTOCOLS[protocol]
     if not bugs:

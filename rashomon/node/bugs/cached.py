@@ -1,6 +1,6 @@
-"""Mistakes in cached data: in validation, in locks, in callbacks, in the logs of caches, and in leases.
+"""Seeded bugs for the `cached` protocol, in validation, locking, callbacks, cache logs and leases.
 
-Each bug replaces one part of the protocol: its server, its cache, its kind of concurrency, its logs or its store.
+Each bug replaces one component of the protocol: the server, the cache, the concurrency control, the log or the store.
 """
 
 from __future__ import annotations

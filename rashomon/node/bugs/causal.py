@@ -1,4 +1,4 @@
-"""The classic mistakes in causal replication."""
+"""Seeded bugs for causal replication."""
 
 from __future__ import annotations
 

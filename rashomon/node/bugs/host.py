@@ -1,7 +1,7 @@
-"""Mistakes of the host: they break the guarantees that a host gives to every protocol, and so fit every protocol.
+"""Generic seeded bugs. They break the guarantees that the runtime gives to protocols, so they apply to every protocol.
 
-They are made between the protocol and its real host, so they are the same in a container, in a local process and in the
-simulator. A record that is held back here never reaches the host's journal before it is written, so a kill loses it.
+These bugs sit between the protocol and its runtime, so they behave the same in a container, a local process and the
+simulator. A record that a bug holds back has not reached the journal, so a kill loses it.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _RETRY = "bug: retry"
 
 
 class DelayedJournal(Io):
-    """Passes everything on to the real `Io`, but writes to the journal late, or never (`write_after_seconds` is None)."""
+    """An `Io` wrapper that delays journal writes by `write_after_seconds`, or drops them if that is None."""
 
     def __init__(self, real: Io, write_after_seconds: float | None) -> None:
         self.id = real.id
@@ -120,7 +120,7 @@ class RetriedUnderNewName(Bug):
     def __init__(self, io: Io, machine: Machine, options: ProtocolOptions) -> None:
         super().__init__(io, machine, options)
         self._retries: deque[tuple[float, Request]] = deque(maxlen=RETRIES_KEPT)
-        """The requests to be delivered again, and when."""
+        """The requests to deliver a second time, as (delivery time, request) pairs."""
 
     def on_request(self, request: Request) -> None:
         super().on_request(request)  # type: ignore[safe-super]

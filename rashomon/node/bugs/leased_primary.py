@@ -1,4 +1,4 @@
-"""The classic mistakes with leases."""
+"""Seeded bugs for the `leased-primary` protocol."""
 
 from __future__ import annotations
 

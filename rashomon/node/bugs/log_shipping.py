@@ -1,4 +1,4 @@
-"""The classic mistakes in log shipping, beside those of primary-backup, which fit it too."""
+"""Seeded bugs for log shipping. The seeded bugs of primary-backup also apply to this protocol."""
 
 from __future__ import annotations
 

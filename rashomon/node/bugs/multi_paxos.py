@@ -1,4 +1,4 @@
-"""The classic mistakes in Multi-Paxos: what each of its rules is for."""
+"""Seeded bugs for Multi-Paxos. Each bug shows why one of the protocol's rules is needed."""
 
 from __future__ import annotations
 

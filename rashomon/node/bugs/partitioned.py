@@ -1,4 +1,4 @@
-"""The classic mistakes in two-phase commit over replicated groups."""
+"""Seeded bugs for the `partitioned` protocol, which runs two-phase commit across replicated groups."""
 
 from __future__ import annotations
 

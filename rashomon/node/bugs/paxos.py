@@ -1,4 +1,4 @@
-"""The classic mistakes in single-decree Paxos."""
+"""Seeded bugs for single-decree Paxos."""
 
 from __future__ import annotations
 
@@ -100,4 +100,4 @@ class LocalReads(Bug, Paxos):
 
 
 def _nothing(record: Record) -> None:
-    """In place of writing to the journal."""
+    """Do nothing. A seeded bug calls this instead of appending the record to the journal."""

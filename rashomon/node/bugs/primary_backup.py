@@ -1,4 +1,4 @@
-"""The classic mistakes in primary-backup. They are looked for under crashes: a partition breaks the correct protocol too."""
+"""Seeded bugs for primary-backup. They are tested with crashes, because a partition also breaks the correct protocol."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The classic mistakes in quorum replication."""
+"""Seeded bugs for quorum replication."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The classic mistakes in Raft."""
+"""Seeded bugs for Raft."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The classic mistakes when replicas of Raft join and leave."""
+"""Seeded bugs for Raft's membership changes."""
 
 from __future__ import annotations
 

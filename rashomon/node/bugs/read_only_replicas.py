@@ -1,4 +1,4 @@
-"""The classic mistakes with read-only replicas."""
+"""Seeded bugs for the `read-only-replicas` protocol."""
 
 from __future__ import annotations
 

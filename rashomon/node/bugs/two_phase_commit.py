@@ -1,4 +1,4 @@
-"""The classic mistakes in two-phase commit."""
+"""Seeded bugs for two-phase commit."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Small protocols that each show one point of the lectures. Campaigns name them as `package.module:Class`."""
+"""Small teaching protocols that each illustrate one idea. Campaigns name them as `package.module:Class`."""

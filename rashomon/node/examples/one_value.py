@@ -1,19 +1,19 @@
-"""Two bad approaches to choosing one value. Neither ever chooses two; both may choose none, where Paxos would.
+"""Two flawed approaches to choosing a single value. Neither ever chooses two values, but both can get stuck where Paxos
+would not.
 
-The first value wins
-    Every replica accepts the first value that reaches it, and never another one. A value is chosen when a majority has
-    accepted it. If three proposers each reach one of three acceptors first, no value has a majority, and none ever will.
-    So an acceptor has to be able to change its mind: that is what the proposal numbers of Paxos are for.
+**The first value wins.** Every replica accepts the first value that it receives, and never accepts another. A value is
+chosen when a majority has accepted it. If three proposers each reach a different one of three acceptors first, no value
+can ever get a majority. So an acceptor must be able to change its mind, which is why Paxos has proposal numbers.
 
-One acceptor
-    The same with n1 as the only acceptor. Votes can't be split, but while n1 is down nothing is chosen, and nobody can
-    find out what was chosen.
+**One acceptor.** This is the same protocol with n1 as the only acceptor. Votes cannot be split, but while n1 is down,
+no value can be chosen or learned.
 
-Messages
-    propose  id, key, v    accept v unless you have a value; a read proposes null, which is never accepted
-    holds    id, key, v    the value that I have accepted, or null
+The messages are:
 
-`rashomon run one-value` plays the scenario that breaks each, and the same on Paxos.
+    propose  id, key, v    asks an acceptor to accept v if it has no value; a read proposes null, which is never accepted
+    holds    id, key, v    reports the value that the acceptor has accepted, or null
+
+`rashomon run one-value` runs the scenario that breaks each approach, and the same scenarios on Paxos.
 
 Source: the lectures on basic Paxos ("bad approaches").
 """
@@ -33,16 +33,20 @@ ANSWER_SECONDS = 10.0
 
 @dataclass
 class Proposal:
-    """A client's request that isn't answered yet."""
+    """A client request that is waiting for a majority of the acceptors to report the same value."""
 
     request: Request
     since: float
     value: Command | None
     held: dict[str, Command | None] = field(default_factory=dict)
-    """By acceptor: what it has answered."""
+    """Maps each acceptor that has replied to the value that it reported."""
 
 
 class FirstValueWins(Protocol):
+    """A flawed consensus protocol in which each replica accepts the first value that it receives. A split vote blocks
+    it forever.
+    """
+
     name = "first-value-wins"
     promises = "never two values for one key; but none at all if the votes are split"
     tolerates = "none for certain"
@@ -52,7 +56,7 @@ class FirstValueWins(Protocol):
     def __init__(self, io: Io, machine: Machine, options: ProtocolOptions) -> None:
         super().__init__(io, machine, options)
         self.accepted: dict[str, Command] = {}
-        """By key. Durable."""
+        """Maps each key to the value that this replica has accepted. It is stored in the journal."""
         self.proposals: dict[int, Proposal] = {}
         self.next_id = 0
 
@@ -62,11 +66,11 @@ class FirstValueWins(Protocol):
 
     def recover(self, records: Sequence[Record]) -> None:
         self.accepted = {record["key"]: record["v"] for record in records}
-        self.next_id = self.io.random.getrandbits(40)  # so that answers to an earlier incarnation fit no proposal
+        self.next_id = self.io.random.getrandbits(40)  # so that replies to an earlier incarnation match no proposal
         self.io.set_timer("retry", RETRY_SECONDS)
 
     def status(self) -> Status:
-        # Replicas don't learn what is chosen: they ask the acceptors each time.
+        # Replicas do not learn the chosen value. They ask the acceptors for every request.
         accepted, digest = len(self.accepted), self.machine.digest()
         return {
             "role": "replica",
@@ -115,7 +119,8 @@ class FirstValueWins(Protocol):
         if proposal is None:
             return
         proposal.held[acceptor] = value
-        proposal.value = proposal.value or value  # a read helps a value along: its proposer may be dead
+        # A read re-proposes any value that it sees, since the proposer may be dead.
+        proposal.value = proposal.value or value
         if 2 * list(proposal.held.values()).count(value) <= len(self.acceptors):
             return
         request = self.proposals.pop(id).request
@@ -132,6 +137,8 @@ class FirstValueWins(Protocol):
 
 
 class OneAcceptor(FirstValueWins):
+    """A flawed consensus protocol in which n1 is the only acceptor. It is unavailable while n1 is down."""
+
     name = "one-acceptor"
     promises = "never two values for one key; but no answer while n1 is down"
     tolerates = "all but n1"

@@ -1,20 +1,22 @@
-"""Total order multicast from consensus: single-decree Paxos, once for each message.
+"""Total order multicast built from consensus, with one instance of single-decree Paxos for each message.
 
-To multicast a request, a replica proposes it for the first slot whose decision it doesn't know. If another request is chosen
-there, it proposes its own for the next slot. Every replica delivers the decisions to its state machine in the order of the
-slots, so all deliver the same requests in the same order::
+To multicast a request, a replica proposes it for the first slot whose decision it does not know. If another request is
+chosen for that slot, the replica proposes its own request for the next slot. Every replica delivers the decisions to
+its state machine in slot order, so all replicas deliver the same requests in the same order::
 
     slot 1    n1 proposes a, n2 proposes b      a is chosen
     slot 2    n2 proposes b again               b is chosen      all deliver a, then b
 
-The other direction needs no code: multicast each proposal, and decide on the first that is delivered. That is the machine
-`write-once` on any protocol with a log, this one too. `rashomon run consensus` shows both.
+Building consensus from total order multicast needs no code: multicast each proposal, and decide on the first proposal
+that is delivered. The machine `write-once` does this on any protocol with a log, including this protocol.
+`rashomon run consensus` shows both directions.
 
-A request is never chosen twice, since its proposer knows all earlier slots. A replica that missed a decision learns it when it
-proposes for that slot. Each request costs both phases of Paxos, reads too: `multi-paxos` saves the first one by a leader.
+A request is never chosen twice, because its proposer knows all earlier slots. A replica that missed a decision learns
+it when it proposes for that slot. Every request, including a read, costs both phases of Paxos. `multi-paxos` avoids the
+first phase by electing a leader.
 
-Sources: the lectures on Paxos ("consensus vs. total order multicast"); Chandra and Toueg, "Unreliable failure detectors for
-reliable distributed systems", 1996.
+Sources: the lectures on Paxos ("consensus vs. total order multicast"); Chandra and Toueg, "Unreliable failure detectors
+for reliable distributed systems", 1996.
 """
 
 from __future__ import annotations
@@ -31,6 +33,8 @@ SAME_ORDER = "all replicas deliver the same requests in the same order"
 
 
 class TotalOrder(Paxos):
+    """Total order multicast that runs one instance of single-decree Paxos for each request."""
+
     name = "total-order"
     promises = "linearizable under the faults that Paxos survives; available while a majority is up and connected"
     machines = None  # type: ignore[assignment]
@@ -62,14 +66,17 @@ class TotalOrder(Paxos):
         return False
 
     def _own_value(self, agreement: Agreement) -> Command | None:
-        """The newest request: under too much load the clients of the oldest ones have given up."""
+        """Propose the newest waiting request, because under overload the clients of older requests have already timed out."""
         if not agreement.waiting:
             return None
         request = agreement.waiting[-1].request
         return [request.client, request.sequence, request.operation]
 
     def _apply(self, key: str, value: Command) -> None:
-        """Deliver what can be, and answer its clients. Other requests that waited are proposed for the next slot."""
+        """Record a slot's decision, deliver all requests that are now in order, and reply to their clients.
+
+        Requests that were waiting for this slot and were not chosen are proposed for the next slot.
+        """
         self.decided[key] = [value, None]
         ended = self.agreements.pop(key, Agreement())
         self._deliver()

@@ -1,4 +1,4 @@
-"""The state machines, one file each."""
+"""The built-in state machines, one in each module."""
 
 from __future__ import annotations
 
@@ -20,4 +20,4 @@ MACHINES = Registry(
     },
     groups=("rashomon.machines",),
 )
-"""By name. Your own machine is named as `package.module:Class`."""
+"""The registry of state machines. A machine that is not registered can be named as `package.module:Class`."""

@@ -1,7 +1,9 @@
-"""The machine `auction`: people register, open auctions, bid and close. Each key is an auction house with its own people.
+"""The machine `auction`, in which people register, open auctions, bid and close auctions. Each key is a separate
+auction house.
 
-What an operation does depends on the operations before it: nobody can open an auction before being registered. So replicas
-that execute the same operations in different orders refuse different ones, and their states differ for ever::
+An operation's result depends on earlier operations. For example, a person must register before opening an auction.
+Replicas that execute the same operations in different orders therefore reject different operations, and their states
+diverge permanently::
 
     {"f": "register", "key": "h", "value": "ann"}              -> true
     {"f": "open", "key": "h", "value": ["ann", "vase"]}        -> true
@@ -13,7 +15,7 @@ that execute the same operations in different orders refuse different ones, and 
     {"f": "close", "key": "h", "value": ["ann", "vase"]}       -> ["bob", 10]
     {"f": "look", "key": "h", "value": "vase"}                 -> ["closed", "bob", 10]
 
-A refusal is an ordinary result and changes nothing. An auction without a bid closes with `[null, 0]`.
+A rejection is an ordinary result and changes nothing. An auction without bids closes with `[null, 0]`.
 """
 
 from __future__ import annotations
@@ -24,11 +26,11 @@ from rashomon.node.machine import Executed
 from rashomon.node.machines.keyed import Keyed, is_int64
 
 _PARTS = {"open": 2, "bid": 3, "close": 2}
-"""How many parts the value of a function has: the person, the auction, and for a bid the amount."""
+"""The length of each function's argument list, which holds the person, the auction and, for a bid, the amount."""
 
 
 class Lot(NamedTuple):
-    """One auction."""
+    """The state of one auction: its seller, whether it is open, and the highest bid."""
 
     seller: str
     is_open: bool
@@ -37,6 +39,8 @@ class Lot(NamedTuple):
 
 
 class Auction(Keyed):
+    """An auction house for each key. People register, open auctions, bid, and close their own auctions."""
+
     name = "auction"
     functions = {
         "register": "value is a person; the result is true, or false if the person was registered already",

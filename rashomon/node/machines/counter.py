@@ -1,7 +1,7 @@
-"""The machine `counter`. Each key is a whole number, 0 at first.
+"""The machine `counter`. Each key is an integer that starts at 0.
 
-`add` adds its value, which may be negative, and returns the new sum; `read` returns the sum. So an addition that was
-executed twice, or not at all, shows at once::
+`add` adds its value, which may be negative, and returns the new sum. `read` returns the sum. An addition that is lost
+or executed twice is therefore visible immediately::
 
     {"f": "add", "key": "c", "value": 1}      -> 1
     {"f": "add", "key": "c", "value": 3}      -> 4
@@ -17,6 +17,8 @@ from rashomon.node.machines.keyed import Keyed, is_int64
 
 
 class Counter(Keyed):
+    """An integer counter for each key, which starts at 0."""
+
     name = "counter"
     functions = {
         "add": "value, a whole number of at most 64 bits, is added; the result is the new sum",

@@ -1,8 +1,9 @@
-"""The base of most state machines: each key has an object of its own, and an operation works on the object of its key.
+"""The base class of most state machines. Each key has a separate object, and an operation affects only its key's
+object.
 
-A subclass defines the state of a new object (`initial`), the result and the effect of an operation (`compute`), and the state
-after an effect (`next_state`). States are JSON values that are replaced, never changed in place, so that snapshots can share
-them.
+A subclass defines the state of a new object (`initial`), the result and the effect of an operation (`compute`), and the
+state after an effect (`next_state`). States are JSON values. They are replaced instead of modified in place, so that
+snapshots can share them.
 """
 
 from __future__ import annotations
@@ -17,23 +18,25 @@ class Keyed(Machine):
     """A machine with a separate object for each key."""
 
     initial: ClassVar[Any] = None
-    """The state of an object that has never been changed."""
+    """The initial state of each key's object."""
     takes_no_value: ClassVar[frozenset[str]] = frozenset()
-    """Functions whose value has to be null."""
+    """The functions that take no argument, so their operation's `value` must be null."""
 
     def __init__(self) -> None:
         self._objects: dict[str, Any] = {}
 
     @abstractmethod
     def compute(self, state: Any, f: str, value: Any) -> Executed:
-        """Return the result of a function on an object in this state, and its effect: None if the state stays as it is."""
+        """Return the result and the effect of the function `f` on an object in `state`. The effect is None if nothing
+        changes.
+        """
 
     @abstractmethod
     def next_state(self, state: Any, effect: Any) -> Any:
         """Return the state after an effect that `compute` returned. Must not change `state` itself."""
 
     def problem_of_value(self, f: str, value: Any) -> str | None:
-        """Say in one sentence why the function doesn't take this value; None if it does."""
+        """Return a sentence that says why `value` is not a valid argument of the function `f`, or None if it is valid."""
         return None
 
     def problem(self, operation: Operation) -> str | None:
@@ -65,5 +68,5 @@ class Keyed(Machine):
 
 
 def is_int64(value: Any) -> bool:
-    """Whether a JSON value is a whole number of at most 64 bits; `true` is not."""
+    """Return whether a JSON value is a signed 64-bit integer. Booleans do not count as integers."""
     return isinstance(value, int) and not isinstance(value, bool) and -(2**63) <= value < 2**63

@@ -1,7 +1,7 @@
 """The machine `kv`: a register for each key, with read, write and compare-and-set.
 
-A key that was never written holds null, and writing null is like never having written. Values are compared as JSON values:
-objects and arrays by their contents, numbers by their value (1 and 1.0 are equal), and true is not 1::
+A key that was never written holds null, and writing null deletes the key. Values are compared as JSON values. Objects
+and arrays are compared by content, 1 equals 1.0, and true does not equal 1::
 
     {"f": "write", "key": "x", "value": 1}          -> null
     {"f": "cas", "key": "x", "value": [1, 2]}       -> true, and x holds 2
@@ -17,6 +17,8 @@ from rashomon.node.machine import Executed, Machine, Operation
 
 
 class KeyValue(Machine):
+    """A key-value store with read, write and compare-and-set. A key that was never written holds null."""
+
     name = "kv"
     functions = {
         "read": "value null; the result is what the key holds, null if it was never written",
@@ -70,7 +72,7 @@ class KeyValue(Machine):
 
 
 def json_equal(one: Any, other: Any) -> bool:
-    """Whether two JSON values are equal: like Python's `==`, but true and false are no numbers."""
+    """Return whether two JSON values are equal. Unlike with Python's `==`, true and false do not equal 1 and 0."""
     if isinstance(one, bool) or isinstance(other, bool):
         return one is other
     if isinstance(one, list) and isinstance(other, list):

@@ -21,6 +21,8 @@ from rashomon.node.machines.keyed import Keyed
 
 
 class Mailbox(Keyed):
+    """A mailbox for each key. Sent messages must be durable, but the marks that say a message was read may be lost."""
+
     name = "mailbox"
     functions = {
         "send": "value names a message, which is added to the mailbox; the result is null",

@@ -1,6 +1,4 @@
-"""The machine `queue`: first in, first out. Each key is a queue, empty at first.
-
-::
+"""The machine `queue`. Each key is a first-in, first-out queue that starts empty::
 
     {"f": "enqueue", "key": "q", "value": 1}     -> null
     {"f": "enqueue", "key": "q", "value": 2}     -> null
@@ -8,8 +6,8 @@
     {"f": "dequeue", "key": "q", "value": null}  -> 2
     {"f": "dequeue", "key": "q", "value": null}  -> null, it is empty
 
-Null can't be enqueued, since it is the answer of an empty queue. A `dequeue` changes the state: if its answer is lost, it may
-have removed a value that no client will ever see.
+Null cannot be enqueued, because it is the result for an empty queue. A `dequeue` changes the state, so if its reply is
+lost, it may have removed a value that no client will ever see.
 """
 
 from __future__ import annotations
@@ -21,6 +19,8 @@ from rashomon.node.machines.keyed import Keyed
 
 
 class Queue(Keyed):
+    """A first-in, first-out queue for each key, which starts empty."""
+
     name = "queue"
     functions = {
         "enqueue": "value, never null, goes to the end; the result is null",

@@ -22,6 +22,8 @@ from rashomon.node.machines.kv import json_equal
 
 
 class Set(Keyed):
+    """A set of JSON values for each key, which starts empty."""
+
     name = "set"
     functions = {
         "add": "value is added to the set; the result is whether it was new",

@@ -1,16 +1,16 @@
-"""The machine `transactions`: several reads and writes of any keys, all at once or not at all.
+"""The machine `transactions`, which executes several reads and writes of any keys atomically.
 
-There is one function, `transaction`. Its value is a list of steps, which are executed in order, and its result the same list
-with what was read::
+Its only function is `transaction`. The argument is a list of steps, which are executed in order. The result is the same
+list, with the values of the reads filled in::
 
     [["r", "x", null], ["append", "x", 1], ["r", "x", null]]    -> [["r", "x", null], ["append", "x", 1], ["r", "x", [1]]]
     [["w", "y", 5], ["append", "x", 2]]                         -> [["w", "y", 5], ["append", "x", 2]]
     [["r", "x", null], ["r", "y", null]]                        -> [["r", "x", [1, 2]], ["r", "y", 5]]
 
-A key that was never written holds null, and writing null is like never having written. `append` adds a value to the list that
-the key holds; a single value there becomes the first one of the list.
+A key that was never written holds null, and writing null deletes the key. `append` adds a value to the key's list. If
+the key holds a value that is not a list, that value becomes the first element of a new list.
 
-A transaction that only reads is a query, so that protocols may answer it without writing anything.
+A read-only transaction is a query, so protocols may serve it without writing anything.
 """
 
 from __future__ import annotations
@@ -23,10 +23,12 @@ READ: Final = "r"
 WRITE: Final = "w"
 APPEND: Final = "append"
 STEPS: Final = (READ, WRITE, APPEND)
-"""What a step can do."""
+"""The functions that a step of a transaction can use."""
 
 
 class Transactions(Machine):
+    """A key-value store that executes transactions of reads, writes and list appends atomically."""
+
     name = "transactions"
     functions = {
         "transaction": 'value is a list of steps: ["r", key, null] reads, ["w", key, value] writes, and ["append", key, value] '
@@ -52,7 +54,7 @@ class Transactions(Machine):
 
     def execute(self, operation: Operation) -> Executed:
         written: dict[str, Any] = {}
-        """What this transaction has written so far: nobody else sees it yet."""
+        """The values that this transaction has written so far. Other transactions cannot see them yet."""
         results, effect = [], []
         for f, key, value in operation["value"]:
             held = written[key] if key in written else self._values.get(key)
@@ -81,7 +83,7 @@ class Transactions(Machine):
 
 
 def _after(held: Any, f: str, value: Any) -> Any:
-    """Return what a key holds after a step that writes. `held` itself stays as it is."""
+    """Return a key's new value after a write or append step, without modifying `current`."""
     if f == WRITE:
         return value
     if held is None:

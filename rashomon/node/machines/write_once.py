@@ -1,6 +1,5 @@
-"""The machine `write-once`: each key is a register that keeps its first value for ever. It holds null at first.
-
-::
+"""The machine `write-once`. Each key is a register that starts as null, and keeps the first value written to it
+forever::
 
     {"f": "read", "key": "x", "value": null}    -> null
     {"f": "write", "key": "x", "value": 5}      -> true
@@ -19,6 +18,8 @@ from rashomon.node.machines.keyed import Keyed
 
 
 class WriteOnce(Keyed):
+    """A write-once register for each key. The first write wins, and later writes have no effect."""
+
     name = "write-once"
     functions = {
         "read": "value null; the result is the value that was written, or null if there is none",
