@@ -41,28 +41,28 @@ from rashomon.node.codec import copy
 from rashomon.node.protocol import Outcome
 
 
-class _Asking:
+class _MembershipChangeClient:
     """Sends and retries the requests for one membership change on virtual time, until it is confirmed or times out."""
 
     def __init__(
         self,
         cluster: SimulatedCluster,
         change: MemberChange,
-        questions: Generator[SendChangeRequest, Outcome, None],
+        attempts: Generator[SendChangeRequest, Outcome, None],
         timeout_seconds: float,
     ) -> None:
         self._loop = cluster.world.loop
         self._requests = cluster.requests
         self._change = change
-        self._questions = questions
+        self._questions = attempts
         self._loop.call_later(round(timeout_seconds * SECOND), self._end)
-        self._ask(next(questions))
+        self._ask(next(attempts))
 
-    def _ask(self, question: SendChangeRequest) -> None:
-        delay = round(question.delay_seconds * SECOND)
+    def _ask(self, attempt: SendChangeRequest) -> None:
+        delay = round(attempt.delay_seconds * SECOND)
         operation = change_operation(self._change.f, self._change.replica)
         self._loop.call_later(
-            delay, self._requests.ask_for_change, question.replica, operation, ASK_SECONDS, self._answer
+            delay, self._requests.ask_for_change, attempt.replica, operation, ASK_SECONDS, self._answer
         )
 
     def _answer(self, outcome: Outcome) -> None:
@@ -171,7 +171,7 @@ class SimulatedCluster:
         change = MemberChange(f, replica)
         members = self.members()
         others = [other for other in self.replicas if other not in members]
-        _Asking(self, change, ask_until_confirmed(change, [*members, *others]), timeout_seconds)
+        _MembershipChangeClient(self, change, ask_until_confirmed(change, [*members, *others]), timeout_seconds)
         return change
 
     @property

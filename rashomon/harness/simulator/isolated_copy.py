@@ -18,7 +18,7 @@ from rashomon.node.codec import encode
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Message, Outcome, Protocol, Request
 
-_NOBODY = "nobody"  # the client name in queries that are sent only to a copy
+_PROBE_CLIENT = "nobody"  # the client name in queries that are sent only to a copy
 
 MAX_TIMERS = 500  # the most timers, including heartbeats, that a copy may fire before the query
 
@@ -45,7 +45,7 @@ class IsolatedIo:
         self.timers.pop(name, None)
 
     def reply(self, request: Request, outcome: Outcome) -> None:
-        if request.client == _NOBODY:
+        if request.client == _PROBE_CLIENT:
             self.outcomes.append(outcome)
 
     def send(self, *_: Any) -> None: ...
@@ -59,17 +59,17 @@ def answers_alone(protocol: Protocol, clock: Any, timers: Mapping[str, float], o
 
     `timers` maps each timer to its expiry time. Returns False if the protocol cannot be copied.
     """
-    alone = IsolatedIo(protocol.io, clock.now(), timers)
+    isolated_io = IsolatedIo(protocol.io, clock.now(), timers)
     try:
-        copy = _copy(protocol, {id(protocol.io): alone, id(clock): alone})
+        copy = _copy(protocol, {id(protocol.io): isolated_io, id(clock): isolated_io})
         for _ in range(MAX_TIMERS):
-            name = min(alone.timers, key=alone.timers.__getitem__, default=None)
-            if name is None or alone.timers[name] > at:
-                alone.time = max(alone.time, at)
-                alone.outcomes.clear()
-                copy.on_request(Request(_NOBODY, 0, operation, -1))
-                return any(outcome.type == "ok" for outcome in alone.outcomes)
-            alone.time = max(alone.time, alone.timers.pop(name))
+            name = min(isolated_io.timers, key=isolated_io.timers.__getitem__, default=None)
+            if name is None or isolated_io.timers[name] > at:
+                isolated_io.time = max(isolated_io.time, at)
+                isolated_io.outcomes.clear()
+                copy.on_request(Request(_PROBE_CLIENT, 0, operation, -1))
+                return any(outcome.type == "ok" for outcome in isolated_io.outcomes)
+            isolated_io.time = max(isolated_io.time, isolated_io.timers.pop(name))
             copy.on_timer(name)
     except Exception:  # the protocol has a bug, or holds an object that cannot be copied
         return False
@@ -93,25 +93,25 @@ def answer_from_old_messages(
     result, since a result that cannot change is never stale.
     """
     later = clock.now() + seconds
-    alone = IsolatedIo(protocol.io, later, timers)
+    isolated_io = IsolatedIo(protocol.io, later, timers)
     try:
-        copy = _copy(protocol, {id(protocol.io): alone, id(clock): alone})
+        copy = _copy(protocol, {id(protocol.io): isolated_io, id(clock): isolated_io})
         for name in sorted((name for name, due in timers.items() if due <= later), key=timers.__getitem__):
-            if alone.timers.pop(name, None) is not None:
+            if isolated_io.timers.pop(name, None) is not None:
                 copy.on_timer(name)
-        alone.outcomes.clear()
-        copy.on_request(Request(_NOBODY, 0, query, -1))
+        isolated_io.outcomes.clear()
+        copy.on_request(Request(_PROBE_CLIENT, 0, query, -1))
         for sender, message in messages:
-            if alone.outcomes:
+            if isolated_io.outcomes:
                 break
             copy.on_message(sender, message)
-        answer = next((outcome for outcome in alone.outcomes if outcome.type == "ok"), None)
-        if answer is None or encode(copy.machine.execute(query).result) != encode(answer.result):
+        reply = next((outcome for outcome in isolated_io.outcomes if outcome.type == "ok"), None)
+        if reply is None or encode(copy.machine.execute(query).result) != encode(reply.result):
             return None
         for change in changes:
             copy.machine.apply(change)
-            if encode(copy.machine.execute(query).result) != encode(answer.result):
-                return answer
+            if encode(copy.machine.execute(query).result) != encode(reply.result):
+                return reply
     except Exception:  # the protocol has a bug, or holds an object that cannot be copied
         return None
     return None

@@ -33,7 +33,7 @@ from rashomon.node.protocol import Outcome
 _LOST_SHARE = 0.5
 _LOSSY_SECONDS = (0.05, 1.0)
 _ATTEMPTS = 2
-_MOST_PLANNED = 200  # how many of the workload's operations to search for writes
+_MAX_PLANNED_OPERATIONS = 200  # how many of the workload's operations to search for writes
 
 
 class Unanswered(NamedTuple):
@@ -55,14 +55,14 @@ def send_last_requests(
     changes = _changes(cluster.world, workload, process)
     for number, (replica, change) in enumerate(zip(rng.sample(replicas, len(replicas)), changes, strict=False)):
         request = _LastRequest(cluster, runtime, replica, f"p{process}", number, change)
-        if (unanswered := request.wait_for_answer(rng)) is not None:
-            return unanswered
+        if (timed_out := request.wait_for_answer(rng)) is not None:
+            return timed_out
     return None
 
 
 def _changes(world: World, workload: Workload, process: int) -> Iterator[Operation]:
     """Generate the workload's operations for this client, leaving out the queries."""
-    planned = (workload.bind(workload.plan(process, number), {}) for number in range(_MOST_PLANNED))
+    planned = (workload.bind(workload.plan(process, number), {}) for number in range(_MAX_PLANNED_OPERATIONS))
     return (operation for operation in planned if not world.is_query(operation))
 
 
@@ -112,12 +112,14 @@ class _LastRequest:
 
     def _ask(self) -> None:
         self._attempts += 1
-        until = self._world.loop.now + round(self._timeout_seconds * SECOND)
+        deadline = self._world.loop.now + round(self._timeout_seconds * SECOND)
 
-        def take(outcome: Outcome) -> None:
-            if self._world.loop.now < until:
+        def on_outcome(outcome: Outcome) -> None:
+            if self._world.loop.now < deadline:
                 self._is_answered = True
             elif self._attempts < _ATTEMPTS:
                 self._ask()
 
-        self._requests.send(self._replica, self._client, self._number, self._operation, take, self._timeout_seconds)
+        self._requests.send(
+            self._replica, self._client, self._number, self._operation, on_outcome, self._timeout_seconds
+        )

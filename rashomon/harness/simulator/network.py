@@ -83,7 +83,7 @@ _MAX_OLD_COPIES = 8  # the number of old messages that are kept for each type an
 _OLD_COPIES_AT_ONCE = (0, 1, 1, 2, 5)
 _OLD_COPY_DELAYS_MS = (0.001, 30.0)  # after the event
 _RARE_AFTER_NS = SECOND // 2  # a message type is rare if the link has not carried it for this long
-_SAME_QUESTION_NS = SECOND // 2  # an ID that is sent again within this time belongs to the same request
+_SAME_REQUEST_NS = SECOND // 2  # an ID that is sent again within this time belongs to the same request
 _CUTTING = (Mode.RESET, Mode.DROP, Mode.REFUSE)
 
 Deliver = Callable[..., object]
@@ -94,8 +94,8 @@ class _MessageType:
 
     __slots__ = ("draw", "extra_ns", "latest", "sent", "sent_at")
 
-    def __init__(self, draw: Callable[[], float], extra_ns: int) -> None:
-        self.draw = draw
+    def __init__(self, next_random: Callable[[], float], extra_ns: int) -> None:
+        self.draw = next_random
         """Returns the next random number of this message type, in the range [0, 1)."""
         self.sent = 0
         """The number of messages of this type that were sent."""
@@ -122,7 +122,7 @@ class _OldCopy(NamedTuple):
 
 
 @dataclass(slots=True)
-class _Question:
+class _Exchange:
     """A message with an ID, and its presumed response: a later message in the opposite direction with the same ID."""
 
     sent_at: int
@@ -201,7 +201,7 @@ class VirtualNetwork:
         """
         self._old_copies_rng = rng_for(seed, "old copies")
         self._has_old_answers = settings.old_answers
-        self._questions: dict[tuple[str, str, str, int | str], dict[str, _Question]] = {}
+        self._questions: dict[tuple[str, str, str, int | str], dict[str, _Exchange]] = {}
         """The exchanges seen so far, keyed by (sender, receiver, field, value) and then by message type, with the most
         recent last.
         """
@@ -291,8 +291,8 @@ class VirtualNetwork:
     def probe_delivery(self, link: Link, messages: int) -> DeliveryStats:
         """See `rashomon.faults.cluster.Cluster.probe_delivery`."""
         direction = self.requests[link]
-        draw = (direction.message_types.get(_TEST_MESSAGE) or self._add_type(direction, _TEST_MESSAGE)).draw
-        deliveries = Counter(self._delivery(direction, draw(), draw()) for _ in range(messages))
+        next_random = (direction.message_types.get(_TEST_MESSAGE) or self._add_type(direction, _TEST_MESSAGE)).draw
+        deliveries = Counter(self._delivery(direction, next_random(), next_random()) for _ in range(messages))
         return DeliveryStats(messages, deliveries["lost"], deliveries["duplicated"], deliveries["late"])
 
     def ping(self, link: Link, timeout_seconds: float, target: Literal["up", "down", "paused"]) -> Ping:
@@ -300,24 +300,24 @@ class VirtualNetwork:
 
         Packet faults do not affect a ping, because TCP retransmits lost packets.
         """
-        taken = 0
+        elapsed_ns = 0
         for direction in (self.requests[link], self.responses[link]):
             pings = direction.message_types.get(_PING) or self._add_type(direction, _PING)
             pings.sent += 1
-            taken += direction.delay_ns + int(self._jitter_ns * pings.draw())
+            elapsed_ns += direction.delay_ns + int(self._jitter_ns * pings.draw())
             mode = direction.condition.mode
             if mode is Mode.REFUSE:
-                return Ping(link, "refused", taken / SECOND)
+                return Ping(link, "refused", elapsed_ns / SECOND)
             if mode is Mode.RESET:
-                return Ping(link, "closed", taken / SECOND, "Connection reset by peer")
+                return Ping(link, "closed", elapsed_ns / SECOND, "Connection reset by peer")
             if mode is Mode.DROP:
                 return Ping(link, "timeout", timeout_seconds)
             if target == "down":
-                return Ping(link, "closed", taken / SECOND, f"{link.target} is down")
-            taken += _condition_delay(direction.condition, _PING_BYTES[direction.stream])
-        if target == "paused" or taken / SECOND > timeout_seconds:
+                return Ping(link, "closed", elapsed_ns / SECOND, f"{link.target} is down")
+            elapsed_ns += _condition_delay(direction.condition, _PING_BYTES[direction.stream])
+        if target == "paused" or elapsed_ns / SECOND > timeout_seconds:
             return Ping(link, "timeout", timeout_seconds)
-        return Ping(link, "ok", taken / SECOND)
+        return Ping(link, "ok", elapsed_ns / SECOND)
 
     # ---- sending messages
 
@@ -328,21 +328,23 @@ class VirtualNetwork:
         """
         message_type = direction.message_types.get(kind) or self._add_type(direction, kind)
         message_type.sent += 1
-        draw = message_type.draw
+        next_random = message_type.draw
         # Always take four random numbers, so that the numbers of later messages do not depend on this message's fate.
-        place, mishap, lateness, order = draw(), draw(), draw(), draw()
+        jitter_roll, loss_roll, late_roll, order_roll = next_random(), next_random(), next_random(), next_random()
         if self._exponential:
-            jitter = -math.log(1.0 - place)
+            jitter = -math.log(1.0 - jitter_roll)
             delay = direction.delay_ns + int(self._jitter_ns * (jitter if jitter < _MAX_JITTER else _MAX_JITTER))
         else:
-            delay = direction.delay_ns + int(self._jitter_ns * place)
+            delay = direction.delay_ns + int(self._jitter_ns * jitter_roll)
         delay += message_type.extra_ns
-        delivery: Delivery = "on time" if direction.reliable else self._delivery(direction, mishap, lateness)
+        delivery: Delivery = "on time" if direction.reliable else self._delivery(direction, loss_roll, late_roll)
         if self._needs_names or delivery != "on time" or direction.condition is not CLEAR:
-            return self._send_named(direction, kind, message_type, text, delay, delivery, order, deliver, arguments)
+            return self._send_named(
+                direction, kind, message_type, text, delay, delivery, order_roll, deliver, arguments
+            )
         loop = self._loop
         arrival = loop.now + delay
-        if order >= self._overtaking:
+        if order_roll >= self._overtaking:
             queue = message_type if message_type.extra_ns else direction
             if arrival < queue.latest:
                 arrival = queue.latest
@@ -359,7 +361,7 @@ class VirtualNetwork:
         text: bytes,
         delay: int,
         delivery: Delivery,
-        order: float,
+        order_roll: float,
         deliver: Deliver,
         arguments: tuple[Any, ...],
     ) -> Mode:
@@ -369,8 +371,8 @@ class VirtualNetwork:
         if self._overrides:
             delivery, late_ns = self._override(direction, kind, name) or (delivery, None)
         if late_ns is None and delivery in ("late", "duplicated"):
-            most_ns = direction.late_ns or self.baseline_packet_faults.late_ms * MILLISECOND
-            late_ns = round(most_ns * random_share_for(self._seed, "late" if delivery == "late" else "twice", name))
+            max_late_ns = direction.late_ns or self.baseline_packet_faults.late_ms * MILLISECOND
+            late_ns = round(max_late_ns * random_share_for(self._seed, "late" if delivery == "late" else "twice", name))
         if delivery != "on time" and direction.link.source != CLIENT:
             self._affected[delivery][kind] += 1
         if self._trace is not None:
@@ -383,7 +385,7 @@ class VirtualNetwork:
         arrival, late_ns = self._loop.now + delay + condition_delay, late_ns or 0
         if delivery == "late":
             arrival += late_ns
-        elif order >= self._overtaking:
+        elif order_roll >= self._overtaking:
             queue = message_type if message_type.extra_ns else direction
             arrival = queue.latest = max(arrival, queue.latest)
         self._loop.call_at(arrival, self._arrive_named, direction, name, text, deliver, arguments)
@@ -421,14 +423,14 @@ class VirtualNetwork:
 
     def _deliver_again(self, copy: _OldCopy, rng: random.Random) -> None:
         low, high = map(math.log, _OLD_COPY_DELAYS_MS)
-        again = self._loop.now + round(math.exp(rng.uniform(low, high)) * MILLISECOND)
-        if again <= copy.arrival:
+        arrival = self._loop.now + round(math.exp(rng.uniform(low, high)) * MILLISECOND)
+        if arrival <= copy.arrival:
             return
         self._affected["duplicated"][copy.kind] += 1
         if copy.step is not None:
-            copy.step.update(fate="duplicated", late_ns=again - copy.arrival)
+            copy.step.update(fate="duplicated", late_ns=arrival - copy.arrival)
         self._loop.call_at(
-            again, self._arrive_named, copy.direction, copy.name, copy.text, copy.deliver, copy.arguments
+            arrival, self._arrive_named, copy.direction, copy.name, copy.text, copy.deliver, copy.arguments
         )
 
     def _compare_numbers(self, message: _OldCopy) -> None:
@@ -442,15 +444,15 @@ class VirtualNetwork:
         for field, value in content.items() if isinstance(content, dict) else ():
             if type(value) not in (int, str) or field == "type":
                 continue
-            asked = self._questions.get((target, source, field, value))
-            if asked:
-                next(reversed(asked.values())).answer = message
-            questions = self._questions.setdefault((source, target, field, value), {})
-            earlier = questions.pop(message.kind, None)
-            if earlier and earlier.answer and now - earlier.sent_at > _SAME_QUESTION_NS:
+            reverse_exchanges = self._questions.get((target, source, field, value))
+            if reverse_exchanges:
+                next(reversed(reverse_exchanges.values())).answer = message
+            exchanges = self._questions.setdefault((source, target, field, value), {})
+            earlier = exchanges.pop(message.kind, None)
+            if earlier and earlier.answer and now - earlier.sent_at > _SAME_REQUEST_NS:
                 self._deliver_again(earlier.answer, self._old_answers_rng)
                 earlier = None
-            questions[message.kind] = _Question(now, earlier.answer if earlier else None)
+            exchanges[message.kind] = _Exchange(now, earlier.answer if earlier else None)
 
     def _override(self, direction: LinkDirection, kind: str, name: str) -> Override | None:
         timed = self._timed_overrides.get(f"{direction.name} {kind}")
@@ -460,12 +462,12 @@ class VirtualNetwork:
                 return timed.popleft().override
         return self._overrides.get(name)
 
-    def _delivery(self, direction: LinkDirection, mishap: float, lateness: float) -> Delivery:
-        if mishap < direction.lost:
+    def _delivery(self, direction: LinkDirection, loss_roll: float, late_roll: float) -> Delivery:
+        if loss_roll < direction.lost:
             return "lost"
-        if mishap >= 1.0 - direction.duplicated:
+        if loss_roll >= 1.0 - direction.duplicated:
             return "duplicated"
-        return "late" if lateness < direction.late else "on time"
+        return "late" if late_roll < direction.late else "on time"
 
     def _queued_delay(self, direction: LinkDirection, size: int) -> int | None:
         """Return the delay in nanoseconds that the link's condition adds to a message, or None if the message is lost."""
@@ -497,27 +499,27 @@ class VirtualNetwork:
         deliver(*arguments, text)
 
     def _add_type(self, direction: LinkDirection, kind: str) -> _MessageType:
-        draw = self._draw_of(direction, kind)
+        next_random = self._draw_of(direction, kind)
         extra_ns = 0
         if self._uneven_ms and direction.link.source != CLIENT and kind not in (_PING, _TEST_MESSAGE):
             share = random_share_for(self._seed, "uneven", direction.name, kind)
             extra_ns = round(self._uneven_ms * max(0.0, 2.0 * share - 1.0) * MILLISECOND)  # zero for half of the types
-        message_type = direction.message_types[kind] = _MessageType(draw, extra_ns)
+        message_type = direction.message_types[kind] = _MessageType(next_random, extra_ns)
         return message_type
 
     def _draw_anew(self, direction: LinkDirection, kind: str, message_type: _MessageType) -> None:
         """Give the message type a new random stream when its next message is sent. Creating streams is slow, and most
         are never used.
         """
-        begun: Callable[[], float] | None = None
+        stream: Callable[[], float] | None = None
 
-        def draw() -> float:
-            nonlocal begun
-            if begun is None:
-                begun = message_type.draw = self._draw_of(direction, kind)
-            return begun()
+        def next_random() -> float:
+            nonlocal stream
+            if stream is None:
+                stream = message_type.draw = self._draw_of(direction, kind)
+            return stream()
 
-        message_type.draw = draw
+        message_type.draw = next_random
 
     def _draw_of(self, direction: LinkDirection, kind: str) -> Callable[[], float]:
         name = kind.encode(errors="backslashreplace").decode()  # JSON allows lone surrogates, but a seed doesn't
@@ -531,7 +533,7 @@ class VirtualNetwork:
     def _trace_message(
         self,
         direction: LinkDirection,
-        what: str,
+        step_kind: str,
         name: str,
         text: bytes,
         delivery: Delivery = "on time",
@@ -542,10 +544,10 @@ class VirtualNetwork:
         if late_ns is not None:
             more["late_ns"] = late_ns
         replica, peer = direction.source, direction.target
-        if what == "deliver":
+        if step_kind == "deliver":
             replica, peer = peer, replica
         time_ns = self._loop.now - self.began_ns
-        self._trace.add(time_ns, what, replica, peer=peer, key=name, message=decode(text), **more)
+        self._trace.add(time_ns, step_kind, replica, peer=peer, key=name, message=decode(text), **more)
 
 
 def _parse_override(text: str) -> Override:
@@ -570,13 +572,15 @@ class _TimedOverride:
 
 def _timed_overrides(overrides: Mapping[str, Override]) -> dict[str, deque[_TimedOverride]]:
     """Group the overrides that identify messages by time. Returns a queue in time order for each direction and type."""
-    found: dict[str, list[_TimedOverride]] = {}
+    by_kind: dict[str, list[_TimedOverride]] = {}
     for name, override in overrides.items():
-        kind, _, which = name.rpartition(" ")
-        if which.startswith("@"):
-            seconds, _, skip = which[1:].partition("+")
-            found.setdefault(kind, []).append(_TimedOverride(round(float(seconds) * SECOND), int(skip or 0), override))
-    return {kind: deque(_sort_by_time(several)) for kind, several in found.items()}
+        kind, _, selector = name.rpartition(" ")
+        if selector.startswith("@"):
+            seconds, _, skip = selector[1:].partition("+")
+            by_kind.setdefault(kind, []).append(
+                _TimedOverride(round(float(seconds) * SECOND), int(skip or 0), override)
+            )
+    return {kind: deque(_sort_by_time(timed)) for kind, timed in by_kind.items()}
 
 
 def _sort_by_time(overrides: list[_TimedOverride]) -> list[_TimedOverride]:
@@ -592,9 +596,9 @@ def _sort_by_time(overrides: list[_TimedOverride]) -> list[_TimedOverride]:
     return ordered
 
 
-def _probability_of_either(one: float, other: float) -> float:
+def _probability_of_either(first: float, second: float) -> float:
     """Return the probability that at least one of two independent events happens."""
-    return one + other - one * other
+    return first + second - first * second
 
 
 def _condition_delay(condition: Condition, size: int) -> int:

@@ -278,7 +278,7 @@ class SimulatedReplica:
             return
         self.disk.tear(1.0)
         assert self.protocol is not None
-        self.world.judge_turn(self.id, [act for act in self.acts if act[0] != "reply"], self._turn_began)
+        self.world.judge_turn(self.id, [action for action in self.acts if action[0] != "reply"], self._turn_began)
         self.world.observe(self.id, self.protocol.observe())
         sent = random_share_for(self.world.seed, "torn output", self.id, self.incarnation)
         self._send_output(self.outgoing[: int(sent * (len(self.outgoing) + 1))], [])
@@ -410,10 +410,10 @@ class SimulatedReplica:
         timers = {name: due for due, _, name in self.timers.values()}
         messages = [(sender, decode(text)) for sender, text in self._last_messages]
         changes = [change for change in world.last_changes if change["key"] == query["key"]]
-        answer = answer_from_old_messages(self.protocol, self.clock, timers, query, seconds, messages, changes)
-        if answer is not None:
+        reply = answer_from_old_messages(self.protocol, self.clock, timers, query, seconds, messages, changes)
+        if reply is not None:
             sentence = (
-                f"{self.id} would answer {describe_operation(query)} with {describe_value(answer.result)} also if it heard "
+                f"{self.id} would answer {describe_operation(query)} with {describe_value(reply.result)} also if it heard "
                 f"nothing new for {seconds:g} s; by then the others may have changed that without it"
             )
             world.invariants.add_violation(READ_FROM_NEWS, sentence, world.time_ns, self.id)
@@ -549,7 +549,7 @@ class SimulatedReplica:
     def _judge_compaction(self) -> None:
         """Check that a replica that recovers from the compacted journal would have the same state as this replica."""
         assert self.protocol is not None
-        judge, time_ns = self.world.judge, self.world.time_ns
+        monitor, time_ns = self.world.judge, self.world.time_ns
         try:
             reader = self.world.make_protocol(SilentIo(self), is_judged=False)
             reader.recover(self.disk.records())
@@ -558,9 +558,9 @@ class SimulatedReplica:
             sentence = f"{self.id} can't start from its new journal: {type(error).__name__}: {error}"
             self.world.invariants.add_violation(RECOVERED, sentence, time_ns, self.id)
             return
-        judge.stopped(self.id, self.protocol.status(), partial(_clients_of, self.protocol))
-        if judge.remembers(self.id):
-            judge.recovered(time_ns, self.id, status, partial(_clients_of, reader))
+        monitor.stopped(self.id, self.protocol.status(), partial(_clients_of, self.protocol))
+        if monitor.remembers(self.id):
+            monitor.recovered(time_ns, self.id, status, partial(_clients_of, reader))
 
     def _release_output(self) -> None:
         """After the handlers' records are durable, check the invariants, send the output, and schedule any waiting work."""
@@ -571,14 +571,14 @@ class SimulatedReplica:
             if (role := (status["role"], status["leader"], status["term"])) != self.role:
                 self.role, self.role_since_ns = role, self.world.loop.now
         if self.acts:
-            acts, self.acts = self.acts, []
-            self.world.judge_turn(self.id, acts, self._turn_began)
+            actions, self.acts = self.acts, []
+            self.world.judge_turn(self.id, actions, self._turn_began)
         if observations := self.protocol.observe():
             self.world.observe(self.id, observations)
         if self.outgoing or self.answers:
             outgoing, self.outgoing = self.outgoing, []
-            answers, self.answers = self.answers, []
-            self._send_output(outgoing, answers)
+            replies, self.answers = self.answers, []
+            self._send_output(outgoing, replies)
         if self._mailbox or self._next_due <= self.clock.now():
             # Schedule a separate event, so that a protocol whose timers are always due cannot recurse forever.
             self.world.loop.call_later(0, self._take_turn_if_free, self.incarnation)
@@ -588,7 +588,7 @@ class SimulatedReplica:
             self._take_turn()
 
     def _send_output(
-        self, outgoing: Sequence[tuple[str, str, bytes]], answers: Sequence[tuple[Request, bytes]]
+        self, outgoing: Sequence[tuple[str, str, bytes]], replies: Sequence[tuple[Request, bytes]]
     ) -> None:
         world = self.world
         send, replicas = world.network.send, self._hosts
@@ -600,10 +600,10 @@ class SimulatedReplica:
             send(self._links[peer], kind, text, receiver.receive_message, self.id, sent_at)
             if world.on_replica_event is not None:
                 world.on_replica_event("send", kind, self.id, peer)
-        for request, text in answers:
+        for request, text in replies:
             if is_change(request):
-                if (asking := self._waiting_clients.pop(request.token, None)) is not None:
-                    world.loop.call_later(MILLISECOND // 2, _deliver_answer, asking.on_outcome, text)
+                if (administrator := self._waiting_clients.pop(request.token, None)) is not None:
+                    world.loop.call_later(MILLISECOND // 2, _deliver_reply, administrator.on_outcome, text)
                 continue
             if text.startswith(_OK):
                 world.invariants.acknowledged(self.id, request)
@@ -611,7 +611,7 @@ class SimulatedReplica:
                 self.add_step("reply", client=request.client, sequence=request.sequence, outcome=decode(text))
             waiting = self._waiting_clients.pop(request.token, None)
             if waiting is not None:
-                send(self._client_answers, waiting.client, text, _deliver_answer, waiting.on_outcome)
+                send(self._client_answers, waiting.client, text, _deliver_reply, waiting.on_outcome)
             elif text.startswith(_OK):
                 world.note_late_success(request.token)
 
@@ -641,6 +641,6 @@ def encode_outcome(outcome: Outcome) -> bytes:
     return encode({"type": outcome.type, "error": outcome.error, "leader": outcome.leader})
 
 
-def _deliver_answer(on_outcome: OnOutcome, text: bytes) -> None:
-    answer = decode(text)
-    on_outcome(Outcome(answer["type"], answer.get("result"), answer.get("error"), answer.get("leader")))
+def _deliver_reply(on_outcome: OnOutcome, text: bytes) -> None:
+    reply = decode(text)
+    on_outcome(Outcome(reply["type"], reply.get("result"), reply.get("error"), reply.get("leader")))

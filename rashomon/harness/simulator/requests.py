@@ -49,8 +49,8 @@ class RequestSender:
         elif timeout_seconds is None:
             world.loop.call_later(self._timeout_ns, request.finish, self._timed_out)
         else:
-            no_answer = Outcome.info(no_response(timeout_seconds))
-            world.loop.call_later(round(timeout_seconds * SECOND), request.finish, no_answer)
+            timed_out = Outcome.info(no_response(timeout_seconds))
+            world.loop.call_later(round(timeout_seconds * SECOND), request.finish, timed_out)
 
     def ask_for_change(self, replica: str, operation: Operation, seconds: float, on_outcome: OnOutcome) -> None:
         """Send a membership change request directly to a replica, bypassing the network. `on_outcome` is called exactly

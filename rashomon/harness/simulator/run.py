@@ -251,13 +251,13 @@ class _Simulation:
         leader_role = self.cluster.leader_role
         return None not in statuses and leader_role in (None, *(status["role"] for status in statuses if status))
 
-    def _on_replica_event(self, what: str, kind: str, replica: str, peer: str) -> None:
+    def _on_replica_event(self, event: str, kind: str, replica: str, peer: str) -> None:
         """Inject the faults that this event triggers."""
-        if not self.triggers.has_any_for(what, kind):
+        if not self.triggers.has_any_for(event, kind):
             return
         nemesis = self.phases.nemesis
         for planned in self.triggers.injections_for(
-            what, kind, replica, peer, self.world.time_ns, len(nemesis.plan) + 1
+            event, kind, replica, peer, self.world.time_ns, len(nemesis.plan) + 1
         ):
             nemesis.inject_now(planned)
 
@@ -308,10 +308,10 @@ class _Simulation:
         used = [event["process"] for event in self.history.events if isinstance(event["process"], int)]
         process = first_unused_process(max(used, default=0) + 1, clients.concurrency)
         replicas = self.cluster.members() if clients.replica is None else (clients.replica,)
-        unanswered = send_last_requests(self.cluster, self.runtime, self.workload, process, replicas)
-        if unanswered is not None:
-            self.stalled = Stalled(unanswered.sentence, unanswered.time_ns, tuple(replicas))
-            self.history.note_observation(STALLED, unanswered.sentence, replicas)
+        timed_out = send_last_requests(self.cluster, self.runtime, self.workload, process, replicas)
+        if timed_out is not None:
+            self.stalled = Stalled(timed_out.sentence, timed_out.time_ns, tuple(replicas))
+            self.history.note_observation(STALLED, timed_out.sentence, replicas)
 
     def _test_liveness(self) -> None:
         """Check that the smallest set of replicas that the protocol needs makes progress while the others are down or
@@ -336,11 +336,11 @@ class _Simulation:
         if self.spec.clients.replica is not None:
             self.history.note_observation(PROGRESS, f"not asked for: all clients use {self.spec.clients.replica}")
             return
-        drawn = self._draw_needed(replicas)
-        left = tuple(replica for replica in replicas if replica in drawn)
+        needed = self._draw_needed(replicas)
+        survivors = tuple(replica for replica in replicas if replica in needed)
         began = self.history.now()
         self.world.network.stop_baseline_faults()
-        minority, others = self.spec.simulation.minority, [replica for replica in replicas if replica not in drawn]
+        minority, others = self.spec.simulation.minority, [replica for replica in replicas if replica not in needed]
         self._impair(others, minority)
         self.world.watch_for_late_successes()
         meanwhile = "" if minority == "killed" or not others else f" while {', '.join(others)} {_IMPAIRED[minority]}"
@@ -350,12 +350,12 @@ class _Simulation:
         if self.phases.wait_for_recovery(began + grace_ns, limit_seconds) is not None:
             seconds = (self.history.now() - began) / SECOND
             self.history.note_observation(
-                PROGRESS, f"{', '.join(left)} alone answered after {seconds:.2f} s{meanwhile}", left
+                PROGRESS, f"{', '.join(survivors)} alone answered after {seconds:.2f} s{meanwhile}", survivors
             )
-        elif self._was_asked(left, half_time):
-            sentence = f"no progress for {limit_seconds:g} s with {', '.join(left)} connected{meanwhile}"
-            self.stalled = Stalled(sentence, began, left)
-            self.history.append(observation(STALLED, sentence, left, self._doubt_about_stall(half_time)))
+        elif self._was_asked(survivors, half_time):
+            sentence = f"no progress for {limit_seconds:g} s with {', '.join(survivors)} connected{meanwhile}"
+            self.stalled = Stalled(sentence, began, survivors)
+            self.history.append(observation(STALLED, sentence, survivors, self._doubt_about_stall(half_time)))
 
     def _doubt_about_stall(self, since_ns: int) -> str | None:
         """Return a reason why the protocol may not be to blame for a stall since `since_ns`, or None if there is no
@@ -394,13 +394,13 @@ class _Simulation:
             return
         drop = Condition(Mode.DROP)
         network = self.world.network
-        hears_nobody, is_unheard = how in ("deaf", "isolated"), how in ("mute", "isolated")
+        cannot_receive, cannot_send = how in ("deaf", "isolated"), how in ("mute", "isolated")
         network.apply(
             {
                 link: drop
                 for link in network.conditions()
-                if (link.target in replicas and (hears_nobody or link.source == CLIENT))
-                or (link.source in replicas and is_unheard)
+                if (link.target in replicas and (cannot_receive or link.source == CLIENT))
+                or (link.source in replicas and cannot_send)
             }
         )
 
@@ -440,9 +440,9 @@ def write_result(folder: Path, result: SimulationResult) -> None:
         (logs / f"{replica}.log").write_text("".join(f"{line}\n" for line in lines), "utf-8")
 
 
-def write_trace(folder: Path, steps: Iterable[Step]) -> None:
+def write_trace(directory: Path, steps: Iterable[Step]) -> None:
     """Write `trace.jsonl`; see `rashomon.harness.simulator.trace`."""
-    _write_lines(folder / "trace.jsonl", steps)
+    _write_lines(directory / "trace.jsonl", steps)
 
 
 def _write_lines(path: Path, values: Iterable[Any]) -> None:

@@ -221,8 +221,8 @@ EVERY_PROTOCOL = "every protocol"
 
 def all_bugs() -> Iterator[tuple[str, str, type[Bug]]]:
     """Yield (protocol name, bug name, class) for every seeded bug. Generic bugs have the protocol name `every protocol`."""
-    for protocol, places in [*BUGS.items(), (EVERY_PROTOCOL, HOST_BUGS)]:
-        registry = Registry(f"bug of {protocol}", places)
+    for protocol, paths in [*BUGS.items(), (EVERY_PROTOCOL, HOST_BUGS)]:
+        registry = Registry(f"bug of {protocol}", paths)
         for name in registry:
             yield protocol, name, registry[name]
 

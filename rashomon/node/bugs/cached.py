@@ -58,7 +58,7 @@ class VersionsByClock(Bug, Cached):
     cache_class = _StampsWithSeconds
 
 
-class _TriesAgain(Cache):
+class _RetriesCommit(Cache):
     def _give_up_commit(self, transaction: Transaction) -> None:
         self._restart(transaction, "its commit has no answer")
         self.items.clear()
@@ -68,7 +68,7 @@ class CommitRepeated(Bug, Cached):
     mistake = "A cache whose server is replaced during a commit runs the transaction again."
     rule = "A commit without an answer may have happened."
     shows_under = ("kill", "partition")
-    cache_class = _TriesAgain
+    cache_class = _RetriesCommit
 
 
 # ---- locking
@@ -113,7 +113,7 @@ class UpgradesWithoutAsking(Bug, Cached):
     locking = _UpgradesAlone
 
 
-class _LocksAsItGoes(Locking):
+class _LocksInStepOrder(Locking):
     def locks_of(self, transaction: Transaction) -> list[tuple[str, str]]:
         return transaction.steps
 
@@ -122,7 +122,7 @@ class LockOrderIgnored(Bug, Cached):
     mistake = "In spite of `lock_order`, a transaction takes its locks in the order of its steps."
     rule = "If all take their locks in one order, nobody waits for a transaction that waits for it."
     needs_options = {**_LOCKING, "lock_order": True}
-    locking = _LocksAsItGoes
+    locking = _LocksInStepOrder
 
 
 # ---- write-through
@@ -150,7 +150,7 @@ class LateFill(Bug, Cached):
     server_class = _FillsDuringCommit
 
 
-class _GoesOn(Optimistic):
+class _IgnoresInvalidation(Optimistic):
     def is_aborted(self, transaction: Transaction, key: str) -> bool:
         return False
 
@@ -158,7 +158,7 @@ class _GoesOn(Optimistic):
 class InvalidCopyCommits(Bug, Cached):
     mistake = "A transaction goes on although a copy that it has read was called back."
     rule = "A transaction that only reads is validated by nobody else, so it starts again."
-    optimistic = _GoesOn
+    optimistic = _IgnoresInvalidation
 
 
 # ---- write-back
@@ -233,7 +233,7 @@ class ServesDuringPoll(Bug, Cached):
     server_class = _ServesAtOnce
 
 
-class _WaitsForAnswersOnly(CacheServer):
+class _DoesNotWaitForLeases(CacheServer):
     def _earlier_leases_end(self, renewed_at: float) -> float:
         return self.io.now() + self.options.heartbeat_seconds
 
@@ -242,4 +242,4 @@ class ForgetsSilentCaches(Bug, Cached):
     mistake = "A new server takes a cache that doesn't answer at once for one that holds nothing."
     rule = "A cache that doesn't answer may have a lease of the last server, and uses its items until that is over."
     shows_under = ("partition",)
-    server_class = _WaitsForAnswersOnly
+    server_class = _DoesNotWaitForLeases

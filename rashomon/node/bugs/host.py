@@ -127,8 +127,8 @@ class RetriedUnderNewName(Bug):
         if not self.machine.is_query(request.operation):
             if not self._retries:
                 self.io.set_timer(_RETRY, RETRY_AFTER_SECONDS)
-            again = Request(f"{request.client}'", request.sequence, request.operation, request.token)
-            self._retries.append((self.io.now() + RETRY_AFTER_SECONDS, again))
+            duplicate = Request(f"{request.client}'", request.sequence, request.operation, request.token)
+            self._retries.append((self.io.now() + RETRY_AFTER_SECONDS, duplicate))
 
     def on_timer(self, name: str) -> None:
         if name != _RETRY:

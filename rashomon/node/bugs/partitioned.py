@@ -15,7 +15,7 @@ from rashomon.node.protocols.partitioned.protocol import Partitioned
 from rashomon.node.protocols.partitioned.views import MapCommands
 
 
-class _TellsFirst(Course):
+class _BroadcastsBeforeLogging(Course):
     def decide(self, commit: bool, outcome: Result) -> None:
         self.tell(commit, outcome)
         super().decide(commit, outcome)
@@ -27,7 +27,7 @@ class ToldBeforeDecided(Bug, Partitioned):
         "A decision is an entry of the home group's log before anybody is told: the next leader may decide otherwise."
     )
     shows_under = ("kill", "partition")
-    course = _TellsFirst
+    course = _BroadcastsBeforeLogging
 
 
 class PreparedForgotten(Bug, Partitioned):
@@ -107,7 +107,7 @@ class ReadsBetweenCommits(Bug, Partitioned):
     group_state = _ReadsWithoutLocks
 
 
-class _GivesWhatIsLocked(GroupState):
+class _MovesLockedRanges(GroupState):
     def is_in_doubt(self, shares: Collection[int]) -> bool:
         return False
 
@@ -116,7 +116,7 @@ class MovedWhilePrepared(Bug, Partitioned):
     mistake = "A group gives a range of keys to another group while a transaction in doubt has locks on them."
     rule = "A range moves when no transaction in doubt has a lock on it: else its changes would be made where the keys were."
     shows_under = ()
-    group_state = _GivesWhatIsLocked
+    group_state = _MovesLockedRanges
 
 
 class _ImpatientMap(MapCommands):

@@ -15,9 +15,9 @@ class PromiseNotPersisted(Bug, Paxos):
     shows_under = ("kill",)
 
     def _promise(self, key: str, agreement: Agreement, n: Number) -> None:
-        writing, self._append = self._append, _nothing  # type: ignore[method-assign]
+        real_append, self._append = self._append, _discard_record  # type: ignore[method-assign]
         super()._promise(key, agreement, n)
-        self._append = writing  # type: ignore[method-assign]
+        self._append = real_append  # type: ignore[method-assign]
 
 
 class AcceptedNotPersisted(Bug, Paxos):
@@ -26,9 +26,9 @@ class AcceptedNotPersisted(Bug, Paxos):
     shows_under = ("kill", "partition")
 
     def _accept(self, key: str, agreement: Agreement, n: Number, value: Command) -> None:
-        writing, self._append = self._append, _nothing  # type: ignore[method-assign]
+        real_append, self._append = self._append, _discard_record  # type: ignore[method-assign]
         super()._accept(key, agreement, n, value)
-        self._append = writing  # type: ignore[method-assign]
+        self._append = real_append  # type: ignore[method-assign]
 
 
 class MajorityOffByOne(Bug, Paxos):
@@ -99,5 +99,5 @@ class LocalReads(Bug, Paxos):
             super().on_request(request)
 
 
-def _nothing(record: Record) -> None:
+def _discard_record(record: Record) -> None:
     """Do nothing. A seeded bug calls this instead of appending the record to the journal."""

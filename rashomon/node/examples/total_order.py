@@ -81,10 +81,10 @@ class TotalOrder(Paxos):
         ended = self.agreements.pop(key, Agreement())
         self._deliver()
         self._answer_overdue(ended)
-        left = [waiting for waiting in ended.waiting if not self.clients.answer(self.io, waiting.request)]
+        undelivered = [waiting for waiting in ended.waiting if not self.clients.answer(self.io, waiting.request)]
         ended.waiting = []
-        if left:
-            self._agreement(self._next_slot()).waiting += left
+        if undelivered:
+            self._agreement(self._next_slot()).waiting += undelivered
             self._prepare(self._next_slot())
 
     def _next_slot(self) -> str:

@@ -25,7 +25,7 @@ from typing import Any, ClassVar, NamedTuple
 from rashomon.node.machine import Executed
 from rashomon.node.machines.keyed import Keyed, is_int64
 
-_PARTS = {"open": 2, "bid": 3, "close": 2}
+_ARGUMENT_COUNTS = {"open": 2, "bid": 3, "close": 2}
 """The length of each function's argument list, which holds the person, the auction and, for a bid, the amount."""
 
 
@@ -53,7 +53,7 @@ class Auction(Keyed):
     initial: ClassVar[Any] = ([], {})
 
     def problem_of_value(self, f: str, value: Any) -> str | None:
-        parts = _PARTS.get(f)
+        parts = _ARGUMENT_COUNTS.get(f)
         if parts is None:
             return None if _is_name(value) else f"{f} takes a name, not {value!r}"
         if not (isinstance(value, list) and len(value) == parts and all(map(_is_name, value[:2]))):

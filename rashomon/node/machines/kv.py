@@ -44,13 +44,13 @@ class KeyValue(Machine):
 
     def execute(self, operation: Operation) -> Executed:
         key, value = operation["key"], operation["value"]
-        held = self._values.get(key)
+        current = self._values.get(key)
         if operation["f"] == "read":
-            return Executed(held, None)
+            return Executed(current, None)
         if operation["f"] == "write":
             return Executed(None, [key, value])
         expected, new = value
-        if json_equal(held, expected):
+        if json_equal(current, expected):
             return Executed(True, [key, new])
         return Executed(False, None)
 
@@ -71,12 +71,12 @@ class KeyValue(Machine):
         self._values = {} if snapshot is None else dict(snapshot)
 
 
-def json_equal(one: Any, other: Any) -> bool:
+def json_equal(left: Any, right: Any) -> bool:
     """Return whether two JSON values are equal. Unlike with Python's `==`, true and false do not equal 1 and 0."""
-    if isinstance(one, bool) or isinstance(other, bool):
-        return one is other
-    if isinstance(one, list) and isinstance(other, list):
-        return len(one) == len(other) and all(map(json_equal, one, other))
-    if isinstance(one, dict) and isinstance(other, dict):
-        return one.keys() == other.keys() and all(json_equal(value, other[key]) for key, value in one.items())
-    return bool(one == other)
+    if isinstance(left, bool) or isinstance(right, bool):
+        return left is right
+    if isinstance(left, list) and isinstance(right, list):
+        return len(left) == len(right) and all(map(json_equal, left, right))
+    if isinstance(left, dict) and isinstance(right, dict):
+        return left.keys() == right.keys() and all(json_equal(value, right[key]) for key, value in left.items())
+    return bool(left == right)

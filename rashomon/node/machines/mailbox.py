@@ -48,7 +48,7 @@ class Mailbox(Keyed):
         return Executed(marked is not None, ["mark", value] if marked is False else None)
 
     def next_state(self, state: Any, effect: Any) -> Any:
-        what, message = effect
-        if what == "send":
+        action, message = effect
+        if action == "send":
             return [*state, [message, False]]
         return [[message, True] if entry[0] == message else entry for entry in state]

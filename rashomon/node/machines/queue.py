@@ -38,5 +38,5 @@ class Queue(Keyed):
         return Executed(state[0], ["take", None]) if state else Executed(None, None)
 
     def next_state(self, state: Any, effect: Any) -> Any:
-        what, value = effect
-        return [*state, value] if what == "put" else state[1:]
+        action, value = effect
+        return [*state, value] if action == "put" else state[1:]

@@ -38,14 +38,14 @@ class Set(Keyed):
     def compute(self, state: Any, f: str, value: Any) -> Executed:
         if f == "read":
             return Executed(list(state), None)
-        inside = any(json_equal(element, value) for element in state)
+        is_present = any(json_equal(element, value) for element in state)
         if f == "contains":
-            return Executed(inside, None)
+            return Executed(is_present, None)
         if f == "add":
-            return Executed(not inside, None if inside else ["add", value])
-        return Executed(inside, ["remove", value] if inside else None)
+            return Executed(not is_present, None if is_present else ["add", value])
+        return Executed(is_present, ["remove", value] if is_present else None)
 
     def next_state(self, state: Any, effect: Any) -> Any:
-        what, value = effect
+        action, value = effect
         rest = [element for element in state if not json_equal(element, value)]
-        return [*rest, value] if what == "add" else rest
+        return [*rest, value] if action == "add" else rest

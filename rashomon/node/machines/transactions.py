@@ -57,22 +57,22 @@ class Transactions(Machine):
         """The values that this transaction has written so far. Other transactions cannot see them yet."""
         results, effect = [], []
         for f, key, value in operation["value"]:
-            held = written[key] if key in written else self._values.get(key)
+            current = written[key] if key in written else self._values.get(key)
             if f == READ:
-                results.append([f, key, held])
+                results.append([f, key, current])
                 continue
-            written[key] = _after(held, f, value)
+            written[key] = _after(current, f, value)
             results.append([f, key, value])
             effect.append([f, key, value])
         return Executed(results, effect or None)
 
     def apply_effect(self, effect: Any) -> None:
         for f, key, value in effect or ():
-            held = _after(self._values.get(key), f, value)
-            if held is None:
+            new_value = _after(self._values.get(key), f, value)
+            if new_value is None:
                 self._values.pop(key, None)
             else:
-                self._values[key] = held
+                self._values[key] = new_value
 
     def snapshot(self) -> Any:
         # The values themselves are shared: they are replaced, never changed in place.
@@ -82,13 +82,13 @@ class Transactions(Machine):
         self._values = {} if snapshot is None else dict(snapshot)
 
 
-def _after(held: Any, f: str, value: Any) -> Any:
+def _after(current: Any, f: str, value: Any) -> Any:
     """Return a key's new value after a write or append step, without modifying `current`."""
     if f == WRITE:
         return value
-    if held is None:
+    if current is None:
         return [value]
-    return [*held, value] if isinstance(held, list) else [held, value]
+    return [*current, value] if isinstance(current, list) else [current, value]
 
 
 def _problem_of_step(step: Any) -> str | None:
