@@ -1,1 +1,1 @@
-"""Everything that goes wrong on purpose. Knows clusters only by their contract, `rashomon.faults.cluster`."""
+"""The faults that Rashomon injects. They access a cluster only through the interface in `rashomon.faults.cluster`."""

@@ -1,23 +1,25 @@
-"""Claims: the states that faults want for links, packets, disks, replicas and clocks, when several faults overlap.
+"""Claims let faults overlap on the same link, disk, replica or clock without hiding or undoing each other.
 
-A fault doesn't change a target itself. It claims a state for the target, under the number of its injection, and releases the
-claim when it is healed. `Claims` keeps each target in the state that follows from all claims on it; the strongest wins::
+A fault does not change its target directly. It claims a state for the target under its injection number, and releases
+the claim when it is healed. `Claims` keeps each target in the state that results from all current claims, where the
+strongest claim wins::
 
     latency       |===============|                 claim(1, {link: Condition(Mode.LATENCY, latency_ms=50)}), release(1)
     partition             |===============|         claim(2, {link: Condition(Mode.DROP)}), release(2)
-    the link      |late   |dropped        |clear
+    the link      |delayed|dropped        |clear
 
     pause         |=======================|         claim(3, {"n3": ReplicaClaim.PAUSED}), release(3)
     kill                  |=======|                 claim(4, {"n3": ReplicaClaim.DOWN}), release(4)
     replica n3    |paused |down   |paused |up
 
-How the claims on one target combine:
+The claims on one target combine as follows:
 
-    links         the strongest mode; of the same mode the longest latency and the lowest rate
-    packets       the largest share of lost, duplicated and late messages
-    disks         all faults together
-    replicas      down, else paused, else up; while it may crash, a replica that has exited stays down
-    clocks        the sum of the offsets, and the product of the rates
+- Links get the strongest mode. Within one mode, they get the longest latency and the lowest rate.
+- Packets get the largest fractions of lost, duplicated and late messages.
+- Disks get all claimed faults together.
+- Replicas are down if any claim says so, or else paused, or else up. A replica that has exited stays down while it is
+  claimed as `MAY_CRASH`.
+- Clocks get the sum of the offsets and the product of the rates.
 """
 
 from __future__ import annotations
@@ -41,26 +43,28 @@ PacketsOrDisk = TypeVar("PacketsOrDisk", PacketFaults, DiskState)
 
 @dataclass(frozen=True)
 class FaultActivity:
-    """Which faults act on a target at one moment.
+    """A snapshot of which faults affect a target, used to detect interference with a measurement.
 
-    If it is the same before and after a measurement, and not `changing`, no fault changed the target meanwhile.
+    If the snapshot is the same before and after a measurement, and `changing` is false, no fault changed the target in
+    between.
     """
 
     changes: int
-    """Grows when a change of the target begins, and when it ends."""
+    """A counter that increases whenever a change of the target begins or ends."""
     claimants: frozenset[int]
-    """The numbers of the injections that claim a state of the target."""
+    """The numbers of the fault injections that currently have a claim on the target."""
     changing: bool
     """Whether the target is being changed now."""
 
 
 class Claims(Generic[Target, State]):
-    """The claims on all targets of one kind. Thread-safe.
+    """Tracks the states that active faults claim for all targets of one kind, such as links, and applies them.
+    Thread-safe.
 
-    `combine` returns the state that follows from several claims, or the normal state if there are none.
+    `combine` merges the claimed states of one target. Without any claims, it returns the normal state.
 
-    `apply` is called when claims have changed, with the targets and a function that returns the state that a target should
-    have at that moment. It may be called by several threads at once.
+    `apply` is called whenever claims change. It receives the affected targets, and a function that returns the state
+    that a target should currently have. Several threads may call it at once.
     """
 
     def __init__(
@@ -71,17 +75,20 @@ class Claims(Generic[Target, State]):
         self._combine = combine
         self._apply = apply
         self._lock = threading.Lock()
-        """Guards the fields below. Not held while targets are changed, which may take seconds."""
+        """Guards the claims and the change counters. It is not held while targets are being changed, which may take
+        seconds.
+        """
         self._claims: dict[int, dict[Target, State]] = {}
         self._changes: Counter[Target] = Counter()
         self._changing: Counter[Target] = Counter()
         self._closed = False
 
     def claim(self, injection: int, states: Mapping[Target, State]) -> None:
-        """Claim states for an injection. Returns when each target has the state that follows from all claims on it.
+        """Claim states for the fault injection with this number. Returns once each target is in the state that its
+        claims require.
 
-        Raises the error of the cluster if a target can't be changed; the claim stays until it is released. Raises
-        `ClusterError` after `close`, and claims nothing.
+        If a target cannot be changed, the cluster's error is raised, and the claim remains until it is released. After
+        `close`, this raises `ClusterError` and claims nothing.
         """
         with self._lock:
             if self._closed:
@@ -91,16 +98,17 @@ class Claims(Generic[Target, State]):
         self._update(states)
 
     def release(self, injection: int) -> None:
-        """Release all claims of an injection. Raises the error of the cluster if a target can't be changed."""
+        """Release all claims of a fault injection. Raises the cluster's error if a target cannot be changed."""
         with self._lock:
             targets = self._claims.pop(injection, {})
             self._count_begun_changes(targets)
         self._update(targets)
 
     def close(self, targets: Iterable[Target] = ()) -> None:
-        """Release all claims, and accept no more. Restores `targets`, and every target that was ever claimed.
+        """Release all claims and reject new claims. Restores `targets`, and every target that was ever claimed, to
+        normal.
 
-        Raises the error of the cluster if a target can't be restored; call it again to try again.
+        Raises the cluster's error if a target cannot be restored. Call it again to retry.
         """
         with self._lock:
             self._closed = True
@@ -110,7 +118,9 @@ class Claims(Generic[Target, State]):
         self._update(restored)
 
     def reapply(self, target: Target) -> None:
-        """Apply the state of a target again, if it was ever claimed, since something other than a claim has changed it."""
+        """Apply a target's state again, after something other than a claim changed it. Targets that were never claimed
+        are skipped.
+        """
         with self._lock:
             if target not in self._changes:
                 return
@@ -118,22 +128,26 @@ class Claims(Generic[Target, State]):
         self._update([target])
 
     def state(self, target: Target, without: int | None = None) -> State:
-        """Return the state that follows from all claims on the target, or from all but those of the injection `without`."""
+        """Return the combined state of all claims on the target. If `without` is given, that injection's claim is left
+        out.
+        """
         return self._combine(state for injection, state in self.claims_on(target).items() if injection != without)
 
     def claims_on(self, target: Target) -> dict[int, State]:
-        """Return the states that are claimed for the target, by the number of the injection."""
+        """Return a mapping from injection number to the state that the injection claims for the target."""
         with self._lock:
             return {injection: states[target] for injection, states in self._claims.items() if target in states}
 
     def activity(self, target: Target) -> FaultActivity:
-        """Return which faults act on the target now."""
+        """Return a snapshot of which faults currently affect the target."""
         with self._lock:
             claimants = frozenset(injection for injection, states in self._claims.items() if target in states)
             return FaultActivity(self._changes[target], claimants, self._changing[target] > 0)
 
     def _count_begun_changes(self, targets: Iterable[Target]) -> None:
-        """Count changes that begin; `_update` makes them, and counts their ends. The lock must be held."""
+        """Record that a change of each target begins. `_update` makes the change and records its end. The caller holds
+        the lock.
+        """
         for target in targets:
             self._changes[target] += 1
             self._changing[target] += 1
@@ -149,17 +163,19 @@ class Claims(Generic[Target, State]):
 
 
 class ReplicaClaim(enum.Flag):
-    """What a fault claims for a replica. All claims on a replica together are a combination of these flags."""
+    """The state that a fault claims for a replica's process. Overlapping claims are combined as flags."""
 
     MAY_CRASH = enum.auto()
-    """Its disk fails: the replica may exit at any time, and is not restarted before the disk is healed."""
+    """The replica may exit at any time, for example because its disk fails. It is not restarted until the claim is
+    released.
+    """
     PAUSED = enum.auto()
     DOWN = enum.auto()
 
 
 @dataclass(frozen=True)
 class Skew:
-    """How far a clock is off: `offset_seconds` ahead, and `rate` times as fast as true time."""
+    """A clock skew: the clock is `offset_seconds` ahead of true time, and runs `rate` times as fast."""
 
     offset_seconds: float = 0.0
     rate: float = 1.0
@@ -169,10 +185,10 @@ _STRENGTH = {mode: strength for strength, mode in enumerate(Mode)}
 
 
 def combine_conditions(conditions: Iterable[Condition]) -> Condition:
-    """Return the condition with the strongest mode.
+    """Combine overlapping link conditions by choosing the condition with the strongest mode.
 
-    Conditions of the same mode are merged: the longest latency, the lowest rate, and both streams if they
-    differ in the stream.
+    Conditions with the same mode are merged, using the longest latency and the lowest rate. If they affect different
+    streams, the result affects both streams.
     """
     result = CLEAR
     for condition in conditions:
@@ -190,7 +206,7 @@ def combine_conditions(conditions: Iterable[Condition]) -> Condition:
 
 
 def combine_by_maximum(states: Iterable[PacketsOrDisk], normal: PacketsOrDisk) -> PacketsOrDisk:
-    """Return the largest value of each field: the longest delay, full if one disk is full."""
+    """Combine states by taking the maximum of each field. For example, a disk is full if any claim says that it is full."""
     several = [normal, *states]
     return type(normal)(**{field: max(vars(state)[field] for state in several) for field in vars(normal)})
 
@@ -200,6 +216,6 @@ def combine_replica_claims(claims: Iterable[ReplicaClaim]) -> ReplicaClaim:
 
 
 def combine_skews(skews: Iterable[Skew]) -> Skew:
-    """Add the offsets and multiply the rates."""
+    """Combine clock skews by adding their offsets and multiplying their rates."""
     several = list(skews)
     return Skew(sum(skew.offset_seconds for skew in several), math.prod(skew.rate for skew in several))

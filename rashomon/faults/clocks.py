@@ -1,9 +1,4 @@
-"""The fault `clock`: a replica's clock is off by some seconds, or runs too fast or too slow.
-
-Each replica has its own clock, which its timers follow. If the clock jumps ahead, they fire at once; if it runs twice as fast,
-every timeout is halved. A clock never goes back: set to the past, it stands still until the skewed time has caught up, and
-its timers wait.
-"""
+"""The fault `clock`, which skews a replica's clock by an offset or changes its rate."""
 
 from __future__ import annotations
 
@@ -20,7 +15,7 @@ from rashomon.faults.targets import TargetOptions, choose_targets, target_proble
 from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
 
 TOLERANCE_SECONDS = 0.02
-"""The accepted error of a clock, in addition to the uncertainty of reading and setting it."""
+"""The tolerated error when verifying a clock, in addition to the uncertainty of reading and setting it."""
 
 
 class ClockOptions(TargetOptions):
@@ -37,9 +32,15 @@ class ClockOptions(TargetOptions):
 
 
 class Clock(Fault):
-    """Verified by reading the clock, as soon as it should differ from a clock that was not set.
+    """Injects clock skew or clock drift: a replica's clock jumps, or runs too fast or too slow.
 
-    A changed rate takes time to show. After healing, a clock that was ahead must stand still until true time has caught up.
+    A replica's timers follow its clock. If the clock jumps ahead, they fire early. If it runs twice as fast, every
+    timeout is halved. A clock never runs backward: when it is set to an earlier time, it stalls until the skewed time
+    has caught up, and its timers wait. For the same reason, a clock that was ahead stalls after healing until true time
+    has caught up.
+
+    The fault is verified by reading the clock, provided that it should differ measurably from an unchanged clock. A
+    change of rate takes some time to become measurable.
     """
 
     name = "clock"
@@ -56,7 +57,7 @@ class Clock(Fault):
             "rate": (0.5, 0.8, 1.0, 1.0, 1.25),
         },
         trigger_seconds=(0.5, 4.0),
-        needs_explicit_trigger=True,  # a clock that is set back again and again never advances
+        needs_explicit_trigger=True,  # a clock that is repeatedly set back never advances
     )
 
     def unsupported_reason(self, run: RunContext) -> str | None:
@@ -89,7 +90,9 @@ class Clock(Fault):
         return ", ".join(parts)
 
     def _measure(self, context: FaultContext, injection: Injection) -> Measurements:
-        """Measure whether the targets' clocks show what they should, if that differs from clocks that were not set."""
+        """Check that each target's clock shows the expected time. Clocks are skipped if the change is too small to
+        measure.
+        """
         errors = {replica: _ClockError(context, replica) for replica in injection.targets}
 
         def obstacle(replica: str) -> str | None:
@@ -103,11 +106,11 @@ class Clock(Fault):
 
 
 class _ClockError:
-    """One reading of a replica's clock, compared with what the clock should show."""
+    """Reads a replica's clock once, and compares the reading with the expected time."""
 
     def __init__(self, context: FaultContext, replica: str) -> None:
         self.unknown_reason: str | None = None
-        """Why the reading doesn't tell whether the clock was set, if so."""
+        """The reason why the reading cannot show whether the clock was set, or None if it can."""
         self._shown = self._expected = 0.0
         reading = context.cluster.clock(replica)
         prediction = context.clock_setter.prediction(replica)
@@ -126,6 +129,6 @@ class _ClockError:
             self.unknown_reason = f"it is too early to see whether the clock of {replica} was set"
 
     def measurement(self) -> tuple[dict[str, Any], bool]:
-        """Return the measurement, and whether the clock is right."""
+        """Return the measurement, and whether the clock shows the expected time within the tolerance."""
         measurement = {"ahead_seconds": round(self._shown, 3), "expected_seconds": round(self._expected, 3)}
         return measurement, abs(self._shown - self._expected) <= self._tolerance

@@ -1,10 +1,11 @@
-"""THE CONTRACT between faults and clusters: what a fault may ask of a cluster. The clusters are in `rashomon.harness.clusters`.
+"""The interface between faults and clusters. Its implementations are in `rashomon.harness.clusters` and the simulator.
 
-`Cluster` is a cluster as faults see it, and `Network` its links. The other classes describe states that a fault can set (of
-a link, its messages, or a disk), and measurements.
+`Cluster` has the operations and measurements that a fault can use, and `Network` has the operations on links. The other
+classes describe measurements, and the states that a fault can set for a link, its messages or a disk.
 
-Not every cluster can do everything: a proxy carries bytes, and can't lose a single message. A method that a cluster doesn't
-support raises `ClusterError`; faults that need it say so before the run, in `Fault.unsupported_reason`.
+Not every cluster supports every operation. For example, a proxy forwards a byte stream and cannot drop a single
+message. An unsupported method raises `ClusterError`. A fault that needs such a method rejects the run beforehand, in
+`Fault.unsupported_reason`.
 """
 
 from __future__ import annotations
@@ -15,13 +16,15 @@ from dataclasses import dataclass
 from typing import Any, Literal, NamedTuple, Protocol
 
 CLIENT = "client"
-"""The source of all links from clients to replicas."""
+"""The name that stands for all clients as the source of a link."""
 SPARE = "spare"
-"""The part of a replica that is no member at first, as in `rashomon.node.protocol`."""
+"""The purpose (see `Cluster.part`) of a replica that is not a member when the cluster starts."""
 
 
 class Link(NamedTuple):
-    """One DIRECTED connection: requests flow from source to target, answers flow back."""
+    """A directed connection from a replica or `client` to a replica. Requests flow from source to target, and responses
+    flow back.
+    """
 
     source: str
     target: str
@@ -31,13 +34,15 @@ class Link(NamedTuple):
 
 
 def all_links(replicas: tuple[str, ...]) -> tuple[Link, ...]:
-    """Return every directed link of a cluster: between replicas first, then `client->` each replica."""
+    """Return every directed link of a cluster: first the links between replicas, then the links from clients."""
     between = [Link(source, target) for source in replicas for target in replicas if source != target]
     return (*between, *(Link(CLIENT, target) for target in replicas))
 
 
 class Mode(enum.Enum):
-    """What a link does, from the weakest to the strongest: where faults overlap, the strongest wins."""
+    """The behavior of a link, ordered from weakest to strongest. Where faults overlap, the strongest mode wins. See
+    `Condition`.
+    """
 
     CLEAR = "clear"
     LATENCY = "latency"
@@ -49,17 +54,17 @@ class Mode(enum.Enum):
 
 @dataclass(frozen=True)
 class Condition:
-    """The state of one link.
+    """The state of one link. `mode` is one of the following:
 
-        clear      everything passes
-        latency    each chunk of data is delayed by `latency_ms`
-        slow       `rate_bytes_per_second` pass
-        reset      connections end with an RST
-        drop       connections open, and all data are dropped
-        refuse     connecting is refused
+    - `clear`: all data passes normally.
+    - `latency`: each chunk of data is delayed by `latency_ms`.
+    - `slow`: the bandwidth is limited to `rate_bytes_per_second`.
+    - `reset`: connections are closed with a TCP reset (RST).
+    - `drop`: all data is silently dropped.
+    - `refuse`: connections are refused.
 
-    `streams` says which direction is affected: `requests` (source to target), `responses` (target to source), or `both`.
-    Reset and refuse always affect both.
+    `streams` selects the affected direction: `requests` (source to target), `responses` (target to source), or `both`.
+    The modes `reset` and `refuse` always affect both directions.
     """
 
     mode: Mode = Mode.CLEAR
@@ -67,7 +72,7 @@ class Condition:
     latency_ms: int = 0
     rate_bytes_per_second: int = 0
     share: float = 1.0
-    """Of a reset: the share of the requests that it hits, where the network can hit single ones."""
+    """In the mode `reset`, the fraction of requests that are reset, on networks that can reset individual requests."""
 
     def __str__(self) -> str:
         if self.mode is Mode.LATENCY:
@@ -82,13 +87,13 @@ CLEAR = Condition()
 
 @dataclass(frozen=True)
 class PacketFaults:
-    """Loss, duplication and delay of single messages on a link, drawn for each message.
+    """The probabilities that a message on a link is lost, duplicated or late. Each message is decided independently.
 
-    `lost`, `duplicated` and `late` are shares of the messages, from 0 to 1. The second copy of a duplicated message arrives
-    up to `late_ms` after the first. A late message is delayed by up to `late_ms`, so later messages may overtake it.
+    `lost`, `duplicated` and `late` range from 0 to 1. A duplicate arrives up to `late_ms` after the original. A late
+    message is delayed by up to `late_ms`, so later messages may overtake it.
 
-    Requests, answers and messages between replicas are affected alike, in addition to the condition of the link and to the
-    cluster's `baseline_packet_faults`.
+    These faults apply equally to client requests, responses and messages between replicas. They come on top of the
+    link's condition and the cluster's `baseline_packet_faults`.
     """
 
     lost: float = 0.0
@@ -118,8 +123,8 @@ class DeliveryStats:
 class DiskState:
     """The faults of a replica's disk.
 
-    `slow_ms`: each sync takes that much longer. `full`: appending fails. `sync_fails`: each sync fails. A replica that can't
-    append or sync exits, before it sends anything that depends on the record.
+    `slow_ms` is added to the duration of each sync. If `full` is set, appending fails. If `sync_fails` is set, every
+    sync fails. A replica that cannot append or sync a record exits before it sends anything that depends on the record.
     """
 
     slow_ms: int = 0
@@ -132,7 +137,7 @@ HEALTHY_DISK = DiskState()
 
 @dataclass(frozen=True)
 class DiskProbe:
-    """A measured attempt to append a record to a replica's disk and to sync it; the record is removed afterwards."""
+    """The outcome and duration of a test write and sync on a replica's disk. The test record is removed afterward."""
 
     outcome: Literal["ok", "full", "failed"]
     seconds: float
@@ -140,15 +145,16 @@ class DiskProbe:
 
 @dataclass(frozen=True)
 class ClockReading:
-    """A replica's clock, and at the same moment a clock that no fault changes.
+    """A simultaneous reading of a replica's clock (`shown_seconds`) and of a reference clock that faults do not affect.
 
-    Each counts from a zero of its own. In a simulated cluster, where clocks may drift without a fault, both drift alike.
+    The two clocks may have different origins. In a simulated cluster, where clocks can drift without any fault, both
+    clocks drift equally.
     """
 
     true_seconds: float
     shown_seconds: float
     uncertainty_seconds: float = 0.0
-    """How much time may have passed between reading the two clocks."""
+    """The maximum time between the readings of the replica's clock and the reference clock."""
 
 
 @dataclass(frozen=True)
@@ -156,16 +162,16 @@ class WipeResult:
     """The size of a replica's journal before and after it was erased."""
 
     bytes_before: int | None
-    """None if unknown, because the replica was down."""
+    """The journal's size before the wipe, or None if it is unknown because the replica was down."""
     bytes_after: int
 
 
 @dataclass(frozen=True)
 class Ping:
-    """A measured attempt to send a request over a link and to get the answer.
+    """The result of sending a test request over a link and waiting for the response.
 
-    `outcome` is `ok`, `timeout`, `refused`, `closed` (the connection ended before the answer), or `unprobed` if the source
-    could not send, for the reason in `detail`. `seconds` is how long the attempt took.
+    `outcome` is `ok`, `timeout`, `refused`, `closed` (the connection ended before the response), or `unprobed` (the
+    source could not send, for the reason in `detail`). `seconds` is the duration of the attempt.
     """
 
     link: Link
@@ -176,50 +182,52 @@ class Ping:
 
 @dataclass
 class MemberChange:
-    """A replica that is to become a member (`join`), or to be none any more (`leave`)."""
+    """A requested membership change, in which a replica joins or leaves the cluster, and its outcome."""
 
     f: Literal["join", "leave"]
     replica: str
     outcome: Literal["confirmed", "failed"] | None = None
-    """None while it isn't known yet."""
+    """The outcome of the membership change, or None while it is pending."""
     reason: str = ""
-    """Why it failed, as the replicas said last."""
+    """The most recent error that a replica returned for this membership change."""
 
     def __str__(self) -> str:
         return f"{self.replica} {'joins' if self.f == 'join' else 'leaves'}"
 
 
 PacketsHit = dict[str, dict[str, int]]
-"""Packets by link and what happened to them: `{"n1->n2": {"lost": 38}}`; also `delayed`, `duplicated` and `reset`."""
+"""The number of packets that faults affected, by link and effect, such as `{"n1->n2": {"lost": 38}}`. The other effects
+are `delayed`, `duplicated` and `reset`.
+"""
 
 
 class Network(Protocol):
-    """The links of a cluster."""
+    """The interface through which faults change the links of a cluster."""
 
     def apply(self, changes: Mapping[Link, Condition]) -> None:
-        """Set the conditions of links, and verify them. Raises `NetworkError` if that fails.
+        """Set the conditions of the given links, and verify that they took effect. Raises `NetworkError` on failure.
 
-        Idempotent; other links stay as they are. Takes time (some ten milliseconds for a partition of five replicas), so
-        callers record when it began and when it was complete.
+        The call is idempotent, and leaves other links unchanged. It takes time (tens of milliseconds for a partition of
+        five replicas), so callers record both when it began and when it ended.
         """
 
     def conditions(self) -> dict[Link, Condition]:
-        """Return the condition of every link, as requested last."""
+        """Return the most recently requested condition of every link."""
 
     @property
     def tainted(self) -> str | None:
-        """Why the results of this run can't be trusted (what connects the replicas has failed), or None."""
+        """The reason why the run's results cannot be trusted because the test network itself failed, or None."""
 
 
 class NetworkError(Exception):
-    """The links could not be changed. The message is one sentence."""
+    """The conditions of a cluster's links could not be changed."""
 
 
 ReplicaState = Literal["up", "down", "paused"]
 
 
 class Cluster(Protocol):
-    """A cluster as faults see it. Methods act or measure now, have a limit of time, and are thread-safe."""
+    """The interface through which faults control and measure a cluster. Methods have time limits and are thread-safe."""
 
     @property
     def replicas(self) -> tuple[str, ...]:
@@ -227,7 +235,7 @@ class Cluster(Protocol):
 
     @property
     def leader_role(self) -> str | None:
-        """The role that leads in the protocol that runs (`leader`, `primary`), or None if it has none."""
+        """The name of the leader's role in the system under test, such as `leader` or `primary`. None if it has no leader."""
 
     @property
     def changes_members(self) -> bool:
@@ -237,99 +245,106 @@ class Cluster(Protocol):
     def network(self) -> Network: ...
 
     def state(self, replica: str) -> ReplicaState:
-        """Return the state of the replica's process, measured at the operating system or the container engine."""
+        """Return whether the replica's process is up, down or paused, according to the operating system or container
+        engine.
+        """
 
     def status(self, replica: str) -> dict[str, Any] | None:
-        """Return what the replica reports about itself (see `rashomon.node.protocol.Status`).
+        """Return the status that the replica reports (see `rashomon.node.protocol.Status`).
 
-        It is asked directly, not over a link. None if it doesn't answer within a second.
+        The request bypasses the links that faults affect. Returns None if the replica does not respond within a second.
         """
 
     def ping(self, link: Link, timeout_seconds: float) -> Ping:
-        """Send a small request over the link, from its source."""
+        """Send a small test request from the link's source to its target, and report the result."""
 
     def kill(self, replica: str) -> None:
         """Kill the replica with SIGKILL, unless it is down. Returns when the process has ended."""
 
     def restart(self, replica: str) -> None:
-        """Start a replica that is down, with its old data. Returns when it answers, or raises `ClusterError`."""
+        """Start a replica that is down, keeping its data. Returns once it responds, or raises `ClusterError`."""
 
     def pause(self, replica: str) -> None:
-        """Stop the process from running (SIGSTOP, docker pause). Returns when it is stopped."""
+        """Suspend the replica's process (with SIGSTOP or `docker pause`). Returns once it is suspended."""
 
     def resume(self, replica: str) -> None:
-        """Let the process run again, if it is paused."""
+        """Resume the replica's process, if it is paused."""
 
     def set_clock(self, replica: str, offset_seconds: float, rate: float) -> None:
-        """Skew the replica's clock by an offset, and let it run `rate` times as fast; (0, 1) is true time.
+        """Skew the replica's clock by an offset, and make it run `rate` times as fast. Offset 0 and rate 1 restore true
+        time.
 
-        The clock never goes back: set to the past, it stands still until the skewed time has caught up. A restart makes it
-        true again. Raises `ClusterError` if the replica is down or paused.
+        The clock never runs backward: when it is set to an earlier time, it stalls until the skewed time has caught up.
+        A restart removes the skew. Raises `ClusterError` if the replica is down or paused.
         """
 
     def clock(self, replica: str) -> ClockReading | None:
-        """Read the replica's clock; None if it doesn't answer within a second."""
+        """Read the replica's clock. Returns None if the replica does not respond within a second."""
 
     def wipe(self, replica: str, unnoticed: bool = False) -> WipeResult:
-        """Kill the replica and erase its data. `restart` brings it back with an empty journal, in the same run.
+        """Kill the replica and erase its data. A later `restart` brings it back into the same run with an empty
+        journal.
 
-        If members can change it returns as a new one, which has to join. `unnoticed`: as the member that it was; only simulated
-        clusters can do that.
+        If the system supports membership changes, the replica returns as a new replica that must join the cluster. With
+        `unnoticed`, it returns as the same member instead. Only simulated clusters support `unnoticed`.
         """
 
     def lose_unsynced(self, replica: str) -> int | None:
-        """Undo what a replica that is down had written to its disk and not synced. Returns how many bytes that were.
+        """Discard the data that a killed replica wrote to disk without syncing it. Returns the number of bytes lost.
 
-        None if the kill itself has done it. Raises `ClusterError` if it isn't known what was synced.
+        Returns None if the kill itself already discarded that data. Raises `ClusterError` if the replica's syncs were
+        not recorded.
         """
 
     def packets_hit(self) -> PacketsHit | None:
-        """Return how many packets of replicas and clients were hit by faults so far, without pings and test messages.
+        """Return how many packets of replicas and clients faults have affected so far, excluding pings and test
+        messages.
 
-        None if the network carries no packets that could be counted.
+        Returns None if the network cannot count packets.
         """
 
     def part(self, replica: str) -> str:
-        """Return what the replica is for, such as `server`, `spare` or `group 2`. That never changes."""
+        """Return the replica's purpose, such as `server`, `spare` or `group 2`. It is fixed for the whole run."""
 
     def members(self) -> tuple[str, ...]:
-        """Return the replicas that count now: those that the leader reports, or else the replica with the longest log.
+        """Return the current members, as reported by the leader, or else by the replica with the highest commit index.
 
-        Without such a report: those that were known last. At first that are all that aren't spare.
+        If no replica reports members, this returns the last known members. Initially those are all replicas except the
+        spares.
         """
 
-    # Not every cluster supports the following; others raise `ClusterError`.
+    # The following methods are optional. A cluster that does not support one of them raises `ClusterError`.
 
     def change_members(self, f: Literal["join", "leave"], replica: str, timeout_seconds: float) -> MemberChange:
-        """Ask the leader for a change, again and again, until it is confirmed or the time is over.
+        """Ask the leader to add or remove a member, and retry until the change is confirmed or the timeout expires.
 
-        A simulated cluster returns at once, and goes on asking while virtual time passes.
+        A simulated cluster returns immediately, and keeps retrying as virtual time passes.
         """
 
     @property
     def baseline_packet_faults(self) -> PacketFaults:
-        """The packet faults of every link while no fault is active."""
+        """The rates of loss, duplication and delay that every link has even when no fault is active."""
 
     def set_packet_faults(self, changes: Mapping[Link, PacketFaults]) -> None:
-        """Set the packet faults of links; other links stay as they are."""
+        """Set the rates of loss, duplication and delay for the given links. Other links are unchanged."""
 
     def probe_delivery(self, link: Link, messages: int) -> DeliveryStats:
         """Send test messages over the link, and count how many are lost, duplicated and late.
 
-        The condition of the link doesn't affect them, and they don't affect other messages.
+        The link's condition does not affect the test messages, and they do not affect other messages.
         """
 
     def set_disk(self, replica: str, disk: DiskState) -> None:
-        """Set the state of the replica's disk. It stays so when the replica is killed and restarted."""
+        """Set the faults of the replica's disk. They persist when the replica is killed and restarted."""
 
     def probe_disk(self, replica: str) -> DiskProbe:
-        """Append to the replica's disk and sync it. Works also while the replica is down."""
+        """Write and sync a test record on the replica's disk. This also works while the replica is down."""
 
 
 class ClusterError(Exception):
-    """The cluster could not do what was asked. The message is one sentence: what is wrong, where, and what to do."""
+    """A cluster operation failed. The message says what is wrong, where, and what to do."""
 
     def __init__(self, *args: object, replica: str | None = None) -> None:
         super().__init__(*args)
         self.replica = replica
-        """The replica that caused the error, if a single one did."""
+        """The replica that caused the error, or None if no single replica did."""

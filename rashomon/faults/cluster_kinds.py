@@ -1,6 +1,7 @@
-"""The kinds of clusters, and what each of them can do.
+"""The kinds of cluster (local, docker and simulated), and the capabilities of each kind.
 
-Faults and the harness ask for a trait (`run.cluster_kind.controls_disks`) instead of comparing the name of the cluster.
+Faults and the harness check a capability, such as `run.cluster_kind.controls_disks`, instead of comparing the cluster's
+name.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ MAX_DOCKER_REPLICAS = 9
 
 @dataclass(frozen=True, kw_only=True)
 class ClusterKind:
-    """The traits of one value of the campaign key `cluster`."""
+    """The capabilities of one kind of cluster, which a campaign selects with the key `cluster`."""
 
     has_virtual_time: bool = False
     """Whether the simulator executes the run, with the settings under `simulation`. Otherwise it takes wall-clock time."""
@@ -28,12 +29,13 @@ class ClusterKind:
     reports_protocol_events: bool = False
     """Whether a fault can be triggered by a step of the protocol, such as sending a message."""
     runs_on_this_machine: bool = False
-    """Whether the harness starts the cluster's processes itself. They need free ports, can get network namespaces, and their
-    logs and files can be watched."""
+    """Whether the harness starts the cluster's processes itself. Such processes need free ports and can get network
+    namespaces, and the harness can watch their logs and files.
+    """
     needs_docker: bool = False
     """Whether the cluster consists of the containers of Rashomon's own compose file."""
     max_replicas: int | None = None
-    """The largest cluster of this kind, if the kind has a limit."""
+    """The maximum number of replicas in this kind of cluster, or None if there is no limit."""
 
 
 CLUSTER_KINDS = {

@@ -1,4 +1,4 @@
-"""What a fault may use while it is injected: the cluster, and the claims on its links, replicas, disks and clocks."""
+"""The context that a fault uses during a run: the cluster, and the claims on its links, replicas, disks and clocks."""
 
 from __future__ import annotations
 
@@ -37,21 +37,33 @@ State = TypeVar("State")
 
 @dataclass
 class FaultContext:
-    """A cluster, and the claims that keep overlapping faults from hiding or healing one another."""
+    """Gives a fault access to the cluster. It is passed to the fault's methods, such as `inject` and `heal`.
+
+    A fault measures the cluster through `cluster`, and changes it by making claims. For example,
+    `context.links.claim(number, {link: Condition(Mode.DROP)})` cuts a link, and `context.links.release(number)` undoes
+    that. Where faults overlap, the strongest claim on each target wins, so faults cannot hide or heal each other.
+    """
 
     cluster: Cluster
+    """The cluster under test, for measurements such as `ping`, `state` and `status`."""
     links: Claims[Link, Condition]
+    """The claims on links, which cut, delay, reset or throttle them."""
     packets: Claims[Link, PacketFaults]
+    """The claims that lose, duplicate or delay individual messages or packets on links."""
     disks: Claims[str, DiskState]
+    """The claims on the replicas' disks, which make them slow, full or unable to sync."""
     replicas: Claims[str, ReplicaClaim]
+    """The claims on the replicas' processes, which keep them down or paused."""
     clocks: Claims[str, Skew]
+    """The claims on the replicas' clocks, which skew them."""
     clock_setter: ClockSetter
+    """Applies the clock claims, and predicts the time that each skewed clock should show."""
     membership: Reservations
-    """The replicas that a fault lets join or leave."""
+    """The replicas that membership faults have reserved for joining or leaving."""
 
     @classmethod
     def for_cluster(cls, cluster: Cluster) -> Self:
-        """Return a context without any claims."""
+        """Create a context for the cluster, with no claims yet."""
         clock_setter = ClockSetter(cluster)
         clocks = Claims(combine_skews, clock_setter.apply)
 
@@ -80,15 +92,15 @@ class FaultContext:
         )
 
     def close(self) -> list[str]:
-        """Heal everything, and prevent further faults.
+        """Heal all faults, and reject new claims.
 
-        Returns a sentence for each thing that could not be healed; call it again to try again.
+        Returns an error message for each step that failed. Call it again to retry.
         """
         problems = []
         steps: list[Callable[[], None]] = [
             self._clear_links,
             self.packets.close,
-            self.disks.close,  # before replicas are restarted: a full disk would end them again
+            self.disks.close,  # before restarting replicas, or a full disk would crash them again
             lambda: self.replicas.close(self.cluster.replicas),
             self.clocks.close,
             self.membership.close,
@@ -101,22 +113,24 @@ class FaultContext:
         return problems
 
     def _clear_links(self) -> None:
-        """Clear all links, also links that no fault claimed: after an error the state of a proxy may be unknown."""
+        """Clear all links, including links that no fault claimed, because a proxy's state may be unknown after an error."""
         self.links.close()
         self.cluster.network.apply(dict.fromkeys(self.cluster.network.conditions(), CLEAR))
 
 
 class Reservations:
-    """Replicas that one injection has for itself, so that none has to undo what another did. Thread-safe."""
+    """Reserves each replica for at most one membership fault at a time, so that faults do not undo each other.
+    Thread-safe.
+    """
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._reserved: dict[str, int] = {}
-        """By replica: the number of the injection."""
+        """Maps each reserved replica to the number of the fault injection that reserved it."""
         self._closed = False
 
     def reserve(self, injection: int, replicas: Iterable[str]) -> str:
-        """Reserve the first of these replicas that is free, and return it. Raises `ClusterError` if there is none."""
+        """Reserve the first of `replicas` that is free, and return it. Raises `ClusterError` if none is free."""
         with self._lock:
             if self._closed:
                 raise ClusterError("the faults of this run are over: nobody joins or leaves any more")
@@ -131,15 +145,15 @@ class Reservations:
             self._reserved = {replica: number for replica, number in self._reserved.items() if number != injection}
 
     def close(self) -> None:
-        """Reserve nothing any more."""
+        """Reject all further reservations."""
         with self._lock:
             self._closed = True
 
 
 class ChangesOnly(Generic[Target, State]):
-    """Applies only the states that have changed, all of them in one call of `change`.
+    """Wraps the function `change` so that it receives only the targets whose state has changed, in a single call.
 
-    If `change` fails, the next call of `apply` tries its states again.
+    If `change` fails, the next call of `apply` retries those targets.
     """
 
     def __init__(self, change: Callable[[Mapping[Target, State]], None], normal: State) -> None:
@@ -147,7 +161,7 @@ class ChangesOnly(Generic[Target, State]):
         self._normal = normal
         self._lock = threading.Lock()
         self._applied: dict[Target, State | None] = {}
-        """The state of every target that was ever claimed; None if it is unknown, because `change` failed."""
+        """The last applied state of every target that was ever claimed. None means unknown, because `change` failed."""
 
     def apply(self, targets: Collection[Target], wanted: Callable[[Target], State]) -> None:
         with self._lock:
@@ -162,9 +176,9 @@ class ChangesOnly(Generic[Target, State]):
 
 
 class ReplicaController:
-    """Kills, restarts, pauses and resumes replicas, several at the same time.
+    """Kills, restarts, pauses and resumes replicas in parallel, according to the claims on them.
 
-    `on_start` is called with the name of a replica that was restarted or resumed.
+    `on_start` is called with the name of each replica that is restarted or resumed.
     """
 
     def __init__(self, cluster: Cluster, on_start: Callable[[str], None] = lambda replica: None) -> None:
@@ -173,7 +187,7 @@ class ReplicaController:
         self._locks = {replica: threading.Lock() for replica in cluster.replicas}
 
     def apply(self, replicas: Collection[str], wanted: Callable[[str], ReplicaClaim]) -> None:
-        """Change the replicas. Raises `ClusterError` if a replica can't be changed, after trying all of them."""
+        """Bring each replica into its wanted state. Tries all replicas, and then raises `ClusterError` if any failed."""
 
         def update(replica: str) -> None:
             with self._locks[replica]:
@@ -182,7 +196,7 @@ class ReplicaController:
         in_parallel(update, list(replicas))
 
     def _update(self, replica: str, claims: ReplicaClaim) -> None:
-        state = self._cluster.state(replica)  # measured, since the replica may have exited on its own
+        state = self._cluster.state(replica)  # measured, because the replica may have exited by itself
         if ReplicaClaim.DOWN in claims:
             self._cluster.kill(replica)
             return
@@ -201,19 +215,21 @@ class ReplicaController:
 
 @dataclass(frozen=True)
 class ClockPrediction:
-    """What a clock should show after it was set, and what it would show if it had not been set."""
+    """Predicts the time that a replica's clock should show after it was skewed, and the time it would show otherwise."""
 
     skew: Skew
     zero_seconds: float
-    """How far the clock is ahead of the true clock without a skew, since each counts from its own zero."""
+    """The offset between the unskewed replica clock and the reference clock, which have different origins."""
     read_before: ClockReading
-    """The clock just before it was set."""
+    """The reading of the clock just before it was set."""
     rate_before: float
     uncertainty_seconds: float
-    """How much later than `read_before` it may have been set."""
+    """The maximum time between the reading `read_before` and the setting of the clock."""
 
     def shown(self, true_seconds: float) -> float:
-        """Return what the clock should show. It never goes back: it stands still until the skewed time has caught up."""
+        """Return the time that the clock should show. A clock that was set back stalls until the skewed time has caught
+        up.
+        """
         elapsed = true_seconds - self.read_before.true_seconds
         skewed = self.zero_seconds + self.read_before.true_seconds + self.skew.offset_seconds + elapsed * self.skew.rate
         return max(self.read_before.shown_seconds, skewed)
@@ -224,31 +240,31 @@ class ClockPrediction:
 
 
 class ClockSetter:
-    """Sets the clocks of replicas, and predicts what they show.
+    """Skews the clocks of replicas, and predicts the time that each clock should show.
 
-    The clock of a replica that is down or paused can't be set, and a restart makes a clock true again. So a clock must be set
-    again whenever its replica was restarted or resumed.
+    The clock of a replica that is down or paused cannot be set, and a restart removes the skew. So a clock must be set
+    again whenever its replica is restarted or resumed.
     """
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._lock = threading.Lock()
         self._predictions: dict[str, ClockPrediction] = {}
-        """Without the clocks that could not be read or set."""
+        """The prediction for each replica's clock. Clocks that could not be read or set have no entry."""
         self._zeros: dict[str, float] = {}
 
     def prediction(self, replica: str) -> ClockPrediction | None:
-        """Return what the replica's clock should show, or None if that is unknown. Waits while a clock is being set."""
+        """Return the prediction for the replica's clock, or None if there is none. Blocks while a clock is being set."""
         with self._lock:
             return self._predictions.get(replica)
 
     def forget(self, replica: str) -> None:
-        """Forget the prediction: the replica was restarted or resumed, and its clock may be true again."""
+        """Discard the prediction for a replica that was restarted or resumed, because its clock may have lost its skew."""
         with self._lock:
             self._predictions.pop(replica, None)
 
     def apply(self, replicas: Collection[str], wanted: Callable[[str], Skew]) -> None:
-        """Set the clocks. Raises `ClusterError` if a clock can't be set, after trying all of them."""
+        """Set each replica's clock to its wanted skew. Tries all clocks, and then raises `ClusterError` if any failed."""
         problems = []
         with self._lock:
             for replica in replicas:
@@ -265,7 +281,7 @@ class ClockSetter:
             return
         reading = self._cluster.clock(replica)
         if reading is not None:
-            # The clock was never skewed at its first reading. A restart doesn't change its zero, which is the machine's.
+            # The clock is unskewed at its first reading. Its origin is that of the host's clock, so a restart keeps it.
             self._zeros.setdefault(replica, reading.shown_seconds - reading.true_seconds)
         try:
             self._cluster.set_clock(replica, skew.offset_seconds, skew.rate)

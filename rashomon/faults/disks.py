@@ -1,9 +1,10 @@
-"""Faults of disks: slow (`disk-slow`), full (`disk-full`), or failing to sync (`sync-fails`).
+"""Disk faults: a slow disk (`disk-slow`), a full disk (`disk-full`), and failing syncs (`sync-fails`).
 
-A replica that can't write its journal exits before it sends anything that depends on the record, and can't be restarted
-before the disk is healed. So the last two faults are kills in the middle of work: everything since the last sync is lost.
+A replica that cannot write its journal exits before it sends anything that depends on the record. It cannot be
+restarted until the disk is healed. The last two faults therefore act like a kill in the middle of a write, and lose
+unsynced data.
 
-A real replica uses the disk of the machine, so these faults need a simulated cluster.
+Real replicas use the host's disk, so these faults need a simulated cluster.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
 
 
 class DiskFault(Fault):
-    """The base of the faults of this module. Verified by writing to the disk, also while the replica is down."""
+    """The base class of disk faults. They are verified with a test write, which also works while the replica is down."""
 
     Options = TargetOptions
     options: TargetOptions
@@ -68,11 +69,11 @@ class DiskFault(Fault):
         context.disks.claim(number, dict.fromkeys(replicas, self._disk()))
 
     def _severity(self) -> str:
-        """Return how strong the fault is, with a space at the end. May be empty."""
+        """Return the fault's strength for its description, such as `100 ms ` with a trailing space, or an empty string."""
         return ""
 
     def _measure(self, context: FaultContext, injection: Injection, *, faulty: bool) -> Measurements:
-        """Measure whether the targets' disks show the fault, or don't."""
+        """Probe the targets' disks. `faulty` says whether they are expected to show the fault or to be healthy."""
 
         def obstacle(replica: str) -> str | None:
             others = context.disks.activity(replica).claimants - {injection.number}
@@ -87,7 +88,7 @@ class DiskFault(Fault):
 
     @abstractmethod
     def _is_shown(self, probe: DiskProbe, before_seconds: float) -> bool:
-        """Return whether the probe shows the fault. Before the injection a probe took `before_seconds`."""
+        """Return whether the probe shows the fault. `before_seconds` is how long a probe took before the injection."""
 
 
 def _usual_seconds(context: FaultContext, replica: str) -> float:
@@ -101,6 +102,11 @@ class DiskSlowOptions(TargetOptions):
 
 
 class DiskSlow(DiskFault):
+    """Slows down a replica's disk, so that every sync (fsync) takes longer. Needs a simulated cluster.
+
+    The replica handles no messages while it waits for a sync. The fault is verified by timing a test write.
+    """
+
     name = "disk-slow"
     summary = "a replica's disk takes longer for every sync, and the replica waits for it (simulated clusters only)"
     Options = DiskSlowOptions
@@ -133,7 +139,7 @@ class FatalDiskFault(DiskFault):
     """A disk fault that makes the replica exit at its next write."""
 
     outcome: Literal["full", "failed"]
-    """The outcome of a probe while the fault is active."""
+    """The outcome that a test write has while the fault is active."""
 
     def heal(self, context: FaultContext, injection: Injection) -> None:
         try:
@@ -161,6 +167,11 @@ class FatalDiskFault(DiskFault):
 
 
 class DiskFull(FatalDiskFault):
+    """Fills a replica's disk. The replica exits at its next write, and is restarted when the fault is healed.
+
+    The replica loses its unsynced records. This fault needs a simulated cluster, and is verified with a test write.
+    """
+
     name = "disk-full"
     summary = (
         "a replica's disk is full: the replica exits at its next write, until it is healed (simulated clusters only)"
@@ -176,6 +187,13 @@ class DiskFull(FatalDiskFault):
 
 
 class SyncFails(FatalDiskFault):
+    """Makes every sync (fsync) of a replica's disk fail. The replica exits at its next sync, and is restarted when the
+    fault is healed.
+
+    Some of the records in the failed sync may have reached the disk. This fault needs a simulated cluster, and is
+    verified with a test write.
+    """
+
     name = "sync-fails"
     summary = "a replica's disk fails to sync: the replica exits, until it is healed (simulated clusters only)"
     outcome = "failed"

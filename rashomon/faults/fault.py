@@ -1,19 +1,20 @@
-"""THE CONTRACT of a fault: how it is injected, healed, and verified by measurement.
+"""The interface of a fault: how it is injected, healed, and verified by measurement.
 
-A fault is created once from its options, and may be injected several times, also while other injections are active. For
-each injection the nemesis calls::
+A fault object is created once from its options. It may be injected several times, even while other injections are
+active. For each injection, the nemesis calls::
 
-    injection = fault.inject(context, number, random)     # break something; returns what was hit, and how
-    evidence = fault.verify(context, injection)           # measure that it is broken
-    ...                                                   # for as long as the schedule says
-    fault.heal(context, injection)                        # repair it
-    evidence = fault.verify_healed(context, injection)    # measure that it works again
+    injection = fault.inject(context, number, random)     # inject the fault; returns its targets and details
+    evidence = fault.verify(context, injection)           # measure that the fault took effect
+    ...                                                   # wait for as long as the schedule says
+    fault.heal(context, injection)                        # undo the fault
+    evidence = fault.verify_healed(context, injection)    # measure that the cluster works again
 
-`heal` is called for every injection, also if `inject` raised an error halfway, and may be called twice. So a fault changes
-the cluster only through the claims of its `FaultContext`, which are registered before anything is changed. They also keep
-overlapping faults from hiding or healing one another.
+`heal` is called for every injection, even if `inject` raised an exception halfway, and it may be called twice. A fault
+should therefore change the cluster only through the claims of its `FaultContext`, which are registered before anything
+changes. Claims also keep overlapping faults from hiding or healing each other.
 
-Few faults can't do all of it at once, since others have to agree first. They go on in `finish_injecting` and `finish_healing`.
+A few faults, such as membership changes, must wait for the cluster to agree. They continue their work in
+`finish_injecting` and `finish_healing`.
 """
 
 from __future__ import annotations
@@ -33,45 +34,47 @@ from rashomon.faults.traits import FaultTraits
 
 
 class FaultOptions(BaseModel):
-    """The base class of a fault's options. Every field has a default and a description; unknown names are refused."""
+    """The base class of a fault's options. Give every field a default and a description. Unknown options are rejected."""
 
     model_config = ConfigDict(extra="forbid", frozen=True)
 
 
 @dataclass(frozen=True)
 class RunContext:
-    """What is known of a run before it starts: enough to say whether it supports a fault."""
+    """The facts about a run that are known before it starts. A fault uses them to decide whether the run supports it."""
 
     cluster: str
     """The kind of cluster: `local`, `docker`, `simulated`."""
     replicas: tuple[str, ...]
     system: str
     leader_role: str | None
-    """The role that leads in this system, or None. The targets `leader` and `primary` need one, and it is a target itself."""
+    """The name of the leader's role, or None if the system has no leader. The targets `leader` and `primary` require
+    it, and the name itself is also a valid target.
+    """
     has_clocks: bool = True
     """Whether the clocks of the replicas can be set."""
     records_syncs: bool = True
-    """Whether it is known what replicas on this machine have synced."""
+    """Whether the syncs of local replicas can be recorded, which is needed to emulate a power loss."""
     hits_packets: bool = True
-    """Whether the network can hit single packets."""
+    """Whether the network can affect individual packets, which requires network namespaces."""
     is_attached: bool = False
-    """Whether the replicas run already, started by somebody else: then only their links with clients can be impaired."""
+    """Whether the replicas were started outside Rashomon. In that case, faults can only affect their links with clients."""
     parts: Mapping[str, str] = field(default_factory=dict)
-    """The part of each replica; without those that are servers, like all others."""
+    """Maps replicas to their purposes, such as `spare` or `group 2`. It is empty if all replicas are plain servers."""
     changes_members: bool = False
     """Whether replicas can join and leave."""
     roles: tuple[str, ...] = ()
-    """The roles that replicas may report, as far as they are known. Each is a target."""
+    """The roles that replicas may report, as far as they are known. Each role is a valid fault target."""
     can_be_simulated: bool = True
-    """Whether the system also runs on a simulated cluster. Advice must not name one otherwise."""
+    """Whether the system can also run on a simulated cluster. If not, error messages must not suggest a simulation."""
     is_described: bool = False
-    """Whether the system is described in a YAML file, with a client of its own."""
+    """Whether the system is an external system, defined by a YAML system description and a client class."""
     membership_requirements: str = ""
-    """What the user has to provide so that members can change. Empty if the user cannot enable that."""
+    """A phrase that says what the user must add to enable membership changes. It is empty if the user cannot enable them."""
 
     @property
     def cluster_kind(self) -> ClusterKind:
-        """What the cluster can do."""
+        """The capabilities of this run's kind of cluster."""
         return CLUSTER_KINDS[self.cluster]
 
     @property
@@ -82,71 +85,90 @@ class RunContext:
 
 @dataclass(frozen=True)
 class Injection:
-    """One injection of a fault: which replicas and links it hit, and how."""
+    """The record of one injection of a fault, with the replicas and links that it affected. `Fault.inject` returns it."""
 
     fault: str
+    """The name of the fault, such as `partition`."""
     number: int
-    """Unique in the run."""
+    """The injection's number, which is unique within the run."""
     targets: tuple[str, ...]
-    """The replicas that were hit."""
+    """The replicas that the fault affected."""
     description: str
-    """For people, to follow the fault's name: `halves: n1 n4 | n2 n3 n5, drop`."""
+    """A short description that reports show after the fault's name, such as `halves: n1 n4 | n2 n3 n5, drop`."""
     links: tuple[Link, ...] = ()
-    """The links that were changed."""
+    """The links that the fault changed."""
     roles: dict[str, str] = field(default_factory=dict)
-    """The role of each target when it was hit; without replicas that didn't answer."""
+    """Maps each target to its role at the time of the injection. Replicas that did not report a role are omitted."""
     details: dict[str, Any] = field(default_factory=dict)
-    """JSON values that the fault needs to verify and to heal."""
+    """Any JSON values that the fault needs later, to verify or heal this injection."""
 
 
 @dataclass(frozen=True)
 class Evidence:
-    """A measurement of whether an injection, or its healing, took effect."""
+    """The result of measuring whether a fault's injection or healing took effect."""
 
     effective: bool | None
-    """None if it could not be measured, for the reason in `detail`."""
+    """Whether the injection or healing took effect. None if that could not be measured, for the reason in `detail`."""
     detail: str
-    """One sentence with figures: `12 of 12 cut links let no ping through`."""
+    """One sentence that summarizes the measurements, such as `12 of 12 cut links let no ping through`."""
     measurements: list[dict[str, Any]] = field(default_factory=list)
-    """The single measurements, as JSON objects."""
+    """The individual measurements, as JSON objects."""
 
 
 class Fault(ABC):
+    """The base class of faults. A fault injects one kind of failure into a cluster, heals it, and verifies both by
+    measurement.
+
+    A subclass sets `name` and `summary`, and implements `inject`, `verify`, `heal` and `verify_healed`. It should
+    change the cluster only through the claims of the `FaultContext`, so that overlapping faults do not interfere.
+    `heal` is called for every injection, even if `inject` raised an exception, and may be called twice.
+    """
+
     name: ClassVar[str]
-    """As in campaigns: `partition`."""
+    """The fault's name in campaigns, such as `partition`."""
     summary: ClassVar[str]
-    """One sentence for `rashomon list faults`."""
+    """A one-line description of the fault, which `rashomon list faults` shows."""
     Options: ClassVar[type[FaultOptions]] = FaultOptions
+    """The subclass of `FaultOptions` that defines the fault's options. `self.options` is an instance of it."""
     traits: ClassVar[FaultTraits] = FaultTraits()
-    """Its category, the option values to explore, and whether events can trigger it. Subclasses do not inherit traits."""
+    """The fault's category, the option values to explore, and whether events can trigger it. Subclasses do not inherit
+    traits.
+    """
 
     def __init__(self, options: FaultOptions) -> None:
         self.options = options
 
     def unsupported_reason(self, run: RunContext) -> str | None:
-        """Return None if the run supports the fault, else one sentence: why not, and what to use instead."""
+        """Return None if the run supports this fault. Otherwise return a sentence that says why not, and what to use
+        instead.
+        """
         return None
 
     @abstractmethod
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
-        """Break something. All choices follow from `random` and the state of the cluster."""
+        """Inject the fault, and return a record of what it affected. Make claims under the injection's `number`.
+
+        All choices must depend only on `random` and the state of the cluster, so that the run can be replayed.
+        """
 
     def finish_injecting(self, context: FaultContext, injection: Injection) -> Iterator[float]:
-        """Do what is left after `inject` and takes time. Yields how many seconds to wait; ended early when the run ends."""
+        """Complete any slow work after `inject`. This generator yields the seconds to wait, and is abandoned if the run
+        ends.
+        """
         return iter(())
 
     @abstractmethod
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
-        """Measure whether the injection is in effect now. Takes a few seconds at most."""
+        """Measure whether the injection is currently in effect. This should take at most a few seconds."""
 
     @abstractmethod
     def heal(self, context: FaultContext, injection: Injection) -> None:
-        """Undo this injection, and no other. Idempotent."""
+        """Undo this injection without affecting other injections. This method must be idempotent."""
 
     def finish_healing(self, context: FaultContext, injection: Injection) -> Iterator[float]:
-        """Do what is left after `heal` and takes time. Yields how many seconds to wait."""
+        """Complete any slow work after `heal`. This generator yields the seconds to wait before each next step."""
         return iter(())
 
     @abstractmethod
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
-        """Measure whether everything that this injection broke works again, unless another fault keeps it broken."""
+        """Measure whether the injection's targets work again. Ignore targets that another active fault still affects."""

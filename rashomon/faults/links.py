@@ -1,8 +1,9 @@
-"""Faults that impair links: delays (`latency`), little bandwidth (`slow`) or resets (`reset`).
+"""Faults that degrade links by adding delay (`latency`), limiting bandwidth (`slow`) or resetting connections
+(`reset`).
 
-Each hits links of a target: its links with other replicas, its links with clients, or both. Links are directed, and a message
-between replicas is a request over one link. So a message to the target is delayed once, and the answer, which is a message
-back, is delayed once too.
+Each fault affects the links of a target: its links with other replicas, its links with clients, or both. Links are
+directed, and each message between replicas is a request on one link. So a message to the target is delayed once, and
+the target's reply, which is another message, is also delayed once.
 """
 
 from __future__ import annotations
@@ -31,16 +32,16 @@ from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
 
 ONLY_CLIENT_LINKS = "the replicas of {} run already, so only their links with clients can be impaired"
 MEASURABLE_SECONDS = 0.02
-"""Shorter delays can't be distinguished from the delays of a busy machine."""
+"""The shortest delay that can be verified. Shorter delays cannot be distinguished from those of a busy machine."""
 
 BUSY_PING_SECONDS = 0.25
 """How long a ping may take on a clear link while the machine is busy with the replicas."""
 
 LONGEST_WAIT_SECONDS = 3.0
-"""How long to wait for a ping that is delayed longer than this."""
+"""The maximum time to wait for a delayed ping. For longer delays, a timeout counts as evidence of the fault."""
 
 EXPLORED_LINKS = ("replicas", "replicas", "both", "clients")
-"""The values of the option `links` that faults are explored with."""
+"""The values that `rashomon explore` tries for a fault's option `links`."""
 
 
 class LinkFaultOptions(TargetOptions):
@@ -50,7 +51,7 @@ class LinkFaultOptions(TargetOptions):
 
 
 class LinkFault(Fault):
-    """The base of the faults of this module: puts every link of a target into one mode."""
+    """The base class of faults that put the selected links of a target into one mode, such as delayed or reset."""
 
     Options = LinkFaultOptions
     options: LinkFaultOptions
@@ -76,11 +77,13 @@ class LinkFault(Fault):
 
     @abstractmethod
     def _condition(self, rng: random.Random) -> Condition:
-        """Return the condition of one link."""
+        """Return the condition to claim for one of the affected links."""
 
     @abstractmethod
     def _severity(self) -> str:
-        """Return how strong the fault is, with a space at the end: `100 ms +- 50 ms `. May be empty."""
+        """Return the fault's strength for its description, such as `100 ms +- 50 ms ` with a trailing space, or an
+        empty string.
+        """
 
     def _details(self, conditions: dict[Link, Condition]) -> dict[str, Any]:
         return {}
@@ -101,7 +104,11 @@ class LatencyOptions(LinkFaultOptions):
 
 
 class Latency(LinkFault):
-    """The latency of each link is drawn once for each injection: what the proxies would draw doesn't follow from the seed."""
+    """Adds network latency: every request on the affected links is delayed.
+
+    Each link's delay is chosen from the seed once per injection, because the proxies' own jitter would not be
+    reproducible. The fault is verified by timing pings. Delays below 20 ms cannot be verified.
+    """
 
     name = "latency"
     summary = "requests take longer to arrive, on every link by another amount"
@@ -161,7 +168,11 @@ class SlowOptions(LinkFaultOptions):
 
 
 class Slow(LinkFault):
-    """Verified by how long the few bytes of a ping take, which is measurable at low rates only."""
+    """Limits the bandwidth of the affected links, so that messages queue up.
+
+    The fault is verified by timing a ping. A ping has few bytes, so only rates up to 6,000 bytes per second can be
+    verified.
+    """
 
     name = "slow"
     summary = "links let only so many bytes a second through, so that messages queue up"
@@ -211,6 +222,11 @@ class ResetOptions(LinkFaultOptions):
 
 
 class Reset(LinkFault):
+    """Resets the connections on the affected links, so that requests fail with a TCP reset (RST).
+
+    The fault is verified by checking that the connection of a ping is reset.
+    """
+
     name = "reset"
     summary = "connections are reset: every request ends with an RST"
     Options = ResetOptions
@@ -223,7 +239,7 @@ class Reset(LinkFault):
         return super().unsupported_reason(run)
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
-        attempts = round(14 / self.options.share)  # so many pings all pass less than once in a million trials
+        attempts = round(14 / self.options.share)  # the chance that all these pings pass is below one in a million
         expectation = replace(expect_failure("closed"), attempts=attempts if self.options.share < 1 else 1)
         measurements = measure_links(context, injection.links, injection.number, lambda link: expectation, faulty=True)
         return measurements.evidence("{} links reset the connection of a ping")
@@ -236,7 +252,7 @@ class Reset(LinkFault):
 
 
 def links_problem(fault: str, options: LinkFaultOptions, run: RunContext) -> str | None:
-    """Return a sentence if the fault needs links between replicas, and the run has none that can be impaired."""
+    """Return an error message if the options select links between replicas, but this run has none that faults can affect."""
     if options.links != "clients" and run.is_attached:
         return f"{fault}: {ONLY_CLIENT_LINKS.format(run.system)}: add `links: clients`"
     if options.links == "replicas" and len(run.replicas) < 2:
@@ -245,7 +261,9 @@ def links_problem(fault: str, options: LinkFaultOptions, run: RunContext) -> str
 
 
 def links_of(targets: Sequence[str], replicas: tuple[str, ...], which: str) -> tuple[Link, ...]:
-    """Return the links of the targets, depending on `which`: with other `replicas`, with `clients`, or `both`."""
+    """Return the targets' links with other replicas, with clients, or both. `selection` is `replicas`, `clients` or
+    `both`.
+    """
     links = [link for link in all_links(replicas) if link.source in targets or link.target in targets]
     if which == "both":
         return tuple(links)
@@ -253,37 +271,37 @@ def links_of(targets: Sequence[str], replicas: tuple[str, ...], which: str) -> t
 
 
 def describe_links(options: LinkFaultOptions, links: Sequence[Link], chosen: ChosenTargets) -> str:
-    """Return the links in words: `on 8 links of n2`."""
+    """Describe the affected links with a phrase such as `on 8 links of n2`."""
     which = {"replicas": "", "clients": "client ", "both": "replica and client "}[options.links]
     return f"on {len(links)} {which}link{'' if len(links) == 1 else 's'} of {chosen.description}"
 
 
 def _expect_longer(seconds: float) -> ExpectedPing:
-    """Expect that a ping takes at least this long.
+    """Return the expectation that a ping takes at least `seconds`.
 
-    A short delay is measured three times, since a busy machine may delay a ping now and then. For a very long delay a
-    timeout is enough.
+    A short delay is measured three times, because a busy machine can also delay a ping occasionally. For a very long
+    delay, a timeout is sufficient evidence.
     """
     if seconds >= LONGEST_WAIT_SECONDS:
         return expect_failure("timeout", LONGEST_WAIT_SECONDS)
-    least = seconds * 0.95  # a timer of another process may fire a little early by this clock
+    least = seconds * 0.95  # another process's timer may fire slightly early by this clock
 
     def late(ping: Ping) -> bool:
-        # Where packets are delayed, a ping is late twice: when it connects, and when it sends.
+        # Where individual packets are delayed, a ping is delayed twice: when it connects, and when it sends.
         return ping.seconds >= least if ping.outcome == "ok" else ping.outcome == "timeout" and seconds >= 1
 
     def busy(ping: Ping) -> bool:
-        return ping.outcome == "timeout"  # it doesn't show that the link is too fast
+        return ping.outcome == "timeout"  # a timeout does not show that the link is too fast
 
     attempts = 3 if seconds <= LONGEST_WAIT_SECONDS / 10 else 1
     return ExpectedPing(f"at least {seconds * 1000:.0f} ms", late, seconds + 1.5, attempts, every=True, undecided=busy)
 
 
 def _expect_shorter(seconds: float) -> ExpectedPing:
-    """Expect that one of several pings takes less than this.
+    """Return the expectation that at least one of several pings takes less than `seconds`.
 
-    If all are slower, the link is left out where a busy machine explains that as well as the fault: if the fault's delay is
-    short, a ping that takes far longer says nothing about it.
+    If all pings are slower and the fault's delay is short, a busy machine could be the cause. The link is then skipped
+    instead of being reported as still delayed.
     """
     limit = max(seconds, MEASURABLE_SECONDS)
 

@@ -1,15 +1,15 @@
-"""Faults that change the members of a cluster: `join`, `leave` and `replace`.
+"""Faults that change the membership of a cluster: `join`, `leave` and `replace`.
 
-A spare replica, or one that has left, is up and takes no part in majorities::
+A spare replica, or a replica that has left, keeps running but does not count toward majorities::
 
-    members  n1 n2 n3          join: n4 becomes a member                healed: it leaves
-    spare    n4 n5             leave: n2 is none any more               healed: it joins again
-                               replace: n2 leaves, and loses its disk   healed: it joins as a new one
+    members  n1 n2 n3          join: n4 becomes a member                 when healed, it leaves
+    spare    n4 n5             leave: n2 stops being a member            when healed, it joins again
+                               replace: n2 leaves and loses its disk     when healed, it joins as a new member
 
-With `replace: {by: spare}` n4 joins when n2 has left, and they change places again when it is healed.
+With `replace: {by: spare}`, n4 joins after n2 has left, and the two swap back when the fault is healed.
 
-The cluster has to agree to each change, which takes a while, and is impossible while it has no majority. So these faults ask
-for a change until it is confirmed, for ten seconds at most. They begin none after which no majority would be up.
+The cluster must agree to each change, which takes time and requires a majority. So these faults retry a change until it
+is confirmed, for at most ten seconds. They do not remove a member unless a majority of the remaining members is up.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from rashomon.faults.targets import TargetOptions, candidates_of, reported_membe
 from rashomon.faults.traits import FaultTraits
 
 CHANGE_SECONDS = 10.0
-"""How long the cluster is asked for a change."""
+"""The time limit for getting a membership change confirmed, including retries."""
 _POLL_SECONDS = 0.05
 _GROUP_TARGETS = ("minority", "majority", "all")
 
@@ -48,11 +48,13 @@ class LeaveOptions(TargetOptions):
 
 
 class MembershipFault(Fault):
-    """The base of the faults of this module. Each changes one replica, which no other of them touches meanwhile."""
+    """The base class of membership faults. Each injection reserves its replica, so that other membership faults leave
+    it alone.
+    """
 
     options: TargetOptions
     leaves: ClassVar[bool]
-    """Whether the replica leaves, or joins, when the fault is injected."""
+    """True if injecting the fault makes the replica leave the cluster, and False if it makes the replica join."""
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         if not run.changes_members and run.membership_requirements:
@@ -83,7 +85,7 @@ class MembershipFault(Fault):
         )
 
     def _choose(self, context: FaultContext, number: int, members: Sequence[str], rng: random.Random) -> str:
-        """Reserve and return the replica to change. Raises `ClusterError` if there is none."""
+        """Choose the replica that joins or leaves, and reserve it. Raises `ClusterError` if no replica qualifies."""
         cluster, target = context.cluster, self.options.target
         found = candidates_of(target, cluster, members if self.leaves else _not_in(members, cluster.replicas))
         if not found:
@@ -103,12 +105,16 @@ class MembershipFault(Fault):
         return self._compare(context, injection, injection.details["changes"], injection.details["before"])
 
     def heal(self, context: FaultContext, injection: Injection) -> None:
-        """Begin nothing yet: the cluster may not have agreed to the first change. That is awaited by `finish_healing`."""
+        """Do not undo the change yet, because the cluster may not have confirmed it. `finish_healing` waits and then
+        undoes it.
+        """
         if not injection.targets:
             context.membership.release(injection.number)
 
     def finish_healing(self, context: FaultContext, injection: Injection) -> Iterator[float]:
-        """Undo the changes in their order: so a replica that has left is back before its substitute leaves."""
+        """Undo the membership changes in their original order, so that a removed replica is back before its substitute
+        leaves.
+        """
         changes = injection.details["healing"] = []
         try:
             for change in injection.details["changes"]:
@@ -124,7 +130,7 @@ class MembershipFault(Fault):
     def _compare(
         self, context: FaultContext, injection: Injection, changes: Sequence[MemberChange], before: Sequence[str]
     ) -> Evidence:
-        """Compare the members that the replicas report with those that there should be after the changes."""
+        """Check that the membership that the replicas report reflects the given changes."""
         open_change = next((change for change in changes if change.outcome != "confirmed"), None)
         if open_change is not None:
             why = open_change.reason or "nobody has answered"
@@ -139,6 +145,12 @@ class MembershipFault(Fault):
 
 
 class Join(MembershipFault):
+    """Adds a replica to the cluster (a membership change, or reconfiguration), and removes it when the fault is healed.
+
+    The system must support membership changes, and the campaign needs spare replicas, as in
+    `replicas: {server: 3, spare: 2}`. The fault is verified by asking the replicas for the current members.
+    """
+
     name = "join"
     summary = "a spare replica becomes a member, and leaves when the fault is healed"
     leaves = False
@@ -155,6 +167,13 @@ class Join(MembershipFault):
 
 
 class Leave(MembershipFault):
+    """Removes a member from the cluster (a membership change, or reconfiguration), and adds it back when the fault is
+    healed.
+
+    The removed replica keeps running. A member is only removed if a majority of the remaining members is up. The fault
+    is verified by asking the replicas for the current members.
+    """
+
     name = "leave"
     summary = "a member leaves the cluster and stays up, and joins again when the fault is healed"
     leaves = True
@@ -170,8 +189,10 @@ class ReplaceOptions(LeaveOptions):
 
 
 class Replace(MembershipFault):
-    """What an administrator does with a broken machine. The replica has forgotten all that it has promised, so it must leave
-    before it may return, and then catch up like any other newcomer.
+    """Replaces a member as an administrator replaces a broken machine: the member is removed, and its disk is erased.
+
+    The replica has forgotten all its promises, so it must leave the cluster before it may return. When the fault is
+    healed, it joins as a new member and catches up.
     """
 
     name = "replace"
@@ -192,8 +213,8 @@ class Replace(MembershipFault):
         (target,), number, changes = injection.targets, injection.number, injection.details["changes"]
         yield from _wait_for(changes[0])
         if changes[0].outcome != "confirmed":
-            return  # a member that lost its disk could break its promises
-        # First a claim, so that healing another fault doesn't restart the replica while it is wiped.
+            return  # erasing the disk of a replica that is still a member could break its promises
+        # Claim the replica first, so that healing another fault does not restart it during the wipe.
         context.replicas.claim(number, {target: ReplicaClaim.MAY_CRASH})
         context.cluster.wipe(target)
         context.replicas.claim(number, {target: ReplicaClaim.DOWN})
@@ -210,9 +231,10 @@ class Replace(MembershipFault):
 
 
 def rejoin(context: FaultContext, number: int, replicas: Sequence[str]) -> Iterator[float]:
-    """Let members leave and join again that have lost their data: those that count them rely on what they have forgotten.
+    """Make members that lost their data leave and join again, since the other members rely on promises that they
+    forgot.
 
-    Without a majority that is impossible, and they stay out.
+    This needs a majority. Without a majority, the replicas cannot rejoin.
     """
     for replica in replicas:
         changes: list[MemberChange] = []
@@ -220,7 +242,7 @@ def rejoin(context: FaultContext, number: int, replicas: Sequence[str]) -> Itera
             continue
         try:
             context.membership.reserve(number, [replica])
-        except ClusterError:  # another fault lets it leave or join anyway
+        except ClusterError:  # another fault is already making this replica leave or join
             continue
         yield from _change(context, changes, "leave", replica)
         if changes[0].outcome != "confirmed":
@@ -234,7 +256,7 @@ def _not_in(members: Sequence[str], replicas: Sequence[str]) -> list[str]:
 
 
 def _problem_of_leaving(context: FaultContext, replica: str, members: Sequence[str]) -> str | None:
-    """Return None if the others can go on without the replica, else one sentence."""
+    """Return an error message if no majority of the other members is up, and None if the replica can safely leave."""
     others = [member for member in members if member != replica]
     states = dict(zip(others, in_parallel(context.cluster.state, others), strict=True))
     up = [other for other in others if states[other] == "up"]

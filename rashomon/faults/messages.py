@@ -1,7 +1,7 @@
-"""Faults of single messages: loss (`message-loss`), duplication (`duplicate`) and delay (`reorder`).
+"""Faults that affect individual messages: loss (`message-loss`), duplication (`duplicate`) and delay (`reorder`).
 
-Every protocol must tolerate them, since links may lose messages at any time. They need a simulated cluster, which carries
-messages one by one: a proxy carries a stream of bytes, in which no single message can be lost or overtaken.
+Every protocol must tolerate these faults, because links are fair-loss. They need a simulated cluster, which delivers
+messages individually. A real cluster's network sees only packets or byte streams, and not message boundaries.
 """
 
 from __future__ import annotations
@@ -23,15 +23,17 @@ from rashomon.faults.targets import TARGET_DESCRIPTION, choose_targets, target_p
 from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
 
 MOST_MEASURED_LINKS = 4
-"""Of more links a sample is measured."""
+"""The maximum number of links that are measured. If a fault affects more links, a random sample is measured."""
 
 MOST_TEST_MESSAGES = 2_000
-"""For each link."""
+"""The maximum number of test messages to send over each link."""
 
 LEAST_TEST_MESSAGES = 10
 
 SIGMAS = 5.0
-"""The distance between two shares in standard deviations, with which less than one measurement in a million is wrong."""
+"""The required margin, in standard deviations, between an expected rate and the decision threshold. With it, fewer than
+one in a million measurements are wrong.
+"""
 
 
 class MessageFaultOptions(LinkFaultOptions):
@@ -40,10 +42,11 @@ class MessageFaultOptions(LinkFaultOptions):
 
 
 class MessageFault(Fault):
-    """The base of the faults of this module: sets the packet faults of a target's links.
+    """The base class of faults that lose, duplicate or delay individual messages on a target's links.
 
-    Verified by the share of affected test messages. The cluster may lose, duplicate or delay messages without a fault too:
-    then the share must be closer to that with the fault than to that without, and the reverse after healing.
+    They are verified by measuring the fraction of test messages that are affected. A cluster may also lose, duplicate
+    or delay messages without any fault. In that case, the measured fraction must be closer to the rate with the fault
+    than to the baseline rate. After healing, it must be closer to the baseline rate.
     """
 
     Options = MessageFaultOptions
@@ -52,7 +55,7 @@ class MessageFault(Fault):
     """The field of `PacketFaults` and `DeliveryStats` that the fault changes."""
     noun = "messages"
     effect: str
-    """The effect on a message, to follow a share: `10% of messages lost`."""
+    """The words for the fault's effect in descriptions, such as `lost` in `10% of messages lost`."""
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         if not run.cluster_kind.controls_messages:
@@ -87,13 +90,15 @@ class MessageFault(Fault):
     def _packet_faults(self) -> PacketFaults: ...
 
     def _severity(self) -> str:
-        """Return details of the effect in words, with a space in front. May be empty."""
+        """Return a suffix for the fault's description, such as ` within 200 ms` with a leading space, or an empty string."""
         return ""
 
     def _measure(
         self, context: FaultContext, injection: Injection, as_expected: Callable[[float, float], bool]
     ) -> Measurements:
-        """Compare the share of affected test messages with the middle between the shares without and with the fault."""
+        """Measure the fraction of affected test messages, and compare it with the midpoint of the rates with and
+        without the fault.
+        """
         measurements = Measurements()
         usual: float = getattr(context.cluster.baseline_packet_faults, self.kind)
         faulty = 1 - (1 - usual) * (1 - self.options.share)
@@ -122,13 +127,21 @@ class MessageFault(Fault):
         return measurements
 
     def _share(self, stats: DeliveryStats) -> float | None:
-        """Return the share of affected messages: of all messages for loss, else of the messages that arrived."""
+        """Return the fraction of affected messages. Loss is relative to all sent messages, and other effects to the
+        messages that arrived.
+        """
         total = stats.sent - (0 if self.kind == "lost" else stats.lost)
         affected: int = getattr(stats, self.kind)
         return affected / total if total else None
 
 
 class MessageLoss(MessageFault):
+    """Drops messages at random, each independently with the probability `share`.
+
+    This fault needs a simulated cluster. On a local cluster, use `packet-loss`. It is verified by counting lost test
+    messages.
+    """
+
     name = "message-loss"
     summary = "messages get lost, each by a draw of its own (simulated clusters only)"
     kind = "lost"
@@ -152,6 +165,12 @@ class DuplicateOptions(MessageFaultOptions):
 
 
 class Duplicate(MessageFault):
+    """Delivers messages twice, each independently with the probability `share`. The duplicate arrives a little later.
+
+    This fault needs a simulated cluster. On a local cluster, use `packet-duplicate`. It is verified by counting
+    duplicated test messages.
+    """
+
     name = "duplicate"
     summary = "messages arrive twice, the second time a little later (simulated clusters only)"
     Options = DuplicateOptions
@@ -180,6 +199,12 @@ class ReorderOptions(MessageFaultOptions):
 
 
 class Reorder(MessageFault):
+    """Reorders messages by delaying some of them, so that later messages overtake them.
+
+    This fault needs a simulated cluster. On a local cluster, use `packet-reorder`. It is verified by counting late test
+    messages.
+    """
+
     name = "reorder"
     summary = "messages are late, so that later messages overtake them (simulated clusters only)"
     Options = ReorderOptions
@@ -204,9 +229,10 @@ class Reorder(MessageFault):
 
 
 def messages_to_distinguish(usual: float, faulty: float) -> int:
-    """Return how many messages are needed to tell two probabilities apart.
+    """Return the number of test messages needed to distinguish the probabilities `usual` and `faulty`.
 
-    If `usual` is 0: so many that at least one message is affected with the probability `faulty`.
+    If `usual` is 0, the number is large enough that the probability `faulty` almost certainly affects at least one
+    message.
     """
     if usual:
         spread = max(math.sqrt(share * (1 - share)) for share in (usual, faulty))

@@ -1,7 +1,8 @@
-"""Faults of single packets: loss (`packet-loss`), duplication (`packet-duplicate`) and delay (`packet-reorder`).
+"""Faults that affect individual packets: loss (`packet-loss`), duplication (`packet-duplicate`) and delay
+(`packet-reorder`).
 
-They hit local replicas that have networks of their own. Below TCP a lost packet is no lost message: it is sent again, so
-the message arrives late, and so do all that follow it on the same connection. Datagrams (UDP) are lost for good.
+They need a local cluster whose replicas run in network namespaces. TCP retransmits a lost packet, so the message is not
+lost. It arrives late, and delays all later messages on the same connection. UDP datagrams are lost permanently.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from rashomon.faults.traits import FaultTraits
 
 
 class PacketFault(MessageFault):
-    """Does to packets what the other base class of a fault does to messages."""
+    """The base class of packet faults. A subclass also inherits from a message fault, and applies that fault to packets."""
 
     noun = "packets"
 
@@ -28,18 +29,34 @@ class PacketFault(MessageFault):
 
 
 class PacketLoss(PacketFault, MessageLoss):
+    """Drops network packets at random. TCP retransmits them, so connections stall, whereas UDP datagrams are lost.
+
+    This fault needs a local cluster with network namespaces. On a simulated cluster, use `message-loss`.
+    """
+
     name = "packet-loss"
     summary = "packets get lost, so that connections stall (not behind proxies)"
     traits = FaultTraits(category="packet")
 
 
 class PacketDuplicate(PacketFault, Duplicate):
+    """Delivers some network packets twice. TCP discards the duplicates, whereas UDP datagrams arrive twice.
+
+    This fault needs a local cluster with network namespaces. On a simulated cluster, use `duplicate`.
+    """
+
     name = "packet-duplicate"
     summary = "packets arrive twice (not behind proxies)"
     traits = FaultTraits(category="packet")
 
 
 class PacketReorder(PacketFault, Reorder):
+    """Reorders network packets by delaying some of them. TCP restores the order, whereas UDP datagrams arrive out of
+    order.
+
+    This fault needs a local cluster with network namespaces. On a simulated cluster, use `reorder`.
+    """
+
     name = "packet-reorder"
     summary = "packets are late, so that later packets overtake them (not behind proxies)"
     traits = FaultTraits(category="packet")

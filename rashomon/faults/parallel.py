@@ -18,9 +18,9 @@ _sequential: ContextVar[bool] = ContextVar("sequential", default=False)
 
 @contextmanager
 def sequentially() -> Iterator[None]:
-    """Let `in_parallel` work without threads, one item after another, within the block and in this thread.
+    """Make `in_parallel` process its items in order and without threads, within this block and this thread.
 
-    For a simulated cluster, where the order of all events must be repeatable.
+    A simulated cluster needs this, because the order of its events must be reproducible.
     """
     token = _sequential.set(True)
     try:
@@ -30,9 +30,9 @@ def sequentially() -> Iterator[None]:
 
 
 def in_parallel(function: Callable[[Item], Result], items: Sequence[Item]) -> list[Result]:
-    """Return the results of `function` for all items, in the order of the items.
+    """Call `function` on all items concurrently, and return the results in the order of the items.
 
-    All items are tried, also if some fail; then the first error, in the order of the items, is raised.
+    Every item is processed even if some calls fail. The exception of the first failing item is then raised.
     """
     if len(items) < 2:
         return [function(item) for item in items]

@@ -1,53 +1,4 @@
-"""The fault `partition`: replicas can't reach one another.
-
-Every shape but `clients` cuts links between replicas, in both directions unless stated otherwise. Clients still reach all
-replicas, so that both sides may answer them differently; `clients: true` puts the clients on one side.
-
-`halves`: the first half by number, and the rest. Of five replicas two are cut off::
-
-    n1  n2  |  n3  n4  n5
-
-`random-halves`: the same sizes, drawn by the seed::
-
-    n1  n4  |  n2  n3  n5
-
-`isolate`: a target is cut off from all other replicas. Several targets are cut off from one another too::
-
-    n3  |  n1  n2  n4  n5
-
-`bridge`: two halves that can't reach each other, and one replica that reaches both. Of five, each reaches a majority::
-
-    n2  n5  --  n1  --  n3  n4          n2 and n5 don't reach n3 and n4
-
-`ring`: every replica reaches a majority, and no two replicas the same one. The replicas are on a ring drawn by the seed, and
-each reaches its nearest neighbours, so many that they are a majority together with itself::
-
-       n1 -- n4                          n1 reaches n1 n4 n2
-      /        \\
-    n2          n5                       n4 reaches n4 n1 n5
-      \\        /
-       --- n3 -                          and so on
-
-If a majority is an even number, a replica can't have the same number of neighbours on both sides; then the last one is the
-replica across the ring. Three replicas are too few for a ring: one pair of them is cut::
-
-    n2 -- n1 -- n3
-
-`one-way`: requests from a target are lost, while requests to the target arrive; with `direction: incoming` it is the reverse.
-So the target hears the other replicas, and they don't hear the target::
-
-    n3  -x->  the others            the others  --->  n3
-
-`clients`: clients can't reach a target, while all replicas reach one another::
-
-    clients  -x->  n3             clients  --->  n1  n2  n4  n5
-
-Replicas that are no members don't count: halves are those of the members, and the others are on either side. A bridge and a
-ring leave them alone.
-
-`block` says how links are cut: `drop` drops all data, so that the sender waits until its timeout; `refuse` refuses
-connections, which the sender notices at once.
-"""
+"""The fault `partition`, which cuts links so that replicas cannot reach each other. `Partition` describes the shapes."""
 
 from __future__ import annotations
 
@@ -87,21 +38,23 @@ def links_between(groups: Groups) -> set[Link]:
 
 
 def split(replicas: Sequence[str]) -> tuple[list[str], list[str]]:
-    """Return the first half and the rest. Of an odd number the rest is larger."""
+    """Split the replicas into two halves. If their number is odd, the second half is larger."""
     middle = len(replicas) // 2
     return list(replicas[:middle]), list(replicas[middle:])
 
 
 def split_around_bridge(order: Sequence[str]) -> tuple[list[str], list[str], list[str]]:
-    """Return one side, the bridge (the first replica), and the other side."""
+    """Split the replicas into the first side, the bridge and the second side. The bridge is the first replica in `order`."""
     return list(order[1 : (len(order) + 1) // 2]), [order[0]], list(order[(len(order) + 1) // 2 :])
 
 
 def ring_neighbours(order: Sequence[str]) -> dict[str, set[str]]:
-    """Return which replicas each replica reaches, itself included: a different majority for each.
+    """Map each replica to the replicas that it can reach in a ring partition, including itself. Each set is a different
+    majority.
 
-    Needs three replicas or more. Each reaches as many replicas to its left as to its right. If a majority is even that is one
-    too few, and pairs across the ring are added; with an odd number of replicas, one replica is in two such pairs.
+    This needs at least three replicas. Each replica reaches equally many neighbors on its left and right. If the size
+    of a majority is even, that leaves each replica one short, so links across the ring are added. With an odd number of
+    replicas, one replica gets two such links.
     """
     count = len(order)
     majority = count // 2 + 1
@@ -120,7 +73,8 @@ def _pairs_across(count: int) -> set[tuple[int, int]]:
     """Return pairs of opposite positions on a ring, so that every position is in a pair."""
     if count % 2 == 0:
         return {(index, index + count // 2) for index in range(count // 2)}
-    # Steps of half the ring visit every position once. Consecutive positions are pairs; the last one joins its predecessor.
+    # Stepping halfway around the ring visits every position once. Consecutive visits form pairs, and the last position
+    # pairs with its predecessor.
     visited = [step * (count // 2) % count for step in range(count)]
     return {(visited[i], visited[i + 1]) for i in range(0, count - 1, 2)} | {(visited[-2], visited[-1])}
 
@@ -146,15 +100,19 @@ class Cut(NamedTuple):
 
     links: set[Link]
     targets: Sequence[str]
-    """The replicas that count as hit."""
+    """The replicas that are recorded as the partition's targets."""
     description: str
-    """`n1 n4 | n2 n3 n5`"""
+    """The partition's layout for reports, such as `n1 n4 | n2 n3 n5`."""
     note: str = ""
-    """What a reader should know about the choice of the targets."""
+    """An optional remark about how the targets were chosen, such as that no leader was found."""
 
 
 class PartitionIsolation(TargetIsolation):
-    """Cuts off a replica with the shapes `isolate` and `one-way`. A one-way partition has no side for the clients."""
+    """Chooses `partition` options that cut off one replica, using the shapes `isolate` and `one-way`.
+
+    The shape `one-way` is avoided if the option `clients` is set, because a one-way partition has no side to put the
+    clients on.
+    """
 
     placement_options = ("target", "shape")
 
@@ -178,11 +136,12 @@ class PartitionIsolation(TargetIsolation):
 
     def for_trigger(self, options: Mapping[str, Any], rng: random.Random) -> dict[str, Any]:
         shape = rng.choice(("isolate", "isolate", "isolate", "one-way"))
-        # `clients` is not randomized: a replica that only its clients reach misleads them.
+        # `clients` is not randomized, because a replica that only clients can reach may give them stale results.
         return {"clients": options["clients"], "shape": "isolate" if options["clients"] else shape}
 
     def for_real_network(self, is_long: bool, rng: random.Random) -> dict[str, Any]:
-        # After a long time of dropped packets TCP waits about as long again: the replica wouldn't be back in this run.
+        # After a long period of dropped packets, TCP backs off for about as long again, so the replica would not
+        # reconnect before the run ends.
         return {"block": "refuse" if is_long else rng.choice(["drop", "refuse"])}
 
     def minority_states(self, fixed_options: Mapping[str, Any]) -> Sequence[MinorityState]:
@@ -194,6 +153,54 @@ class PartitionIsolation(TargetIsolation):
 
 
 class Partition(Fault):
+    """Partitions the network, so that some replicas cannot reach each other. Use it to test failover and split brain.
+
+    Every shape except `clients` cuts links between replicas, in both directions unless stated otherwise. Clients still
+    reach all replicas, so the two sides may give them conflicting results. `clients: true` puts the clients on one
+    side.
+
+    `halves` splits the replicas by number. Of five replicas, two are cut off:
+
+        n1  n2  |  n3  n4  n5
+
+    `random-halves` uses the same sizes, and chooses the replicas at random:
+
+        n1  n4  |  n2  n3  n5
+
+    `isolate` cuts the target off from all other replicas. Several targets are also cut off from each other:
+
+        n3  |  n1  n2  n4  n5
+
+    `bridge` creates two halves that cannot reach each other, and one replica that reaches both. With five replicas,
+    each replica reaches a majority:
+
+        n2  n5  --  n1  --  n3  n4          n2 and n5 cannot reach n3 and n4
+
+    `ring` lets every replica reach a different majority. The replicas form a ring in random order, and each replica
+    reaches just enough of its nearest neighbors to form a majority with them:
+
+        n1 -- n4 -- n5 -- n3 -- n2 -- (n1)      n1 reaches n2 and n4, n4 reaches n1 and n5, and so on
+
+    If the size of a majority is even, each replica also reaches the replica across the ring. Three replicas are too few
+    for a ring, so one pair of them is cut:
+
+        n2 -- n1 -- n3
+
+    `one-way` is an asymmetric partition. Requests from the target are lost, while requests to the target arrive.
+    `direction: incoming` reverses this:
+
+        n3  -x->  the others            the others  --->  n3
+
+    `clients` keeps the clients from reaching the target, while all replicas can reach each other:
+
+        clients  -x->  n3               clients  --->  n1  n2  n4  n5
+
+    Halves are computed from the current members, and each non-member joins a random side. `bridge` and `ring` leave
+    non-members connected.
+
+    The fault is verified with pings, which must fail on the cut links and succeed on the other links.
+    """
+
     name = "partition"
     summary = "replicas cannot reach one another: halves, a single one, a bridge, a ring, or in one direction"
     Options = PartitionOptions
@@ -236,7 +243,7 @@ class Partition(Fault):
         return Injection(self.name, number, targets.replicas, description, links, targets.roles)
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
-        """Measure that pings over cut links fail as requested, and that pings over other links pass."""
+        """Check that pings over the cut links fail in the requested way, and that pings over the other links succeed."""
         outcome = "timeout" if self.options.block == "drop" else "refused"
         cut = measure_links(
             context, injection.links, injection.number, lambda link: expect_failure(outcome), faulty=True
@@ -292,7 +299,7 @@ class Partition(Fault):
         return self._cut_between([smaller, larger], smaller, replicas)
 
     def _cut_between(self, groups: Groups, targets: Sequence[str], replicas: Sequence[str]) -> Cut:
-        """Return the links between the groups; with the option `clients` also the links from clients to the targets."""
+        """Cut the links between the groups. With the option `clients`, also cut the links from clients to the targets."""
         links = links_between(groups)
         description = " | ".join(_names(group, replicas) for group in groups if group)
         if self.options.clients:

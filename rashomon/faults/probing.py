@@ -1,12 +1,13 @@
-"""Measurements that verify a fault or its healing: pings over links, and checks of replicas.
+"""Measurements that verify a fault or its healing, by pinging links and checking replicas.
 
-Faults overlap, and a measurement may show the effect of another fault. So a link or replica is left out unless
+Faults overlap, so a measurement could show the effect of another fault. A link or replica is therefore measured only if
+all of these conditions hold:
 
-- the replicas at the ends of the link are up, and no fault keeps them down or paused;
-- to verify a fault: the fault is in effect on the link, and without it a ping would look different. So a dropped link can be
-  verified while it is also late, but a latency can't be verified while the link is dropped;
-- to verify that a link works: the effects of other faults on the link are small enough;
-- all of this is the same before and after the measurement.
+- The replicas at both ends of the link are up, and no fault keeps them down or paused.
+- When verifying a fault, the fault is in effect on the link, and a ping would have a different result without it. For
+  example, a cut link can be verified while it is also delayed, but a delay cannot be verified while the link is cut.
+- When verifying that a link works, other faults on the link are too weak to change the result.
+- None of this changes during the measurement.
 """
 
 from __future__ import annotations
@@ -23,31 +24,31 @@ from rashomon.faults.fault import Evidence
 from rashomon.faults.parallel import in_parallel
 
 MOST_PINGS = 8
-"""Of more links a sample is pinged, so that verifying is fast and causes little load."""
+"""The maximum number of links to ping. Larger sets are sampled, so that verification is fast and adds little load."""
 
 PATIENCE_SECONDS = 1.0
-"""How long a ping may take on a link that should work. A busy machine needs up to some 100 ms."""
+"""The timeout for a ping on a link that should work. On a busy machine, a ping can take a few hundred milliseconds."""
 
 BLOCKED_SECONDS = 0.5
 """How long to wait for a ping on a link that should let nothing through."""
 
 PING_BYTES = 120
-"""The least size of a ping's request and answer together."""
+"""The minimum combined size of a ping's request and response, in bytes."""
 
 MOST_PING_BYTES = 500
-"""The largest size of a ping's request and answer together."""
+"""The maximum combined size of a ping's request and response, in bytes."""
 
 BUSY_SECONDS = 0.1
-"""How much longer than the condition of its link says a ping may take on a busy machine."""
+"""The extra time that a ping may take on a busy machine, beyond the delay of its link's condition."""
 
 
 @dataclass
 class Measurements:
-    """Measurements of several links or replicas that answer one question."""
+    """The results of applying the same check to several links or replicas."""
 
     measured: list[dict[str, Any]] = field(default_factory=list)
     left_out: list[str] = field(default_factory=list)
-    """Why links or replicas were left out, one sentence each."""
+    """One sentence for each link or replica that was skipped, which gives the reason."""
 
     def add(self, measurement: dict[str, Any], as_expected: bool) -> None:
         self.measured.append({**measurement, "as_expected": as_expected})
@@ -59,11 +60,13 @@ class Measurements:
 
     @property
     def ratio(self) -> str:
-        """How many measurements are as expected: `3 of 4`."""
+        """The count of measurements that were as expected, as a phrase such as `3 of 4`."""
         return f"{sum(measurement['as_expected'] for measurement in self.measured)} of {len(self.measured)}"
 
     def evidence(self, sentence: str) -> Evidence:
-        """Return the evidence, with the sentence as its detail; `{}` in the sentence is replaced by the `ratio`."""
+        """Summarize the measurements as `Evidence`. `sentence` becomes its detail, with `{}` replaced by a count such
+        as `3 of 4`.
+        """
         if not self.measured:
             reason = self.left_out[0] if self.left_out else "there is nothing to measure"
             return Evidence(None, f"not measured: {reason}")
@@ -73,36 +76,37 @@ class Measurements:
 
 @dataclass(frozen=True)
 class ExpectedPing:
-    """What a ping over a link should show."""
+    """The expected result of pinging a link, and how many attempts to make."""
 
     words: str
-    """For the evidence: `timeout`, `at least 120 ms`."""
+    """The expectation as it appears in the evidence, such as `timeout` or `at least 120 ms`."""
     meets: Callable[[Ping], bool]
     timeout_seconds: float
     attempts: int = 1
-    """The most pings for one link."""
+    """The maximum number of pings for one link."""
     every: bool = False
-    """Whether every ping must meet the expectation, or one is enough."""
+    """If true, every ping must meet the expectation. Otherwise a single ping that meets it is enough."""
     undecided: Callable[[Ping], bool] = lambda ping: False
-    """Whether a ping that doesn't meet the expectation may be due to a busy machine, so that the link is left out."""
+    """Returns whether a busy machine could explain a ping that missed the expectation. If so, the link is skipped."""
 
 
 def expect_ok(attempts: int = 3) -> ExpectedPing:
-    """Expect that a ping is answered."""
+    """Return the expectation that a ping succeeds within the given number of attempts."""
     return ExpectedPing("ok", lambda ping: ping.outcome == "ok", PATIENCE_SECONDS, attempts)
 
 
 def expect_failure(outcome: str, timeout_seconds: float | None = None) -> ExpectedPing:
-    """Expect that a ping fails with this outcome."""
-    # A busy machine may need long to refuse or reset a connection too. Only for a timeout a shorter wait is enough.
+    """Return the expectation that a ping fails with the given outcome, such as `timeout` or `refused`."""
+    # A busy machine may also be slow to refuse or reset a connection, so only an expected timeout uses the shorter
+    # wait.
     default_seconds = BLOCKED_SECONDS if outcome == "timeout" else PATIENCE_SECONDS
     return ExpectedPing(outcome, lambda ping: ping.outcome == outcome, timeout_seconds or default_seconds)
 
 
 def predict_ping(link: Link, condition: Condition, timeout_seconds: float, busy: bool) -> Ping:
-    """Return what a ping shows on a link in this condition, at the earliest, or at the latest if the machine is `busy`.
+    """Predict the result of a ping on a link in this condition: the fastest result, or the slowest if `busy` is true.
 
-    Delays of a busy machine on clear links are not included: they are the reason for repeated pings.
+    The prediction for a clear link ignores the delays of a busy machine. Repeated pings deal with those delays.
     """
     outcomes: dict[Mode, Literal["timeout", "refused", "closed"]] = {
         Mode.RESET: "closed",
@@ -127,10 +131,10 @@ def measure_links(
     *,
     faulty: bool,
 ) -> Measurements:
-    """Ping links, or a sample if there are many, and compare each ping with what is expected of its link.
+    """Ping the links, or a sample if there are many, and compare each result with the link's expectation.
 
-    `faulty` says whether the links should show the fault of this injection, or work. The sample follows from the
-    number of the injection.
+    `faulty` says whether the links should show this injection's fault or should work. The injection's number seeds the
+    sample.
     """
     expected = {link: expect(link) for link in sorted(links)}
     obstacles = _LinkObstacles(context, injection, faulty, expected)
@@ -162,7 +166,7 @@ def measure_links(
 
 
 class _LinkObstacles:
-    """Finds the links that can't be measured now, by the rules at the top of the module."""
+    """Finds the links that cannot be measured right now, because a replica is not up or another fault would interfere."""
 
     def __init__(
         self, context: FaultContext, injection: int, faulty: bool, expected: Mapping[Link, ExpectedPing]
@@ -173,7 +177,7 @@ class _LinkObstacles:
         self._expected = expected
 
     def find(self, links: Sequence[Link]) -> dict[Link, str | None]:
-        """Return for each link why it can't be measured now, or None."""
+        """Map each link to the reason why it cannot be measured right now, or to None if it can."""
         replicas = sorted({replica for link in links for replica in _ends(link)})
         states = dict(zip(replicas, in_parallel(self._context.cluster.state, replicas), strict=True))
         return {link: self._at_ends(link, states) or self._on_link(link) for link in links}
@@ -206,7 +210,9 @@ class _LinkObstacles:
 
 
 def other_fault(context: FaultContext, replica: str) -> str | None:
-    """Return a sentence if a fault keeps the replica down or paused, or is changing it now."""
+    """Return a reason to skip the replica if a fault keeps it down or paused, or is changing its state. Otherwise
+    return None.
+    """
     activity = context.replicas.activity(replica)
     return f"another fault affects {replica}" if activity.claimants or activity.changing else None
 
@@ -217,10 +223,10 @@ def measure_replicas(
     obstacle: Callable[[str], str | None],
     measure: Callable[[str], tuple[dict[str, Any], bool]],
 ) -> Measurements:
-    """Measure replicas.
+    """Apply a measurement to each replica, skipping replicas that other faults interfere with.
 
-    `obstacle` returns why a replica can't be measured now, or None; it is called before and after the measurement.
-    `measure` returns the measurement, and whether it is as expected.
+    `obstacle` returns the reason why a replica cannot be measured, or None. It is called before and after the
+    measurement. `measure` returns the measurement, and whether it is as expected.
     """
     measurements = Measurements()
     measurable = []
@@ -240,7 +246,7 @@ def measure_replicas(
 
 
 def _ping(context: FaultContext, link: Link, expected: ExpectedPing) -> Ping:
-    """Ping until it is decided whether the link meets the expectation, and return the last ping."""
+    """Ping the link until it is clear whether it meets the expectation, and return the last ping."""
     ping = context.cluster.ping(link, expected.timeout_seconds)
     for _ in range(expected.attempts - 1):
         if expected.meets(ping) is not expected.every:
@@ -255,7 +261,7 @@ def _ends(link: Link) -> tuple[str, ...]:
 
 
 def _activity(context: FaultContext, link: Link) -> tuple[FaultActivity, ...]:
-    """Return which faults act on the link and on the replicas at its ends."""
+    """Return snapshots of the faults that affect the link and the replicas at its ends."""
     return (context.links.activity(link), *(context.replicas.activity(replica) for replica in _ends(link)))
 
 

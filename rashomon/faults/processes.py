@@ -1,4 +1,4 @@
-"""Faults that stop replicas: killed (`kill`), paused (`pause`), or killed with the loss of all their data (`wipe`)."""
+"""Faults that stop a replica's process: `kill`, `pause`, and `wipe`, which also erases the replica's data."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
 
 
 class ProcessFault(Fault):
-    """The base of the faults of this module: keeps replicas down or paused until it is healed."""
+    """The base class of faults that keep replicas down or paused until the fault is healed."""
 
     Options = TargetOptions
     options: TargetOptions
@@ -55,7 +55,9 @@ class ProcessFault(Fault):
         return measure_running(context, injection).evidence("{} replicas are up and answer")
 
     def _measure(self, context: FaultContext, injection: Injection, state: str, silent: bool) -> Measurements:
-        """Measure whether the targets are in this state because of this injection, and don't answer if `silent`."""
+        """Check that this injection put the targets into `state`. If `silent` is true, also check that they do not
+        respond.
+        """
         stopping = self.claim | ReplicaClaim.DOWN | ReplicaClaim.MAY_CRASH
 
         def obstacle(replica: str) -> str | None:
@@ -84,7 +86,13 @@ class KillOptions(TargetOptions):
 
 
 class Kill(ProcessFault):
-    """The operating system keeps what a killed process has written to files, synced or not. A loss of power doesn't."""
+    """Crashes a replica with SIGKILL, and restarts it when the fault is healed. Use `target: leader` to test failover.
+
+    The operating system keeps the data that a killed process has written to files, even if the data was not synced. To
+    find a missing `fsync`, set `power: true`, which emulates a power loss by discarding unsynced writes.
+
+    The fault is verified by checking that the process is down.
+    """
 
     name = "kill"
     summary = "a replica is killed (SIGKILL), and restarted when the fault is healed; `power` takes away what it had not synced"
@@ -131,6 +139,14 @@ class Kill(ProcessFault):
 
 
 class Pause(ProcessFault):
+    """Suspends a replica's process (SIGSTOP), and resumes it when the fault is healed, like a long garbage collection
+    pause.
+
+    The replica's connections stay open, and its clock keeps running. It resumes exactly where it stopped, so it may
+    still believe that it is the leader. The fault is verified by checking that the process is paused and does not
+    respond.
+    """
+
     name = "pause"
     summary = "a replica stops with its connections open, and continues later as if no time had passed"
     claim = ReplicaClaim.PAUSED
@@ -155,11 +171,14 @@ class WipeOptions(TargetOptions):
 
 
 class Wipe(ProcessFault):
-    """More than most protocols can survive: the replica forgets what it has promised and acknowledged.
+    """Kills a replica and erases all its data, as after a disk loss. The replica restarts empty when the fault is
+    healed.
 
-    If a majority forgets, it may decide again, and differently. The fault shows why a protocol needs a disk, and whether it
-    recognizes a replica that has lost its data. If members can change, the replica is then replaced by itself: it leaves, and
-    joins as a new one.
+    Most protocols cannot survive this fault, because the replica forgets its promises and acknowledged writes. If a
+    majority forgets a decision, it may decide again differently. The fault shows why a protocol needs stable storage,
+    and whether it recognizes a replica that has lost its data.
+
+    If the system supports membership changes, the restarted replica leaves the cluster and joins as a new member.
     """
 
     name = "wipe"
@@ -182,7 +201,7 @@ class Wipe(ProcessFault):
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
         chosen = choose_targets(self.options.target, context.cluster, random)
-        # First a claim, so that healing another fault doesn't restart the replica while it is wiped.
+        # Claim the replicas first, so that healing another fault does not restart them during the wipe.
         context.replicas.claim(number, dict.fromkeys(chosen.replicas, ReplicaClaim.MAY_CRASH))
         wipe = partial(context.cluster.wipe, unnoticed=self.options.unnoticed)
         results = in_parallel(wipe, chosen.replicas)
@@ -214,7 +233,7 @@ class Wipe(ProcessFault):
 
 
 def measure_running(context: FaultContext, injection: Injection) -> Measurements:
-    """Measure whether the targets are up and answer. A replica that has just started may need up to three attempts."""
+    """Check that the targets are up and respond. Each gets three attempts, because it may have just started."""
 
     def measure(replica: str) -> tuple[dict[str, Any], bool]:
         state = context.cluster.state(replica)

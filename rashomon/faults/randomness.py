@@ -1,4 +1,6 @@
-"""Random sources that follow from a seed and names alone, so that the draws for one purpose don't depend on any other."""
+"""Random streams derived from a seed and a name, so that the random choices for one purpose do not affect any other
+purpose.
+"""
 
 from __future__ import annotations
 
@@ -11,12 +13,14 @@ _thread = threading.local()
 
 
 def rng_for(seed: int, *names: int | str) -> random.Random:
-    """Return a random source for the purpose that the names describe."""
+    """Return a random generator that depends only on the seed and on `names`, which identify its purpose."""
     return random.Random("/".join(map(str, (seed, *names))))
 
 
 def shared_rng_for(seed: int, *names: int | str) -> random.Random:
-    """Return the same as `rng_for` in half the time. It is valid until the next call in this thread."""
+    """Like `rng_for`, but twice as fast, because it reseeds a shared generator. The result is valid until this thread's
+    next call.
+    """
     rng: random.Random | None = getattr(_thread, "rng", None)
     if rng is None:
         rng = _thread.rng = random.Random(0)
@@ -24,8 +28,10 @@ def shared_rng_for(seed: int, *names: int | str) -> random.Random:
     return rng
 
 
-@functools.lru_cache(maxsize=4096, typed=True)  # many draws are for a group of clients, and each of them asks
+@functools.lru_cache(maxsize=4096, typed=True)  # many clients of a group request the same number
 def random_share_for(seed: int, *names: object) -> float:
-    """Return a number from 0 up to 1. Takes a tenth of the time of `rng_for`."""
+    """Return a pseudorandom number in [0, 1) that depends only on the seed and `names`. It is ten times as fast as
+    `rng_for`.
+    """
     text = "/".join(map(str, (seed, *names)))
     return int.from_bytes(hashlib.blake2b(text.encode(), digest_size=6).digest()) / 2**48

@@ -1,7 +1,8 @@
-"""When which fault is injected: a pure function of the fault streams, the length of the run and the seed.
+"""Plans when each fault is injected. The plan depends only on the fault streams, the run's duration and the seed.
 
-Each stream draws from seeds named after its faults, not after its position: adding or moving a stream doesn't change the
-injections of the others. Each injection has its own seed, so its choices don't depend on earlier injections.
+A stream's random choices are seeded by the names of its faults instead of its position, so adding or moving a stream
+does not change the other streams' injections. Each injection also has its own seed, so its choices do not depend on
+earlier injections.
 """
 
 from __future__ import annotations
@@ -14,10 +15,10 @@ from dataclasses import asdict, dataclass
 from typing import Any, Protocol, TypeVar
 
 INTERVAL_JITTER = 0.2
-"""Intervals between injections vary by up to this share of `every_seconds`."""
+"""The fraction of `every_seconds` by which the interval between two injections varies at random."""
 
 MIN_INJECTION_SECONDS = 1.0
-"""An injection that the end of the run would cut shorter than this is left out, unless it was meant to be that short."""
+"""An injection is skipped if the end of the run would cut it below this duration, unless it was planned to be that short."""
 
 
 class ChoiceLike(Protocol):
@@ -48,16 +49,16 @@ class StreamLike(Protocol):
 
 @dataclass(frozen=True)
 class PlannedInjection:
-    """An injection and when it happens, in seconds since the clients began."""
+    """A scheduled fault injection. Its times are in seconds since the clients started."""
 
     at_seconds: float
     until_seconds: float
     fault: str
     options: dict[str, Any]
     number: int
-    """Counts the injections of the run in the order of their times, from 1."""
+    """The injection's position in the run, in order of time, starting at 1."""
     seed: int
-    """The seed of all choices that the fault makes."""
+    """The seed for the fault's random choices, such as its targets."""
 
     def as_json(self) -> dict[str, Any]:
         return asdict(self)
@@ -75,7 +76,7 @@ def plan_injections(streams: Sequence[StreamLike], duration_seconds: float, seed
 
 
 def max_concurrent(planned: Sequence[PlannedInjection]) -> int:
-    """Return how many injections are active at the same time at most."""
+    """Return the maximum number of injections that are active at the same time."""
     changes = [(injection.at_seconds, 1) for injection in planned]
     changes += [(injection.until_seconds, -1) for injection in planned]
     active = most = 0
@@ -86,7 +87,7 @@ def max_concurrent(planned: Sequence[PlannedInjection]) -> int:
 
 
 def subseed(seed: int, *names: object) -> int:
-    """Return a seed for the purpose that the names describe, independent of other names. The same on every machine."""
+    """Derive an independent seed for the purpose that `names` identify. The result is the same on every machine."""
     text = "/".join(str(part) for part in (seed, *names))
     return int.from_bytes(hashlib.sha256(text.encode()).digest()[:6])
 
@@ -95,7 +96,7 @@ AnyStream = TypeVar("AnyStream", bound=StreamLike)
 
 
 def named_streams(streams: Sequence[AnyStream]) -> Iterator[tuple[str, AnyStream]]:
-    """Yield streams with unique names: `partition 1`, `kill+pause 1`, `partition 2`."""
+    """Yield each fault stream with a unique name, such as `partition 1`, `kill+pause 1` or `partition 2`."""
     seen: Counter[str] = Counter()
     for stream in streams:
         faults = "+".join(choice.fault for choice in stream.choices)
@@ -104,7 +105,7 @@ def named_streams(streams: Sequence[AnyStream]) -> Iterator[tuple[str, AnyStream
 
 
 def _injections_of(stream: StreamLike, name: str, duration_seconds: float, seed: int) -> Iterator[PlannedInjection]:
-    """Yield the injections of one stream, all with the number 0."""
+    """Yield the injections of one fault stream. They all have the number 0, because `plan_injections` numbers them later."""
     rng = random.Random(subseed(seed, name, "choices"))
     weights = [choice.weight for choice in stream.choices]
     for index, at_seconds in enumerate(_injection_times(stream, duration_seconds, subseed(seed, name, "times"))):

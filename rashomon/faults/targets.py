@@ -1,14 +1,14 @@
-"""Targets: which replicas a fault hits.
+"""Resolves a fault's `target` option to the replicas that the fault affects. A target has one of these forms:
 
-    n3                     this replica
-    minority               a word of `TARGETS`
-    cache, group 2         a part of the replicas, as the campaign names them: any one of these
-    owner                  a role of the system: any one replica that has it now
-    leader of group 2      a word for this part alone
+    n3                     a replica's name
+    minority               a keyword from `TARGETS`
+    cache, group 2         a part of the cluster, as named in the campaign: one random replica of that part
+    owner                  a role in the system: one random replica that currently has the role
+    leader of group 2      a keyword or role, restricted to one part
 
-For words about roles, such as `leader`, the replicas are asked for their roles when the fault is injected. If members can join
-and leave, they are also asked who is one: all words but `all` mean members. Everything else follows from the seed alone, so
-that a replay hits the same replicas.
+For roles such as `leader`, the replicas are asked for their status when the fault is injected. If the membership can
+change, they are also asked for the members, because every keyword except `all` selects only members. All other choices
+depend only on the seed, so a replay affects the same replicas.
 """
 
 from __future__ import annotations
@@ -53,29 +53,32 @@ class TargetOptions(FaultOptions):
 
 @dataclass(frozen=True)
 class ChosenTargets:
-    """The replicas that a fault hits."""
+    """The replicas that were chosen as a fault's targets."""
 
     replicas: tuple[str, ...]
-    """In the order of the cluster."""
+    """The chosen replicas, in the cluster's order."""
     roles: dict[str, str]
-    """Their roles; without replicas that didn't answer."""
+    """Maps each chosen replica to its role. Replicas that did not report a role are omitted."""
     note: str = ""
-    """What a reader should know about the choice, for example that no replica was the leader. Usually empty."""
+    """An optional remark about how the targets were chosen, such as that no replica was the leader."""
 
     @property
     def description(self) -> str:
-        """The replicas and the note: `n2 n3`, `n1 (no leader found, so any replica)`."""
+        """The chosen replicas and any remark, such as `n2 n3` or `n1 (no leader found, so any replica)`."""
         return " ".join(self.replicas) + (f" ({self.note})" if self.note else "")
 
 
 def did_you_mean(name: str, known: Iterable[str]) -> str | None:
-    """Return `did you mean 'leader'?` if a known name is similar."""
+    """Return a hint such as `did you mean 'leader'?` if a known name is similar to `name`, and None otherwise."""
     similar = difflib.get_close_matches(name, list(known), n=1, cutoff=0.5)
     return f"did you mean {similar[0]!r}?" if similar else None
 
 
 def part_problem(part: object) -> str | None:
-    """Return None if replicas can have this part, else one sentence. Its name is also a target, so it can't be another one."""
+    """Return an error message if `part` is not a valid name for a part of the cluster, and None otherwise.
+
+    The name of a part is also a fault target, so it must not clash with a target keyword or a replica's name.
+    """
     if not isinstance(part, str) or not re.fullmatch(r"[a-z][a-z0-9-]*( [a-z0-9-]+)*", part) or len(part) > 40:
         return f"{part!r} can't be a part: write small letters and numbers, as in `server` or `group 2`"
     if part in TARGETS or re.fullmatch(r"n\d+", part):
@@ -84,7 +87,9 @@ def part_problem(part: object) -> str | None:
 
 
 def target_problem(target: str, run: RunContext) -> str | None:
-    """Return None if the run has such a target, else one sentence: why not, and what to use instead."""
+    """Return None if the target is valid in this run. Otherwise return a sentence that says why not, and what to use
+    instead.
+    """
     replicas, parts = run.replicas, set(run.parts.values())
     if target in replicas or target in parts:
         return None
@@ -106,26 +111,26 @@ def target_problem(target: str, run: RunContext) -> str | None:
 
 
 def known_words(*roles: str | None) -> tuple[str, ...]:
-    """Return the words of `TARGETS`, and the system's own words for its roles."""
+    """Return the target keywords in `TARGETS`, followed by the system's own role names."""
     return tuple(dict.fromkeys([*TARGETS, *filter(None, roles)]))
 
 
 def names_role(target: str, replicas: Iterable[str], parts: Iterable[str]) -> bool:
-    """Return whether a target stands for a role, such as `leader`, `leader of group 2`, or a system's own word for it.
+    """Return whether a target refers to a role, such as `leader`, `leader of group 2` or one of the system's own roles.
 
-    Which replicas it hits depends on what they report, while all other targets follow from the seed.
+    Such a target depends on the statuses that the replicas report. All other targets are chosen from the seed.
     """
     return target not in (*replicas, *parts) and _split(target)[0] not in _WORDS_WITHOUT_ROLE
 
 
 def _split(target: str) -> tuple[str, str | None]:
-    """Return the word and the part of `leader of group 2`; the part is None if there is none."""
+    """Split a target such as `leader of group 2` into its keyword and its part. The part is None if the target has none."""
     word, _, part = target.partition(" of ")
     return word, part or None
 
 
 def _by_part(replicas: Iterable[str], parts: Mapping[str, str]) -> dict[str, list[str]]:
-    """Return the members by part. Spare ones that have joined count among those of the first part."""
+    """Group the members by their part of the cluster. Spares that have joined are added to the first group."""
     groups: dict[str, list[str]] = {}
     for replica in sorted(replicas, key=lambda replica: parts.get(replica) == SPARE):
         part = parts.get(replica, "")
@@ -134,9 +139,9 @@ def _by_part(replicas: Iterable[str], parts: Mapping[str, str]) -> dict[str, lis
 
 
 def choose_targets(target: str, cluster: Cluster, rng: random.Random) -> ChosenTargets:
-    """Return the replicas that a target stands for now.
+    """Resolve a target to the replicas that it currently refers to.
 
-    If no replica has the role that was asked for, any replica is chosen instead, and the note says so.
+    If no replica has the requested role, a random replica is chosen instead, and the result's `note` says so.
     """
     if target in cluster.replicas:
         return with_roles(cluster, [target])
@@ -160,7 +165,7 @@ def choose_targets(target: str, cluster: Cluster, rng: random.Random) -> ChosenT
 
 
 def candidates_of(target: str, cluster: Cluster, replicas: Sequence[str]) -> list[str]:
-    """Return which of these replicas a target for a single replica may stand for now."""
+    """Return the subset of `replicas` that a single-replica target, such as `one` or `leader`, could currently refer to."""
     if names_role(target, cluster.replicas, map(cluster.part, replicas)):
         roles = _roles(_statuses(cluster, replicas))
         return [replica for replica in replicas if _has_role(roles.get(replica), _split(target)[0], cluster)]
@@ -168,20 +173,22 @@ def candidates_of(target: str, cluster: Cluster, replicas: Sequence[str]) -> lis
 
 
 def _has_role(role: str | None, word: str, cluster: Cluster) -> bool:
-    """Return whether a word stands for a replica with this role. `role` is None if the replica reports none."""
+    """Return whether the target keyword `word` matches a replica with this role. `role` is None if the replica reports
+    no role.
+    """
     if word == "follower":
         return role not in (None, cluster.leader_role)
     return role is not None and role == (cluster.leader_role if word in ("leader", "primary") else word)
 
 
 def reported_members(cluster: Cluster) -> tuple[str, ...] | None:
-    """Return the members as the replicas report them now; None if no replica says who is one."""
+    """Return the members that the replicas currently report, or None if no replica reports any members."""
     members = latest_members(_statuses(cluster, cluster.replicas).values(), cluster.leader_role)
     return None if members is None else tuple(replica for replica in cluster.replicas if replica in members)
 
 
 def latest_members(statuses: Iterable[Status], leader_role: str | None) -> list[str] | None:
-    """Return the members that the leader of the latest term reports, or else the replica with the longest log."""
+    """Return the members according to the leader with the highest term, or else the replica with the highest commit index."""
 
     def rank(status: Status) -> tuple[bool, tuple[int, ...]]:
         if status.get("role") == leader_role is not None:
@@ -193,16 +200,16 @@ def latest_members(statuses: Iterable[Status], leader_role: str | None) -> list[
 
 
 def with_roles(cluster: Cluster, replicas: Sequence[str]) -> ChosenTargets:
-    """Return these replicas, with the roles that they report now."""
+    """Return these replicas as `ChosenTargets`, with the roles that they currently report."""
     chosen = tuple(replica for replica in cluster.replicas if replica in replicas)
     return ChosenTargets(chosen, _roles(_statuses(cluster, chosen)))
 
 
 def _statuses(cluster: Cluster, replicas: Sequence[str]) -> dict[str, Status]:
-    """Return the statuses of the replicas that are up and answer."""
+    """Return the status of each replica that is up and responds."""
 
     def status(replica: str) -> Status | None:
-        # A paused replica is not asked: waiting for its answer would delay the fault by a second.
+        # Skip paused replicas, because waiting for their response would delay the fault by a second.
         return cluster.status(replica) if cluster.state(replica) == "up" else None
 
     answers = zip(replicas, in_parallel(status, replicas), strict=True)
@@ -212,7 +219,7 @@ def _statuses(cluster: Cluster, replicas: Sequence[str]) -> dict[str, Status]:
 def _choose_by_role(target: str, cluster: Cluster, members: Sequence[str], rng: random.Random) -> ChosenTargets:
     statuses = _statuses(cluster, cluster.replicas)
     roles = _roles(statuses)
-    # Always one draw, whatever the replicas answer, so that later draws don't depend on the answers.
+    # Always shuffle exactly once, so that later random choices do not depend on the replicas' responses.
     order = [replica for replica in rng.sample(cluster.replicas, len(cluster.replicas)) if replica in members]
     others = [replica for replica in order if roles.get(replica) != cluster.leader_role]
     candidates = [replica for replica in order if _has_role(roles.get(replica), target, cluster)]
@@ -241,5 +248,5 @@ def _roles(statuses: dict[str, Status]) -> dict[str, str]:
 
 
 def term_sort_key(term: object) -> tuple[int, ...]:
-    """Return the numbers in a term, which may be written as `7`, `3.n2` or `(3, n2)`."""
+    """Return a sort key made of the integers in a term, which may be written as `7`, `3.n2` or `(3, n2)`."""
     return tuple(int(digits) for digits in re.findall(r"\d+", str(term)))

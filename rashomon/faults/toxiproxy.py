@@ -1,18 +1,18 @@
-"""The links of a cluster behind a Toxiproxy server, real or embedded: one proxy for each directed link.
+"""Controls a cluster's links through a Toxiproxy server, real or embedded. Each directed link has one proxy.
 
-The real server and its Python client have bugs that could make a verdict wrong. These rules avoid them:
+The real server and its Python client have bugs that could cause a wrong verdict. These rules avoid them:
 
-- Each stream of a proxy has one toxic at most (`timeout`, `bandwidth`, `latency` or `reset_peer`), always with toxicity 1.
-  Other combinations can crash the real server or block its API for ever.
-- Toxics are removed one by one, never with the server's `/reset`.
-- Every call has a limit of time, an answer 5xx is an error (the client ignores it), and every change is verified with
-  `GET /proxies`.
-- Changes start from the state that the server shows. So the next call repairs what a failed call has left.
-- A watchdog notices a server that has ended, hangs or has lost its proxies. It restarts the server, restores all links, and
-  marks the run as tainted.
+- Each stream of a proxy has at most one toxic (`timeout`, `bandwidth`, `latency` or `reset_peer`), always with toxicity
+  1. Other combinations can crash the real server, or block its API forever.
+- Toxics are removed individually, and never with the server's `/reset`.
+- Every call has a timeout, and a 5xx response is an error, although the client library ignores it. Every change is
+  verified with `GET /proxies`.
+- Changes start from the state that the server reports, so the next call repairs the effects of a failed call.
+- A watchdog detects a server that has exited, hangs or has lost its proxies. It restarts the server, restores all
+  links, and marks the run as tainted.
 
-The Python client is used where it can be. Beyond that, all proxies are created with one `POST /populate`, and a server with
-`/rashomon/apply`, such as the embedded one, changes all links of a partition at once.
+The client library is used where possible, with two exceptions. All proxies are created with one `POST /populate`. And a
+server that has `/rashomon/apply`, such as the embedded server, changes all links of a partition at once.
 """
 
 from __future__ import annotations
@@ -32,23 +32,25 @@ from toxiproxy.exceptions import InvalidToxic, NotFound, ProxyExists
 from rashomon.faults.cluster import CLEAR, Condition, Link, Mode, NetworkError
 
 CALL_SECONDS: Final = 5.0
-"""The limit of a call to the server."""
+"""The timeout for a call to the proxy server's API."""
 
 WATCH_SECONDS: Final = 1.0
 """The time between two checks of the watchdog."""
 
 PROBE_SECONDS: Final = 3.0
-"""How long the watchdog waits for an answer. It asks twice before it restarts the server."""
+"""The timeout for the watchdog's health check. The watchdog checks twice before it restarts the proxy server."""
 
 RESTART_SECONDS: Final = 15.0
-"""How long a restarted server may take to answer."""
+"""The time limit for a restarted proxy server to begin responding."""
 
 
 class ProxyAddress(NamedTuple):
-    """Where the proxy of a link listens, and where it connects to, as the SERVER sees them: `127.0.0.1:21001`.
+    """The listen and upstream addresses of a link's proxy, such as `127.0.0.1:21001`, from the proxy server's point of
+    view.
 
-    To listen on all interfaces write `[::]:21001`: with `0.0.0.0` a real Toxiproxy doesn't recognize its own proxy. Choose
-    ports below the ephemeral range, or another connection may take the port while the proxy is disabled.
+    To listen on all interfaces, write `[::]:21001`, because a real Toxiproxy does not recognize its own proxy with
+    `0.0.0.0`. Choose ports below the ephemeral range, or another connection may take the port while the proxy is
+    disabled.
     """
 
     listen: str
@@ -56,11 +58,11 @@ class ProxyAddress(NamedTuple):
 
 
 class Unreachable(NetworkError):
-    """The server did not answer in time, or could not be reached."""
+    """The proxy server could not be reached, or did not respond in time."""
 
 
 class _Server:
-    """HTTP calls to one server, with a limit of time; an answer 5xx is an error. Thread-safe."""
+    """An HTTP client for one proxy server. Calls have a timeout, and a 5xx response is an error. Thread-safe."""
 
     def __init__(self, host: str, port: int, call_seconds: float = CALL_SECONDS) -> None:
         self.address = f"{host}:{port}"
@@ -69,7 +71,7 @@ class _Server:
         self._session.trust_env = False  # ignore the machine's HTTP proxy
 
     def request(self, method: str, path: str, json: Any = None) -> requests.Response:
-        """Return the answer. Raises `NetworkError` if there is none, or if it is a 5xx."""
+        """Send a request and return the response. Raises `NetworkError` if there is no response, or if its status is 5xx."""
         call = f"{method} {path}"
         try:
             response = self._session.request(
@@ -85,7 +87,7 @@ class _Server:
         return response
 
     def json(self, method: str, path: str, json: Any = None) -> Any:
-        """Return the JSON of a successful answer. Raises `NetworkError`."""
+        """Send a request and return the JSON body of the response. Raises `NetworkError` unless the request succeeds."""
         response = self.request(method, path, json)
         if not response.ok:
             raise NetworkError(f"the proxy server at {self.address} refused {method} {path}: {_error_text(response)}")
@@ -100,7 +102,7 @@ class _Server:
 
     @contextmanager
     def used_by_client(self) -> Iterator[None]:
-        """Let toxiproxy-python call this server, within the block and in this thread."""
+        """Route the calls of the toxiproxy-python library to this server, within this block and this thread."""
         token = _current_server.set(self)
         try:
             yield
@@ -115,10 +117,10 @@ _current_server: ContextVar[_Server] = ContextVar("_current_server")
 
 
 class _ClientTransport:
-    """Replaces the module `requests` inside toxiproxy-python.
+    """Replaces the module `requests` inside the toxiproxy-python library.
 
-    That client has one host and port for the whole process, no limits of time, and takes a 5xx for success. This transport
-    sends its calls to the server of the present thread instead (`_Server.used_by_client`).
+    The library has one host and port for the whole process, sets no timeouts, and treats a 5xx response as success.
+    This transport sends the library's calls to the current thread's server instead (see `_Server.used_by_client`).
     """
 
     def get(self, url: str, params: None = None) -> requests.Response:
@@ -140,19 +142,21 @@ toxiproxy.api.requests = _ClientTransport()
 
 class _Health(NamedTuple):
     problem: str | None
-    """One sentence, or None if all is well."""
+    """A description of the proxy server's problem, or None if the server is healthy."""
     answers: bool
 
 
 class ToxiproxyNetwork:
-    """The links of a cluster: implements `rashomon.faults.cluster.Network`. Thread-safe.
+    """Implements `rashomon.faults.cluster.Network` with one Toxiproxy proxy for each link. Thread-safe.
 
-    `restart` restarts a server that has ended or hangs. It is called from the watchdog's thread or within `apply`, and must
-    not call this object. Without it the network waits for the server to come back, and then restores the proxies.
+    `restart` restarts a server that has exited or hangs. It is called from the watchdog's thread or from `apply`, and
+    must not call this object. Without `restart`, the network waits for the server to come back, and then restores the
+    proxies.
 
-    When a `slow` link is cleared, delayed data arrive at once, also on connections that the client has given up. This makes
-    no verdict wrong, since the outcome of such an operation is unknown. Rates are rounded to thousands of bytes a second,
-    and are never 0, which would delay data until the link is cleared.
+    When a bandwidth limit is removed, the delayed data arrives immediately, even on connections that the client has
+    abandoned. This cannot cause a wrong verdict, because the outcome of such an operation is unknown. Rates are rounded
+    to thousands of bytes per second. They are never rounded to 0, which would block the link until the limit is
+    removed.
     """
 
     def __init__(
@@ -197,7 +201,8 @@ class ToxiproxyNetwork:
         with self._changing:
             self._server.json("POST", "/populate", _populate(proxies))
             self._wanted |= dict.fromkeys(proxies, CLEAR)
-            self._proxies = {**self._proxies, **proxies}  # the watchdog may be reading the old ones
+            # Replace the dict, because the watchdog may be iterating over it.
+            self._proxies = {**self._proxies, **proxies}
             self._update(proxies)
 
     def clear(self) -> None:
@@ -205,9 +210,9 @@ class ToxiproxyNetwork:
         self.apply(dict.fromkeys(self._proxies, CLEAR))
 
     def close(self) -> None:
-        """Stop the watchdog, and delete the proxies of this network if the server can be reached.
+        """Stop the watchdog, and delete this network's proxies if the server can be reached.
 
-        Raises `NetworkError` if the server refuses to delete them.
+        Raises `NetworkError` if the server rejects the deletion.
         """
         self._stop_watchdog()
         try:
@@ -219,7 +224,9 @@ class ToxiproxyNetwork:
             self._close_sessions()
 
     def detach(self) -> None:
-        """Stop the watchdog, and leave the proxies as they are: the server ends now, or the cluster stays up."""
+        """Stop the watchdog without deleting the proxies. Use this if the server is about to exit, or the cluster keeps
+        running.
+        """
         self._stop_watchdog()
         self._close_sessions()
 
@@ -248,18 +255,18 @@ class ToxiproxyNetwork:
                 self._restore(self._check_health(), str(error))
 
     def conditions(self) -> dict[Link, Condition]:
-        """Return the condition of every link, as requested last."""
+        """Return the most recently requested condition of every link."""
         with self._changing:
             return dict(self._wanted)
 
     def bytes_sent(self) -> dict[Link, int]:
-        """Return how many bytes the source of each link has sent, which only Rashomon's own proxies count."""
+        """Return how many bytes the source of each link has sent. Only Rashomon's embedded proxy server supports this."""
         proxies = self._server.json("GET", "/rashomon/traffic")["proxies"]
         return {link: sum(proxies[_proxy_name(link)]["upstream"].values()) for link in self._proxies}
 
     @property
     def tainted(self) -> str | None:
-        """Why the results of this run can't be trusted, or None."""
+        """The reason why the run's results cannot be trusted because the proxy server failed, or None."""
         return self._tainted
 
     # --- changes ------------------------------------------------------------------------------------------------------
@@ -288,7 +295,7 @@ class ToxiproxyNetwork:
                     _change_proxy(shown[name], state)
             except Unreachable:
                 raise
-            except NetworkError as error:  # change the other links nevertheless
+            except NetworkError as error:  # still try to change the other links
                 failures.append(error)
         if failures:
             raise failures[0]
@@ -303,7 +310,7 @@ class ToxiproxyNetwork:
                 raise NetworkError(f"{text}: wanted {state}, got {_shown_state(shown[name])}")
 
     def _read_proxies(self, server: _Server | None = None) -> dict[str, dict[str, Any]]:
-        """Return this network's proxies as the server shows them."""
+        """Return this network's proxies as the server reports them."""
         shown = (server or self._server).json("GET", "/proxies")
         return {_proxy_name(link): shown[_proxy_name(link)] for link in self._proxies if _proxy_name(link) in shown}
 
@@ -324,7 +331,8 @@ class ToxiproxyNetwork:
             if self._check_health().problem is None:
                 continue
             with self._changing:
-                health = self._check_health()  # again, since the problem may be over, or `apply` may have solved it
+                # Check again, because the problem may have passed or `apply` may have fixed it.
+                health = self._check_health()
                 if health.problem is None or self._closing.is_set():
                     continue
                 try:
@@ -333,7 +341,8 @@ class ToxiproxyNetwork:
                     self._tainted = f"{error}; the state of the links is unknown since then"
 
     def _check_health(self) -> _Health:
-        # Asks for the proxies, not for the version, which a server still answers while its proxies are locked.
+        # Request the proxies instead of the version, because a server whose proxies are deadlocked still reports its
+        # version.
         try:
             lost = len(self._proxies) - len(self._read_proxies(self._watched_server))
         except NetworkError as error:
@@ -342,7 +351,7 @@ class ToxiproxyNetwork:
         return _Health(problem, answers=True)
 
     def _restore(self, health: _Health, reason: str) -> None:
-        """Restart the server if it doesn't answer, and restore all proxies. `reason` says what went wrong."""
+        """Restart the proxy server if it does not respond, and restore all proxies. `reason` describes the failure."""
         if health.problem is not None:
             self._tainted = f"{reason}; all links were created again, and were not as requested meanwhile"
             if not health.answers:
@@ -361,7 +370,7 @@ class ToxiproxyNetwork:
 
 
 def wait_for_server(host: str, port: int, timeout_seconds: float) -> str:
-    """Wait until a Toxiproxy server answers, and return its version. Raises `NetworkError`."""
+    """Wait until a Toxiproxy server responds, and return its version. Raises `NetworkError` after the timeout."""
     server = _Server(host, port, call_seconds=1.0)
     limit = time.monotonic() + timeout_seconds
     try:
@@ -386,7 +395,7 @@ class _Toxic(NamedTuple):
 
     @property
     def name(self) -> str:
-        """The default name, which every server uses."""
+        """The toxic's name, in the default format that every Toxiproxy server uses."""
         return f"{self.type}_{self.stream}"
 
 
@@ -401,7 +410,7 @@ _STREAMS = {"requests": ("upstream",), "responses": ("downstream",), "both": ("d
 
 
 def _populate(proxies: Mapping[Link, ProxyAddress]) -> list[dict[str, Any]]:
-    """Return what the server has to be sent to create the proxies."""
+    """Return the body of the `POST /populate` request that creates the proxies."""
     return [
         {"name": _proxy_name(link), "listen": address.listen, "upstream": address.upstream, "enabled": True}
         for link, address in proxies.items()
@@ -437,10 +446,10 @@ def _shown_state(shown: Mapping[str, Any]) -> _ProxyState:
 
 
 def _change_proxy(shown: Mapping[str, Any], wanted: _ProxyState) -> None:
-    """Change one proxy from the state that the server shows to the wanted one, with calls of toxiproxy-python."""
+    """Change one proxy from its reported state to the wanted state, using the toxiproxy-python library."""
     proxy = toxiproxy.Proxy(**shown)
     present = _shown_state(shown)
-    # Disable before removing toxics, and add toxics before enabling: no data may pass in between.
+    # Disable the proxy before removing toxics, and add toxics before enabling it, so that no data passes in between.
     if present.enabled and not wanted.enabled:
         proxy.disable()
     for toxic in shown["toxics"]:
@@ -454,7 +463,7 @@ def _change_proxy(shown: Mapping[str, Any], wanted: _ProxyState) -> None:
 
 
 def _error_text(response: requests.Response) -> str:
-    """Return the status and the message of an error answer, on one line."""
+    """Return the status and the message of an error response, on one line."""
     try:
         text = str(response.json()["error"])
     except (requests.JSONDecodeError, KeyError, TypeError):

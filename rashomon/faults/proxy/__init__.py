@@ -1,22 +1,22 @@
-"""The embedded proxy server: TCP proxies with faults, controlled over Toxiproxy's HTTP API.
+"""The embedded proxy server: TCP proxies that inject faults, controlled through Toxiproxy's HTTP API.
 
     python -m rashomon.faults.proxy --host 127.0.0.1 --port 8474 --seed 1 --exit-with-stdin
 
-It runs as a process of its own, since a busy thread beside it would delay everything that passes through it. It needs only
-the standard library, so it starts in a tenth of a second and its image is small.
+It runs as a separate process, because a busy thread in the same process would delay all proxied traffic. It needs only
+the standard library, so it starts in a tenth of a second and its container image is small.
 
-From the outside in: `__main__` (the process), `http_server` and `api` (requests), `table` and `proxy` (the proxies),
-`connection` and `stream` (the data that pass), `toxics` (the faults).
+The modules, from the outside in, are `__main__` (the process), `http_server` and `api` (API requests), `table` and
+`proxy` (the proxies), `connection` and `stream` (the proxied data), and `toxics` (the faults).
 
-Intended differences from Toxiproxy:
+It intentionally differs from Toxiproxy in these ways:
 
-- whether a toxic affects a connection is drawn once for each connection, and follows from the seed;
-- `reset_peer` also resets connections that were open before;
-- values without a meaning (a negative latency, a slice of no bytes) are refused;
-- a proxy without `listen` gets a loopback address;
-- `/reset` continues after a proxy that can't listen;
-- metrics are live;
-- what a web page may have sent is refused: requests with an `Origin`, and those for a `Host` with a dot, other than IP
-  addresses and the names by which containers call their host (`host.docker.internal`);
-- added are the paths under `/rashomon`.
+- Whether a toxic affects a connection is decided once per connection, based on the seed.
+- `reset_peer` also resets connections that were already open.
+- Meaningless values, such as a negative latency or a slice of zero bytes, are rejected.
+- A proxy without `listen` gets a loopback address.
+- `/reset` continues with the other proxies if one proxy cannot listen.
+- Metrics are updated live.
+- Requests that may come from a web page are rejected. These are requests with an `Origin` header, or with a dot in
+  their `Host`, except for IP addresses and names such as `host.docker.internal`.
+- There are additional endpoints under `/rashomon`.
 """

@@ -66,7 +66,9 @@ async def _serve(host: str, port: int, seed: int, exit_with_stdin: bool) -> None
 
 
 def _allow_many_sockets() -> None:
-    """Raise the soft limit of open files, usually 1,024: each connection takes two."""
+    """Raise the soft limit on open files (usually 1,024) to the hard limit, because each proxied connection needs two
+    sockets.
+    """
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     with contextlib.suppress(OSError, ValueError):
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))

@@ -1,10 +1,14 @@
-"""Addresses as Toxiproxy writes them: `127.0.0.1:8474`, `[::]:8474`, `:8474`, `localhost:8474`."""
+"""Parses and formats addresses in Toxiproxy's notation, such as `127.0.0.1:8474`, `[::]:8474`, `:8474` or
+`localhost:8474`.
+"""
 
 from __future__ import annotations
 
 
 def split_address(address: str) -> tuple[str, int]:
-    """Return host and port. The host has no brackets, and is empty for all interfaces. Raises `ValueError`."""
+    """Split an address into host and port, or raise `ValueError`. The host has no brackets, and is empty for all
+    interfaces.
+    """
     host, colon, port = address.rpartition(":")
     if not colon:
         raise ValueError(f"address {address}: missing port in address")

@@ -1,6 +1,6 @@
 """Toxiproxy's HTTP API, version 2.12, with additions under `/rashomon`.
 
-| request | answer |
+| request | response |
 |---|---|
 | `GET /version` | `{"version", "extensions"}` |
 | `GET /proxies`, `POST /proxies` | all proxies by name; create a proxy (201) |
@@ -9,10 +9,11 @@
 | `GET`, `POST` or `PATCH`, `DELETE /proxies/{proxy}` | show, update, delete (204) |
 | `GET`, `POST /proxies/{proxy}/toxics` | list, add (200) |
 | `GET`, `POST` or `PATCH`, `DELETE /proxies/{proxy}/toxics/{toxic}` | show, update, remove (204) |
-| `POST /rashomon/apply` | `{"changes": [{"name", "enabled", "toxics"}]}`: change several proxies at once, or none |
+| `POST /rashomon/apply` | `{"changes": [{"name", "enabled", "toxics"}]}`: change several proxies atomically |
 | `GET /rashomon/traffic` | live counters of every proxy |
 
-Errors are `{"error", "status"}` with 400, 404, 405, 409, or 500 if a proxy can't listen on its address.
+An error response has the body `{"error", "status"}`. Its status is 400, 404, 405 or 409, or 500 if a proxy cannot
+listen on its address.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from rashomon.faults.proxy.http_server import Answer, HttpRequest
 from rashomon.faults.proxy.table import ProxyTable
 
 VERSION = "2.12.0"
-"""The version of Toxiproxy whose API this is."""
+"""The version of Toxiproxy whose API this server implements."""
 
 EXTENSIONS = ("apply", "traffic")
 
@@ -34,11 +35,11 @@ Endpoint = Callable[[HttpRequest], Awaitable[Answer]]
 
 
 class Api:
-    """Answers requests: finds the endpoint, and calls the table with the request's JSON."""
+    """Routes each API request to its endpoint, which passes the request's JSON body to the proxy table."""
 
     def __init__(self, table: ProxyTable) -> None:
         self._table = table
-        # By path, in which None stands for any name.
+        # Maps path patterns to their handlers. In a pattern, None matches any name.
         self._endpoints: dict[tuple[str | None, ...], dict[str, Endpoint]] = {
             ("version",): {"GET": self._version},
             ("reset",): {"POST": self._reset},
@@ -62,7 +63,7 @@ class Api:
         }
 
     async def handle(self, request: HttpRequest) -> Answer:
-        """Return the answer to a request. Raises `ApiError`."""
+        """Return the response to an API request. Raises `ApiError` if the request fails."""
         for pattern, methods in self._endpoints.items():
             if len(pattern) == len(request.parts) and all(
                 fixed == part if fixed else part for fixed, part in zip(pattern, request.parts, strict=True)
@@ -129,7 +130,9 @@ class Api:
 
 
 def _json(request: HttpRequest) -> Any:
-    """Return the request's JSON as Go reads it: names in any case, null for what isn't given, and text after it is ignored."""
+    """Parse the request's JSON body as Go does: keys are case-insensitive, null means absent, and trailing text is
+    ignored.
+    """
     try:
         return _decoder.raw_decode(request.body.decode("utf-8", "replace").lstrip(" \t\r\n"))[0]
     except (ValueError, RecursionError) as error:

@@ -1,7 +1,8 @@
-"""One connection through a proxy: a socket to the client, a socket to the upstream, and a stream in each direction.
+"""One connection through a proxy: a socket to the client, a socket to the upstream server, and a stream in each
+direction.
 
-As in Toxiproxy there are no half-closed connections: when one stream has ended, the other stream ends too, after the data
-that it still holds.
+As in Toxiproxy, connections are never half-closed. When one stream ends, the other stream also ends, after delivering
+its buffered data.
 """
 
 from __future__ import annotations
@@ -17,16 +18,17 @@ from rashomon.faults.proxy.stream import ByteCounters, Stream
 from rashomon.faults.proxy.toxics import TOXIC_TYPES, Effect, StreamName, Toxic
 
 DIAL_SECONDS = 10.0
-"""How long connecting to the upstream may take."""
+"""The timeout for connecting to the upstream server."""
 
 _RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 """The value of SO_LINGER with which closing a socket sends an RST."""
 
 
 class Connection:
-    """The connection of a client. Creating it starts to connect to the upstream.
+    """One client's connection through a proxy. The constructor starts connecting to the upstream server.
 
-    `seed` determines all random choices of its toxics. `on_closed` is called once, when both sockets are closed.
+    `seed` determines all random choices of the connection's toxics. `on_closed` is called once, when both sockets are
+    closed.
     """
 
     def __init__(
@@ -53,18 +55,18 @@ class Connection:
 
     @property
     def buffered_bytes(self) -> int:
-        """Bytes that wait in this connection, without the kernel's buffers."""
+        """The number of bytes that are buffered in this connection, excluding the kernel's buffers."""
         transports = (transport for transport in (self._client, self._server) if transport is not None)
         written = sum(transport.get_write_buffer_size() for transport in transports)
         return self.up.queued_bytes + self.down.queued_bytes + written
 
     def set_toxics(self, toxics: Iterable[Toxic], updated: Toxic | None = None) -> None:
-        """Apply the proxy's toxics to both streams; the effect of `updated` restarts."""
+        """Apply the proxy's toxics to both streams. `updated` is a toxic whose attributes changed, so its effect restarts."""
         self.up.set_toxics(toxics, updated)
         self.down.set_toxics(toxics, updated)
 
     def abort(self) -> None:
-        """Close both sockets at once; data that wait in the connection are lost."""
+        """Close both sockets immediately, discarding any buffered data."""
         self._stop()
         self._client.abort()
         if self._server is not None:
@@ -80,7 +82,7 @@ class Connection:
         self.abort()
 
     def socket_closed(self) -> None:
-        """One of the two sockets was closed."""
+        """Record that one of the connection's two sockets has closed."""
         self._open_sockets -= 1
         self._report_if_closed()
 
@@ -101,7 +103,7 @@ class Connection:
         self.up.receive_end()
 
     async def _connect(self, upstream: str) -> None:
-        # In a task of its own: an upstream that doesn't answer must not delay other connections.
+        # This runs as a separate task, so that an unresponsive upstream server does not delay other connections.
         try:
             host, port = split_address(upstream)
             async with asyncio.timeout(DIAL_SECONDS):
@@ -111,12 +113,12 @@ class Connection:
             self.down.drop_rest_and_close()
 
     def _connect_done(self, task: asyncio.Task[None]) -> None:
-        # Not at the end of `_connect`, which never begins if the connection is aborted as soon as it was accepted.
+        # This is a callback because `_connect` never starts if the connection is aborted as soon as it is accepted.
         self._connecting = None
         self._report_if_closed()
 
     def upstream_connected(self, server: asyncio.Transport) -> None:
-        """The upstream has accepted: data that the client has sent so far may pass."""
+        """Start forwarding, including any data that the client has already sent, once the upstream server has accepted."""
         self._open_sockets += 1
         self._server = server
         if self.up.ended:
@@ -158,7 +160,9 @@ class _Socket(asyncio.Protocol):
 
 
 class ClientSocket(_Socket):
-    """The socket to the client. `accept` returns its connection, or None to refuse it."""
+    """The asyncio protocol for the socket to the client. `accept` returns the new `Connection`, or None to reject the
+    client.
+    """
 
     def __init__(self, accept: Callable[[asyncio.Transport], Connection | None]) -> None:
         self._accept = accept

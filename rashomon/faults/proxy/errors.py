@@ -1,10 +1,10 @@
-"""The error that the API answers a request with."""
+"""The exception type for errors of the proxy server's API."""
 
 from __future__ import annotations
 
 
 class ApiError(Exception):
-    """A request that can't be carried out; it has changed nothing. `status` is the HTTP status of the answer."""
+    """An API request failed without changing anything. `status` is the HTTP status of the response."""
 
     def __init__(self, message: str, status: int) -> None:
         super().__init__(message)

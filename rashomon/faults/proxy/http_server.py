@@ -1,4 +1,4 @@
-"""A small HTTP/1.1 server for an API, with limits on sizes, times and the number of clients."""
+"""A small HTTP/1.1 server for the proxy API, with limits on request sizes, durations and the number of clients."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ MAX_HEAD_BYTES = 32 * 1024
 MAX_BODY_BYTES = 4 * 1024 * 1024
 MAX_CLIENTS = 128
 REQUEST_SECONDS = 15.0
-"""How long a client may take to send a request, and to read its answer."""
+"""The time limit for a client to send a request, and again to read the response."""
 IDLE_SECONDS = 60.0
 """How long a connection may stay open without a request."""
 
@@ -31,7 +31,7 @@ class HttpRequest(NamedTuple):
 class Answer(NamedTuple):
     status: int
     body: Any = None
-    """A JSON value; None for no content."""
+    """The response body as a JSON value, or None for an empty body."""
 
 
 Handler = Callable[[HttpRequest], Awaitable[Answer]]
@@ -50,9 +50,9 @@ class _Head(NamedTuple):
 
 
 class HttpServer:
-    """Answers requests with `handler`. An `ApiError` becomes `{"error", "status"}`.
+    """Serves HTTP requests with `handler`. An `ApiError` becomes a response with the body `{"error", "status"}`.
 
-    After a malformed request the connection is closed. No client can delay another client.
+    A malformed request closes its connection. A slow client cannot delay other clients.
     """
 
     def __init__(self, handler: Handler) -> None:
@@ -61,7 +61,7 @@ class HttpServer:
         self._clients: set[asyncio.Task[None]] = set()
 
     async def start(self, host: str, port: int) -> tuple[str, int]:
-        """Listen, and return host and port. Raises `OSError`."""
+        """Start listening, and return the actual host and port. Raises `OSError` if the address is unavailable."""
         self._server = await asyncio.start_server(self._client, host, port, limit=MAX_HEAD_BYTES, backlog=MAX_CLIENTS)
         address = self._server.sockets[0].getsockname()
         return address[0], address[1]
@@ -89,7 +89,7 @@ class HttpServer:
             self._clients.discard(task)
 
     async def _exchange(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bool:
-        """Answer one request. Returns whether the connection stays open."""
+        """Read one request and send its response. Returns whether the connection stays open."""
         async with asyncio.timeout(IDLE_SECONDS):
             first = await reader.read(1)
         if not first:
@@ -98,7 +98,7 @@ class HttpServer:
             try:
                 head = await _read_head(reader, first)
                 body = await _read_body(reader, writer, head)
-            except ApiError as error:  # nobody knows where the next request begins
+            except ApiError as error:  # after a malformed request, the start of the next request is unknown
                 await _send(writer, _error_answer(error), keep_alive=False)
                 return False
         answer = await self._answer(head, body)
@@ -122,17 +122,19 @@ class HttpServer:
 _LOCAL_HOST = re.compile(
     r"([\w-]+|(host|gateway)\.(docker|containers)\.internal|[\d.]+|\[[\da-f:.]+\])(:\d+)?", re.ASCII | re.IGNORECASE
 )
-"""A name without a dot (`localhost`, or that of a container), the name by which a container calls its host, or an IP address.
+"""Matches hosts that a public web page cannot have: IP addresses, names without a dot, and names such as
+`host.docker.internal`.
 
-No page of the internet has such a name: the domain `internal` is reserved for private use.
+The domain `internal` is reserved for private use.
 """
 
 
 def _is_from_web_page(headers: Mapping[str, str]) -> bool:
-    """Return whether a web page has made the browser of its reader send this request.
+    """Return whether the request may have been sent by a web page through a visitor's browser.
 
-    The real Toxiproxy looks at the User-Agent alone, which a page can choose in some browsers. Its `Origin` it can't choose,
-    nor the `Host`: its own name, which may lead to this machine (DNS rebinding).
+    The real Toxiproxy checks only the User-Agent, which a page can set in some browsers. A page cannot choose the
+    `Origin` or `Host` headers. If it makes its own domain resolve to this machine (DNS rebinding), `Host` reveals that
+    domain.
     """
     return (
         headers.get("user-agent", "").startswith("Mozilla/")
@@ -142,7 +144,7 @@ def _is_from_web_page(headers: Mapping[str, str]) -> bool:
 
 
 async def _close(writer: asyncio.StreamWriter) -> None:
-    """Close the connection when the client has read its answer, or after `REQUEST_SECONDS`."""
+    """Close the connection once the client has read the response, or abort it after `REQUEST_SECONDS`."""
     writer.close()
     try:
         async with asyncio.timeout(REQUEST_SECONDS):
@@ -184,7 +186,7 @@ async def _read_body(reader: asyncio.StreamReader, writer: asyncio.StreamWriter,
 
 
 async def _read_chunks(reader: asyncio.StreamReader) -> bytes:
-    """Read a body in chunks: each has its size in a line before it, and the last one is empty."""
+    """Read a body with chunked transfer encoding. A line with the size precedes each chunk, and the last chunk is empty."""
     body = bytearray()
     while size := _parse_size((await _read_line(reader)).partition(";")[0].strip(), 16, len(body)):
         body += await reader.readexactly(size)
@@ -203,7 +205,9 @@ async def _read_line(reader: asyncio.StreamReader) -> str:
 
 
 def _parse_size(text: str, base: Literal[10, 16], before: int = 0) -> int:
-    """Return the size of a body, or of a chunk of it after `before` bytes. Raises `ApiError` also if the body is too long."""
+    """Parse the size of a body or chunk. Raises `ApiError` if it is malformed, or if it exceeds the limit together with
+    `before`.
+    """
     if not re.fullmatch("[0-9]+" if base == 10 else "[0-9A-Fa-f]+", text):
         raise ApiError("malformed Content-Length" if base == 10 else "malformed chunk", 400)
     if len(text) > 12 or before + int(text, base) > MAX_BODY_BYTES:

@@ -15,7 +15,7 @@ from rashomon.faults.proxy.stream import ByteCounters
 from rashomon.faults.proxy.toxics import STREAMS, StreamName, Toxic
 
 MAX_CONNECTIONS = 4096
-"""Open connections of one proxy; more are closed as soon as they are accepted."""
+"""The maximum number of open connections per proxy. Further connections are closed as soon as they are accepted."""
 
 _BACKLOG = 512
 
@@ -41,7 +41,7 @@ class Proxy:
         return self._listener is not None
 
     def describe(self) -> dict[str, Any]:
-        """Return the proxy as the API shows it; `listen` is the address where it really listens."""
+        """Return the proxy's JSON representation for the API. `listen` is the address that the proxy is actually bound to."""
         return {
             "name": self.name,
             "listen": self._listen,
@@ -51,7 +51,7 @@ class Proxy:
         }
 
     def traffic(self) -> dict[str, Any]:
-        """Return live counters: connections accepted and open, bytes of each stream, bytes that wait."""
+        """Return the proxy's live counters: accepted and open connections, buffered bytes, and the bytes of each stream."""
         return {
             "connections": self.accepted,
             "open_connections": len(self._connections),
@@ -63,7 +63,9 @@ class Proxy:
         }
 
     def has_addresses(self, listen: str, upstream: str) -> bool:
-        """Return whether the proxy has these addresses, or was requested with them."""
+        """Return whether the proxy uses these addresses. `listen` may be the requested address or the actually bound
+        address.
+        """
         return listen in (self._requested_listen, self._listen) and upstream == self.upstream
 
     def set_addresses(self, listen: str, upstream: str) -> None:
@@ -75,7 +77,7 @@ class Proxy:
     # --- listening ----------------------------------------------------------------------------------------------------
 
     async def enable(self) -> None:
-        """Listen, if the proxy doesn't yet. Raises `ApiError` if the address is taken or invalid."""
+        """Start listening, unless the proxy is already enabled. Raises `ApiError` if the address is in use or invalid."""
         if self.enabled:
             return
         try:
@@ -83,8 +85,9 @@ class Proxy:
         except (OSError, ValueError) as error:
             reason = (os.strerror(error.errno) if isinstance(error, OSError) and error.errno else str(error)).lower()
             raise ApiError(f"listen tcp {self._listen}: {reason}", 500) from error
-        # Accepted sockets inherit this option; asyncio sets it only on sockets that name their protocol, unlike these.
-        # Without it the second part of an answer waits up to 40 ms for the acknowledgement of the first.
+        # Accepted sockets inherit this option. asyncio sets it only on sockets with an explicit protocol number, which
+        # these lack. Without it, the second part of a response waits up to 40 ms for the acknowledgment of the first
+        # part.
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._listen = join_address(*listener.getsockname()[:2])
         loop = asyncio.get_running_loop()
@@ -125,7 +128,7 @@ class Proxy:
         self._update_connections(updated=toxic)
 
     def set_toxics(self, toxics: Sequence[Toxic]) -> None:
-        """Replace all toxics, for open connections too. Toxics that the proxy had before continue."""
+        """Replace all toxics, including on open connections. Toxics that the proxy already had keep their state."""
         self.toxics = list(toxics)
         self._update_connections()
 

@@ -1,11 +1,12 @@
-"""One direction of one connection: data are read from a source, pass the toxics, and are written to a sink.
+"""One direction of a proxied connection. Data is read from a source, passes through the toxics, and is written to a
+sink.
 
-Without toxics, data are written as they arrive. With toxics they wait in a queue: the stream asks the effects when the
-first data of the queue are due, and sets one timer. Whenever something changes (toxics, new data, a sink that accepts data
-again), `pump` computes again what may pass now.
+Without toxics, data is written as it arrives. With toxics, it waits in a queue. The stream asks the toxics' effects
+when the first chunk is due, and sets a single timer. Whenever the toxics change, data arrives or the sink becomes
+writable, `pump` recomputes which data may pass.
 
-The queue is bounded: while it is full, nothing is read from the source, so that the sender has to wait. The sink may be
-full too, so the reasons not to read are kept as a set.
+The queue is bounded. While the queue or the sink is full, the stream stops reading from the source, which makes the
+sender wait.
 """
 
 from __future__ import annotations
@@ -19,26 +20,26 @@ from typing import Literal
 from rashomon.faults.proxy.toxics import NEVER, Chunk, Effect, StreamName, Toxic
 
 BUFFER_BYTES = 256 * 1024
-"""Above this size of the queue, reading pauses until the queue has half of it. One read may exceed it."""
+"""The queue size above which reading pauses, until the queue has drained to half this size. A single read may exceed it."""
 
 _STEPS_PER_TURN = 64
-"""Pieces that one stream may pass before the other streams get their turn."""
+"""The maximum number of pieces that one stream forwards before it yields to other streams."""
 
 _FullBuffer = Literal["queue", "sink"]
 
 
 @dataclass
 class ByteCounters:
-    """The bytes in one direction, over all connections of a proxy."""
+    """The byte counts for one direction, summed over all connections of a proxy."""
 
     passed_bytes: int = 0
-    """Written to the sink."""
+    """The number of bytes that were forwarded to the receiving socket."""
     dropped_bytes: int = 0
-    """Read from the source, and dropped by a toxic or because the sink was closed."""
+    """The number of bytes that were read but discarded, either by a toxic or because the receiving socket was closed."""
 
 
 class Stream:
-    """The data in one direction. `on_end` is called when the stream has ended, `on_reset` when a toxic resets it."""
+    """Forwards one direction of a connection. Calls `on_end` when the stream ends, and `on_reset` when a toxic resets it."""
 
     def __init__(
         self,
@@ -51,7 +52,7 @@ class Stream:
         self.name = name
         self.queued_bytes = 0
         self.ended = False
-        """Whether nothing passes any more: the end has passed, or the sink is closed."""
+        """Whether the stream has stopped forwarding, because it reached the end of its data or the sink closed."""
         self._loop = asyncio.get_running_loop()
         self._counters = counters
         self._make_effect = make_effect
@@ -66,7 +67,7 @@ class Stream:
         self._active: list[Effect] = []
         self._timer: asyncio.TimerHandle | None = None
         self._full: set[_FullBuffer] = set()
-        """Why the source is not read from."""
+        """The buffers that are currently full. The stream reads from its source only while this set is empty."""
 
     # --- the two ends -------------------------------------------------------------------------------------------------
 
@@ -76,7 +77,7 @@ class Stream:
             transport.pause_reading()
 
     def attach_sink(self, transport: asyncio.Transport) -> None:
-        """Set the sink. Data that arrived before have waited for it."""
+        """Set the transport to write to, and forward any data that was queued while there was none."""
         self._sink = transport
         self.pump()
 
@@ -96,7 +97,7 @@ class Stream:
             self.pump()  # otherwise the timer of the first chunk is set already
 
     def receive_end(self) -> None:
-        """The source sends nothing more. Further calls do nothing."""
+        """Record that the source has sent its last data. Further calls do nothing."""
         if self._source_ended_at is None and not self.ended:
             self._source_ended_at = self._loop.time()
             self.pump()
@@ -114,7 +115,7 @@ class Stream:
     # --- toxics -------------------------------------------------------------------------------------------------------
 
     def set_toxics(self, toxics: Iterable[Toxic], updated: Toxic | None = None) -> None:
-        """Apply the proxy's toxics from now on. Effects of toxics that stay are kept; that of `updated` restarts."""
+        """Apply the proxy's toxics. Existing toxics keep their state, except `updated`, whose effect restarts."""
         if self.ended:
             return
         now = self._loop.time()
@@ -137,7 +138,7 @@ class Stream:
     # --- the pump -----------------------------------------------------------------------------------------------------
 
     def pump(self) -> None:
-        """Pass everything that is due, and set the timer for the next piece."""
+        """Forward all queued data that is due, and set the timer for the next piece."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -155,7 +156,9 @@ class Stream:
             self._timer = self._loop.call_at(next_step, self.pump)
 
     def _step(self, now: float) -> float:
-        """Pass or drop one piece. Returns the time of the next step: `now`, or `NEVER` until something changes."""
+        """Forward or drop one piece of data. Returns the time of the next step, or `NEVER` if the stream must wait for
+        a change.
+        """
         if self._drops_data:
             return self._drop_or_end(now)
         if self._queue:

@@ -1,7 +1,7 @@
-"""All proxies of a server, and every change that the API can make to them.
+"""The table of a server's proxies, with all the changes that the API can make to them.
 
-A request is checked as a whole before anything is changed. After that only listening on an address can fail, so a request
-that changes several proxies begins with that.
+Each request is fully validated before anything changes. After that, only listening on an address can fail, so a request
+that changes several proxies does that step first.
 """
 
 from __future__ import annotations
@@ -15,13 +15,15 @@ from rashomon.faults.proxy.proxy import Proxy
 from rashomon.faults.proxy.toxics import Toxic, parse_toxic
 
 MAX_PROXIES = 4096
-"""Proxies of one server."""
+"""The maximum number of proxies in one server."""
 
 _DEFAULT_LISTEN = "127.0.0.1:0"
 
 
 class ProxyTable:
-    """The proxies of a server, by name. Changes take turns. Methods return what the API shows, or raise `ApiError`."""
+    """Holds a server's proxies by name, and serializes changes to them. Methods return API response bodies or raise
+    `ApiError`.
+    """
 
     def __init__(self, seed: int) -> None:
         self._seed = seed
@@ -147,10 +149,10 @@ class ProxyTable:
     # --- many at once -------------------------------------------------------------------------------------------------
 
     async def apply(self, bodies: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
-        """Change several proxies in one tick of the event loop, or none of them.
+        """Change several proxies atomically, within one iteration of the event loop.
 
-        Each body has the `name` of a proxy, whether it is `enabled`, and all its `toxics`. Toxics that the proxy has
-        already continue, with changed attributes if they differ; its other toxics are removed.
+        Each body has a proxy's `name`, whether it is `enabled`, and its complete list of `toxics`. Listed toxics that
+        the proxy already has are kept, and their attributes are updated. The proxy's other toxics are removed.
         """
         async with self._changing:
             changes = [self._parse_change(body) for body in bodies]
@@ -158,7 +160,7 @@ class ProxyTable:
             try:
                 for change in changes:
                     if change.enabled and not change.proxy.enabled:
-                        # Toxics first, so that no data pass before all proxies are changed.
+                        # Set the toxics first, so that no data passes before all proxies are changed.
                         toxics_before[change.proxy] = change.proxy.toxics
                         change.proxy.set_toxics(change.toxics)
                         await change.proxy.enable()
@@ -167,7 +169,7 @@ class ProxyTable:
                     proxy.disable()
                     proxy.set_toxics(toxics)
                 raise
-            for change in changes:  # nothing waits or fails from here on, so this is one tick
+            for change in changes:  # nothing awaits or fails from here on, so the changes are atomic
                 _apply(change)
             return {change.proxy.name: change.proxy.describe() for change in changes}
 

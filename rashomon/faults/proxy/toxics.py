@@ -1,11 +1,12 @@
-"""The toxics of Toxiproxy: their attributes, and what each does to a stream of data.
+"""Toxiproxy's toxics (its word for faults): their attributes, and their effects on a stream of data.
 
-A `Toxic` is what the API knows: a type, a stream and its attributes. An `Effect` is a toxic at work on one stream of one
-connection. An effect has no socket, clock or timer. A stream asks its effects how many bytes may pass together and when,
-and tells them what has passed. So a toxic can be removed at any time: the stream asks the remaining effects again.
+A `Toxic` is the configuration that the API manages: a type, a stream and attributes. An `Effect` applies a toxic to one
+stream of one connection, and has no socket, clock or timer. The stream asks its effects how many bytes may pass and
+when, and tells them how many did pass. A toxic can therefore be removed at any time, because the stream simply asks the
+remaining effects again.
 
-Times are seconds on the event loop's clock. Attributes have Toxiproxy's units: milliseconds, except the slicer's `delay`
-(microseconds) and the `rate` of bandwidth (1,000 bytes a second).
+Times are seconds on the event loop's clock. Attributes use Toxiproxy's units, which are milliseconds, except for the
+slicer's `delay` (microseconds) and the bandwidth's `rate` (1,000 bytes per second).
 """
 
 from __future__ import annotations
@@ -20,39 +21,43 @@ from typing import Any, ClassVar, Literal, NamedTuple
 from rashomon.faults.proxy.errors import ApiError
 
 StreamName = Literal["upstream", "downstream"]
-"""`upstream`: from the client to the service. `downstream`: the answers."""
+"""A direction of a proxied connection. `upstream` is from the client to the server, and `downstream` is the reverse."""
 
 STREAMS: tuple[StreamName, ...] = ("upstream", "downstream")
 
 NEVER = math.inf
 
 _SLICE_SECONDS = 0.1
-"""Bandwidth passes data in pieces that take this long, so that a slow link trickles instead of stuttering."""
+"""The bandwidth toxic forwards data in pieces that take this long to send, so that a slow link flows evenly."""
 
 _CATCH_UP_SECONDS = 0.05
-"""How much unused time a bandwidth may make up for: enough for late timers, too little for a burst."""
+"""How much unused time the bandwidth toxic may catch up on. It compensates for late timers, but is too short to allow
+bursts.
+"""
 
 _HIGHEST_ATTRIBUTE = 2**53
-"""Higher attributes are refused: a float could not hold them exactly."""
+"""The maximum value of a toxic's attribute. A float could not represent larger values exactly."""
 
 _numbers = itertools.count()
 
 
 @dataclass(eq=False)
 class Toxic:
-    """One toxic of a proxy. Compared by identity, since connections keep an effect for each toxic."""
+    """The configuration of one toxic (fault) on a proxy. Toxics compare by identity, because connections keep state for
+    each.
+    """
 
     name: str
     type: str
     stream: StreamName
     toxicity: float
-    """The share of the connections that the toxic affects."""
+    """The fraction of connections that the toxic affects."""
     attributes: dict[str, int]
     number: int = field(default_factory=lambda: next(_numbers))
-    """Counts the toxics of this server. Part of the seed of all that the toxic draws."""
+    """The toxic's sequence number within this server. It is part of the seed for the toxic's random choices."""
 
     def describe(self) -> dict[str, Any]:
-        """Return the toxic as the API shows it."""
+        """Return the toxic's JSON representation for the API."""
         return {
             "attributes": dict(self.attributes),
             "name": self.name,
@@ -62,12 +67,14 @@ class Toxic:
         }
 
     def updated_values(self, body: Mapping[str, Any]) -> tuple[float, dict[str, int]]:
-        """Return toxicity and attributes after an update that may name only some of them. Raises `ApiError`."""
+        """Return the toxicity and attributes after applying a partial update from `body`. Raises `ApiError` for invalid
+        values.
+        """
         return _toxicity(body, self.toxicity), _attributes(self.type, body, self.attributes)
 
 
 class Chunk:
-    """Data that were read from a socket at once, without what was passed on already."""
+    """The data from one socket read that has not been forwarded yet, and its arrival time."""
 
     __slots__ = ("arrived", "data")
 
@@ -77,17 +84,17 @@ class Chunk:
 
 
 class Effect:
-    """A toxic at work on one stream of one connection. This base class lets everything pass.
+    """Applies a toxic to one stream of one connection. This base class forwards all data unchanged.
 
-    Whether the toxic affects the connection at all is drawn once, from `rng`, and compared with its `toxicity`. Changing
-    or adding toxics doesn't draw again.
+    The effect takes one random number from `rng` when it is created, and is active if that number is below the toxic's
+    `toxicity`. Changing or adding toxics does not pick a new number.
     """
 
     drops_data: ClassVar[bool] = False
     ends_when_removed: ClassVar[bool] = False
-    """Whether removing the toxic ends the stream, since the dropped data are missing."""
+    """Whether removing the toxic must close the stream, because data in the middle of it was dropped."""
     resets: ClassVar[bool] = False
-    """Whether the connection is reset instead of passing on data that are due."""
+    """Whether the effect resets the connection when data is due, instead of forwarding the data."""
 
     def __init__(self, toxic: Toxic, rng: random.Random, now: float) -> None:
         self.toxic = toxic
@@ -103,34 +110,36 @@ class Effect:
         return self.toxic.attributes[name]
 
     def restart(self, now: float) -> None:
-        """Forget the past: the toxic was added, or its attributes were changed."""
+        """Reset the effect's state. This is called when the toxic is added, and when its attributes change."""
 
     def portion(self, size: int) -> int:
-        """Return how many of the next `size` bytes may pass together, at least one."""
+        """Return how many of the next `size` bytes may be forwarded as one piece. The result is at least 1."""
         return size
 
     def due(self, chunk: Chunk, size: int, ready: float) -> float:
-        """Return when the first `size` bytes of the chunk, which reach this toxic at `ready`, may pass."""
+        """Return the time at which the chunk's first `size` bytes may be forwarded, if they reach this toxic at time
+        `ready`.
+        """
         return ready
 
     def due_end(self, ready: float) -> float:
-        """Return when the end of the stream, which reaches this toxic at `ready`, may pass."""
+        """Return the time at which the stream may close, if its end reaches this toxic at time `ready`."""
         return ready
 
     def passed(self, size: int, due: float, now: float) -> None:
-        """`size` bytes that were due at `due` have passed at `now`."""
+        """Record that `size` bytes, which were due at time `due`, were forwarded at time `now`."""
 
     def dropped(self, now: float) -> None:
-        """Data were dropped, by this or another toxic."""
+        """Record that this or another toxic dropped data at time `now`."""
 
     @property
     def deadline(self) -> float:
-        """When the stream ends, even if more data are sent."""
+        """The time at which this effect closes the stream, or `NEVER`."""
         return NEVER
 
     @property
     def exhausted(self) -> bool:
-        """Whether the stream ends instead of passing more data."""
+        """Whether the stream must close instead of forwarding more data."""
         return False
 
 
@@ -142,7 +151,7 @@ class LatencyEffect(Effect):
         self._delay = 0.0
 
     def due(self, chunk: Chunk, size: int, ready: float) -> float:
-        if chunk is not self._chunk:  # one draw for each chunk, also if it passes in several pieces
+        if chunk is not self._chunk:  # one random delay per chunk, even if it is forwarded in several pieces
             self._chunk = chunk
             jitter = self.attribute("jitter")
             self._delay = max(0.0, self.attribute("latency") + (self.rng.uniform(-jitter, jitter) if jitter else 0))
@@ -150,7 +159,7 @@ class LatencyEffect(Effect):
 
 
 class Bandwidth(Effect):
-    """Lets `rate` thousand bytes a second pass. At 0 data wait until the toxic is removed."""
+    """Limits a stream to `rate` thousand bytes per second. With a rate of 0, data waits until the toxic is removed."""
 
     def restart(self, now: float) -> None:
         self._free = now
@@ -188,7 +197,7 @@ class Slicer(Effect):
 
 
 class LimitData(Effect):
-    """Ends the stream after `bytes` bytes. A changed limit counts from the beginning of the connection too."""
+    """Closes the stream after `bytes` bytes. Changing the limit does not reset the count of forwarded bytes."""
 
     def __init__(self, toxic: Toxic, rng: random.Random, now: float) -> None:
         self._passed = 0
@@ -206,14 +215,14 @@ class LimitData(Effect):
 
 
 class SlowClose(Effect):
-    """Delays the end of the stream by `delay`."""
+    """Delays the closing of the stream by `delay` milliseconds."""
 
     def due_end(self, ready: float) -> float:
         return ready + self.attribute("delay") / 1000
 
 
 class ResetPeer(Effect):
-    """Resets the connection `timeout` after the first data, or after the end of the stream."""
+    """Resets the connection `timeout` milliseconds after the first data or the end of the stream arrives."""
 
     resets = True
 
@@ -225,9 +234,10 @@ class ResetPeer(Effect):
 
 
 class Timeout(Effect):
-    """Drops all data, and ends the stream after `timeout` without data (never, if it is 0).
+    """Drops all data, and closes the stream after `timeout` milliseconds without data. With a timeout of 0, it stays
+    open.
 
-    The end of the stream passes: if one side closes the connection, the other side hears of it.
+    If one side closes the connection, the other side is still notified.
     """
 
     drops_data = True
@@ -246,7 +256,7 @@ class Timeout(Effect):
 
 
 class ToxicType(NamedTuple):
-    """What a type of toxic does, and its attributes. Each attribute is a whole number, 0 if it isn't given."""
+    """A type of toxic: its effect class and the names of its attributes. Each attribute is an integer that defaults to 0."""
 
     effect: type[Effect]
     attributes: tuple[str, ...]

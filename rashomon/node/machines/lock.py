@@ -1,8 +1,10 @@
-"""The machine `lock`: a lock server. Each key is a lock, with one holder at a time and fencing tokens that only grow.
+"""The machine `lock`: a lock server. Each key is a lock with at most one holder, and with fencing tokens that only
+increase.
 
-`acquire` gives a free lock to the owner named by its value, and returns a fencing token, which is greater than all earlier
-tokens of this lock. The protected resource refuses a token if it has seen a greater one; so an owner that slept while
-another one acquired the lock can do no harm. `release` frees the lock if its value names the present owner::
+`acquire` gives a free lock to the owner named by its value. It returns a fencing token, which is greater than all
+earlier tokens of this lock. A protected resource rejects a token if it has seen a greater token, so an owner that was
+paused while someone else acquired the lock can do no harm. `release` frees the lock if its value names the current
+owner::
 
     {"f": "acquire", "key": "l", "value": "p1"}     -> 1
     {"f": "acquire", "key": "l", "value": "p2"}     -> false, p1 holds it
@@ -10,8 +12,8 @@ another one acquired the lock can do no harm. `release` frees the lock if its va
     {"f": "release", "key": "l", "value": "p1"}     -> true
     {"f": "acquire", "key": "l", "value": "p2"}     -> 2
 
-An owner that acquires twice, in two requests, gets false the second time. Recognizing one request that was sent twice is the
-protocol's task, not the machine's.
+Locks are not reentrant: a second `acquire` by the same owner returns false. Recognizing a retry of the same request is
+the protocol's job.
 """
 
 from __future__ import annotations
@@ -23,6 +25,8 @@ from rashomon.node.machines.keyed import Keyed
 
 
 class Lock(Keyed):
+    """A lock for each key. Acquiring a lock returns a fencing token that is greater than all earlier tokens of that lock."""
+
     name = "lock"
     functions = {
         "acquire": "value names the owner; the result is the fencing token, or false if the lock is held",

@@ -1,13 +1,13 @@
-"""The machine `log`: values are appended, and stay in one order. Each key is a log, empty at first.
+"""The machine `log`. Each key is an append-only log that starts empty.
 
-This makes total order visible: every read returns the log up to some point, so two reads never show values in different
-orders::
+A log makes the total order of operations visible. Every read returns a prefix of the log, so two reads never show
+values in different orders::
 
     {"f": "append", "key": "l", "value": "a"}   -> 0, its index
     {"f": "append", "key": "l", "value": "b"}   -> 1
     {"f": "read", "key": "l", "value": null}    -> ["a", "b"]
 
-A `read` returns the whole log, so clients should begin a new log before the old one gets long.
+A `read` returns the whole log, so clients should switch to a new key before a log gets long.
 """
 
 from __future__ import annotations
@@ -19,6 +19,8 @@ from rashomon.node.machines.keyed import Keyed
 
 
 class Log(Keyed):
+    """An append-only log for each key, which starts empty. A read returns the whole log."""
+
     name = "log"
     functions = {
         "append": "value goes to the end; the result is its index, counted from 0",
@@ -29,7 +31,7 @@ class Log(Keyed):
     takes_no_value = frozenset({"read"})
 
     def compute(self, state: Any, f: str, value: Any) -> Executed:
-        # The effect is an object, since an effect of None would append nothing.
+        # The value is wrapped in an object, because an effect of None would mean that nothing is appended.
         return Executed(list(state), None) if f == "read" else Executed(len(state), {"value": value})
 
     def next_state(self, state: Any, effect: Any) -> Any:
