@@ -207,8 +207,8 @@ def combine_conditions(conditions: Iterable[Condition]) -> Condition:
 
 def combine_by_maximum(states: Iterable[PacketsOrDisk], normal: PacketsOrDisk) -> PacketsOrDisk:
     """Combine states by taking the maximum of each field. For example, a disk is full if any claim says that it is full."""
-    several = [normal, *states]
-    return type(normal)(**{field: max(vars(state)[field] for state in several) for field in vars(normal)})
+    all_states = [normal, *states]
+    return type(normal)(**{field: max(vars(state)[field] for state in all_states) for field in vars(normal)})
 
 
 def combine_replica_claims(claims: Iterable[ReplicaClaim]) -> ReplicaClaim:
@@ -217,5 +217,5 @@ def combine_replica_claims(claims: Iterable[ReplicaClaim]) -> ReplicaClaim:
 
 def combine_skews(skews: Iterable[Skew]) -> Skew:
     """Combine clock skews by adding their offsets and multiplying their rates."""
-    several = list(skews)
-    return Skew(sum(skew.offset_seconds for skew in several), math.prod(skew.rate for skew in several))
+    all_skews = list(skews)
+    return Skew(sum(skew.offset_seconds for skew in all_skews), math.prod(skew.rate for skew in all_skews))

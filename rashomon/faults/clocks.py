@@ -121,10 +121,10 @@ class _ClockError:
             self.unknown_reason = f"the clock of {replica} could not be set, or not be read before that"
             return
         self._tolerance = TOLERANCE_SECONDS + reading.uncertainty_seconds + prediction.uncertainty_seconds
-        true = prediction.zero_seconds + reading.true_seconds
-        self._shown = reading.shown_seconds - true
-        self._expected = prediction.shown(reading.true_seconds) - true
-        if_not_set = prediction.shown_if_not_set(reading.true_seconds) - true
+        true_time = prediction.zero_seconds + reading.true_seconds
+        self._shown = reading.shown_seconds - true_time
+        self._expected = prediction.shown(reading.true_seconds) - true_time
+        if_not_set = prediction.shown_if_not_set(reading.true_seconds) - true_time
         if abs(self._expected - if_not_set) <= 2 * self._tolerance:
             self.unknown_reason = f"it is too early to see whether the clock of {replica} was set"
 

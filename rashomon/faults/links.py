@@ -260,20 +260,20 @@ def links_problem(fault: str, options: LinkFaultOptions, run: RunContext) -> str
     return None
 
 
-def links_of(targets: Sequence[str], replicas: tuple[str, ...], which: str) -> tuple[Link, ...]:
+def links_of(targets: Sequence[str], replicas: tuple[str, ...], selection: str) -> tuple[Link, ...]:
     """Return the targets' links with other replicas, with clients, or both. `selection` is `replicas`, `clients` or
     `both`.
     """
     links = [link for link in all_links(replicas) if link.source in targets or link.target in targets]
-    if which == "both":
+    if selection == "both":
         return tuple(links)
-    return tuple(link for link in links if (link.source == CLIENT) == (which == "clients"))
+    return tuple(link for link in links if (link.source == CLIENT) == (selection == "clients"))
 
 
 def describe_links(options: LinkFaultOptions, links: Sequence[Link], chosen: ChosenTargets) -> str:
     """Describe the affected links with a phrase such as `on 8 links of n2`."""
-    which = {"replicas": "", "clients": "client ", "both": "replica and client "}[options.links]
-    return f"on {len(links)} {which}link{'' if len(links) == 1 else 's'} of {chosen.description}"
+    qualifier = {"replicas": "", "clients": "client ", "both": "replica and client "}[options.links]
+    return f"on {len(links)} {qualifier}link{'' if len(links) == 1 else 's'} of {chosen.description}"
 
 
 def _expect_longer(seconds: float) -> ExpectedPing:
@@ -284,11 +284,11 @@ def _expect_longer(seconds: float) -> ExpectedPing:
     """
     if seconds >= LONGEST_WAIT_SECONDS:
         return expect_failure("timeout", LONGEST_WAIT_SECONDS)
-    least = seconds * 0.95  # another process's timer may fire slightly early by this clock
+    min_seconds = seconds * 0.95  # another process's timer may fire slightly early by this clock
 
     def late(ping: Ping) -> bool:
         # Where individual packets are delayed, a ping is delayed twice: when it connects, and when it sends.
-        return ping.seconds >= least if ping.outcome == "ok" else ping.outcome == "timeout" and seconds >= 1
+        return ping.seconds >= min_seconds if ping.outcome == "ok" else ping.outcome == "timeout" and seconds >= 1
 
     def busy(ping: Ping) -> bool:
         return ping.outcome == "timeout"  # a timeout does not show that the link is too fast

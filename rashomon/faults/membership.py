@@ -87,16 +87,16 @@ class MembershipFault(Fault):
     def _choose(self, context: FaultContext, number: int, members: Sequence[str], rng: random.Random) -> str:
         """Choose the replica that joins or leaves, and reserve it. Raises `ClusterError` if no replica qualifies."""
         cluster, target = context.cluster, self.options.target
-        found = candidates_of(target, cluster, members if self.leaves else _not_in(members, cluster.replicas))
-        if not found:
+        candidates = candidates_of(target, cluster, members if self.leaves else _not_in(members, cluster.replicas))
+        if not candidates:
             raise ClusterError(f"no replica fits target {target!r}: the members are {' '.join(members)}")
-        found = rng.sample(found, len(found))
+        candidates = rng.sample(candidates, len(candidates))
         if self.leaves:
-            problems = {replica: _problem_of_leaving(context, replica, members) for replica in found}
-            found = [replica for replica in found if problems[replica] is None]
-            if not found:
+            problems = {replica: _problem_of_leaving(context, replica, members) for replica in candidates}
+            candidates = [replica for replica in candidates if problems[replica] is None]
+            if not candidates:
                 raise ClusterError(next(problem for problem in problems.values() if problem))
-        return context.membership.reserve(number, found)
+        return context.membership.reserve(number, candidates)
 
     def finish_injecting(self, context: FaultContext, injection: Injection) -> Iterator[float]:
         yield from _wait_for(injection.details["changes"][-1])
@@ -131,10 +131,10 @@ class MembershipFault(Fault):
         self, context: FaultContext, injection: Injection, changes: Sequence[MemberChange], before: Sequence[str]
     ) -> Evidence:
         """Check that the membership that the replicas report reflects the given changes."""
-        open_change = next((change for change in changes if change.outcome != "confirmed"), None)
-        if open_change is not None:
-            why = open_change.reason or "nobody has answered"
-            return Evidence(None, f"not measured: it was not confirmed that {open_change}: {why}")
+        unconfirmed = next((change for change in changes if change.outcome != "confirmed"), None)
+        if unconfirmed is not None:
+            why = unconfirmed.reason or "nobody has answered"
+            return Evidence(None, f"not measured: it was not confirmed that {unconfirmed}: {why}")
         now = context.cluster.members()
         if reported_members(context.cluster) is None:
             return Evidence(None, "not measured: no replica says who is a member")

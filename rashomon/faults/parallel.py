@@ -37,13 +37,13 @@ def in_parallel(function: Callable[[Item], Result], items: Sequence[Item]) -> li
     if len(items) < 2:
         return [function(item) for item in items]
     if _sequential.get():
-        return _one_after_another(function, items)
+        return _run_sequentially(function, items)
     with ThreadPoolExecutor(min(len(items), MOST_THREADS), thread_name_prefix="in-parallel") as pool:
         futures = [pool.submit(function, item) for item in items]
     return [future.result() for future in futures]
 
 
-def _one_after_another(function: Callable[[Item], Result], items: Sequence[Item]) -> list[Result]:
+def _run_sequentially(function: Callable[[Item], Result], items: Sequence[Item]) -> list[Result]:
     results: list[Result] = []
     first_error: Exception | None = None
     for item in items:

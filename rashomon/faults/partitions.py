@@ -19,7 +19,7 @@ from rashomon.faults.traits import FaultTraits, MinorityState, TargetIsolation
 Shape = Literal["halves", "random-halves", "isolate", "bridge", "ring", "one-way", "clients"]
 Groups = Sequence[Sequence[str]]
 
-_FEWEST_REPLICAS = {"bridge": 3, "ring": 3, "clients": 1}
+_MIN_REPLICAS = {"bridge": 3, "ring": 3, "clients": 1}
 SHAPES_WITH_TARGET = ("isolate", "one-way", "clients")
 _DIRECTIONS = ("outgoing", "incoming")
 _SHAPES_WITH_SIDES = ("halves", "random-halves", "isolate")
@@ -222,11 +222,11 @@ class Partition(Fault):
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         shape, count = self.options.shape, len(run.members)
-        fewest = _FEWEST_REPLICAS.get(shape, 2)
+        min_replicas = _MIN_REPLICAS.get(shape, 2)
         if run.is_attached and shape != "clients":
             return f"partition {shape!r}: {ONLY_CLIENT_LINKS.format(run.system)}: use `shape: clients`"
-        if count < fewest:
-            return f"partition {shape!r} needs {fewest} replicas or more, here are {count}: use more replicas"
+        if count < min_replicas:
+            return f"partition {shape!r} needs {min_replicas} replicas or more, here are {count}: use more replicas"
         if self.options.clients and shape not in _SHAPES_WITH_SIDES:
             return f"partition {shape!r} has no side for the clients: leave `clients` out, or use shape 'isolate'"
         if shape in SHAPES_WITH_TARGET:

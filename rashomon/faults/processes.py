@@ -73,8 +73,8 @@ class ProcessFault(Fault):
             measured = context.cluster.state(replica)
             if not silent:
                 return {"state": measured}, measured == state
-            answers = context.cluster.status(replica) is not None
-            return {"state": measured, "answers": answers}, measured == state and not answers
+            responds = context.cluster.status(replica) is not None
+            return {"state": measured, "answers": responds}, measured == state and not responds
 
         return measure_replicas(context, injection.targets, obstacle, measure)
 
@@ -237,7 +237,7 @@ def measure_running(context: FaultContext, injection: Injection) -> Measurements
 
     def measure(replica: str) -> tuple[dict[str, Any], bool]:
         state = context.cluster.state(replica)
-        answers = any(context.cluster.status(replica) is not None for _ in range(3))
-        return {"state": state, "answers": answers}, state == "up" and answers
+        responds = any(context.cluster.status(replica) is not None for _ in range(3))
+        return {"state": state, "answers": responds}, state == "up" and responds
 
     return measure_replicas(context, injection.targets, lambda replica: other_fault(context, replica), measure)

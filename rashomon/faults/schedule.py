@@ -79,11 +79,11 @@ def max_concurrent(planned: Sequence[PlannedInjection]) -> int:
     """Return the maximum number of injections that are active at the same time."""
     changes = [(injection.at_seconds, 1) for injection in planned]
     changes += [(injection.until_seconds, -1) for injection in planned]
-    active = most = 0
+    active = peak = 0
     for _, change in sorted(changes):
         active += change
-        most = max(most, active)
-    return most
+        peak = max(peak, active)
+    return peak
 
 
 def subseed(seed: int, *names: object) -> int:

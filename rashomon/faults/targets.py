@@ -40,7 +40,7 @@ TARGET_DESCRIPTION = "which replicas it hits: a replica's name, a part such as `
     TARGETS
 )
 
-_WORDS_WITHOUT_ROLE = ("one", "minority", "majority", "all")
+_KEYWORDS_WITHOUT_ROLE = ("one", "minority", "majority", "all")
 
 Status = dict[str, Any]
 
@@ -105,7 +105,7 @@ def target_problem(target: str, run: RunContext) -> str | None:
         return f"target 'minority': of {len(members)} replicas no minority can fail: use 'one', or 3 replicas or more"
     if word == "follower" and len(members) < 2:
         return "target 'follower': a single replica has no followers: use 'one', or 2 replicas or more"
-    if word not in (*_WORDS_WITHOUT_ROLE, *run.roles) and run.leader_role is None:
+    if word not in (*_KEYWORDS_WITHOUT_ROLE, *run.roles) and run.leader_role is None:
         return f"target {target!r}: {run.system} has no leader: use 'one' or a replica's name"
     return None
 
@@ -120,7 +120,7 @@ def names_role(target: str, replicas: Iterable[str], parts: Iterable[str]) -> bo
 
     Such a target depends on the statuses that the replicas report. All other targets are chosen from the seed.
     """
-    return target not in (*replicas, *parts) and _split(target)[0] not in _WORDS_WITHOUT_ROLE
+    return target not in (*replicas, *parts) and _split(target)[0] not in _KEYWORDS_WITHOUT_ROLE
 
 
 def _split(target: str) -> tuple[str, str | None]:
@@ -153,15 +153,15 @@ def choose_targets(target: str, cluster: Cluster, rng: random.Random) -> ChosenT
     if part is not None:
         of_part = [replica for replica in cluster.replicas if parts[replica] == part]
         members = tuple(replica for replica in of_part if replica in members) or tuple(of_part)
-    if word not in _WORDS_WITHOUT_ROLE:
+    if word not in _KEYWORDS_WITHOUT_ROLE:
         return _choose_by_role(word, cluster, members, rng)
     if word in ("one", "all"):
         return with_roles(cluster, rng.sample(members, 1 if word == "one" else len(members)))
     chosen = []
     for group in _by_part(members, parts).values():
         chosen += rng.sample(group, (len(group) - 1) // 2 if word == "minority" else len(group) // 2 + 1)
-    found = with_roles(cluster, chosen)
-    return found if chosen else replace(found, note=f"of the members {' '.join(members)} no minority can fail")
+    targets = with_roles(cluster, chosen)
+    return targets if chosen else replace(targets, note=f"of the members {' '.join(members)} no minority can fail")
 
 
 def candidates_of(target: str, cluster: Cluster, replicas: Sequence[str]) -> list[str]:
@@ -195,8 +195,8 @@ def latest_members(statuses: Iterable[Status], leader_role: str | None) -> list[
             return True, term_sort_key(status.get("term"))
         return False, (int(status.get("commit_index") or 0),)
 
-    naming = [status for status in statuses if status.get("members")]
-    return max(naming, key=rank)["members"] if naming else None
+    reporting = [status for status in statuses if status.get("members")]
+    return max(reporting, key=rank)["members"] if reporting else None
 
 
 def with_roles(cluster: Cluster, replicas: Sequence[str]) -> ChosenTargets:
@@ -212,8 +212,8 @@ def _statuses(cluster: Cluster, replicas: Sequence[str]) -> dict[str, Status]:
         # Skip paused replicas, because waiting for their response would delay the fault by a second.
         return cluster.status(replica) if cluster.state(replica) == "up" else None
 
-    answers = zip(replicas, in_parallel(status, replicas), strict=True)
-    return {replica: answer for replica, answer in answers if answer is not None}
+    responses = zip(replicas, in_parallel(status, replicas), strict=True)
+    return {replica: response for replica, response in responses if response is not None}
 
 
 def _choose_by_role(target: str, cluster: Cluster, members: Sequence[str], rng: random.Random) -> ChosenTargets:

@@ -321,8 +321,8 @@ class ToxiproxyNetwork:
         for shown in self._read_proxies().values():
             with self._server.used_by_client():
                 toxiproxy.Proxy(**shown).destroy()
-        if left := self._read_proxies():
-            raise NetworkError(f"the proxy server at {self._server.address} did not delete {', '.join(left)}")
+        if remaining := self._read_proxies():
+            raise NetworkError(f"the proxy server at {self._server.address} did not delete {', '.join(remaining)}")
 
     # --- the watchdog -------------------------------------------------------------------------------------------------
 
@@ -372,13 +372,13 @@ class ToxiproxyNetwork:
 def wait_for_server(host: str, port: int, timeout_seconds: float) -> str:
     """Wait until a Toxiproxy server responds, and return its version. Raises `NetworkError` after the timeout."""
     server = _Server(host, port, call_seconds=1.0)
-    limit = time.monotonic() + timeout_seconds
+    deadline = time.monotonic() + timeout_seconds
     try:
         while True:
             try:
                 return str(server.json("GET", "/version")["version"])
             except Unreachable as error:
-                if time.monotonic() > limit:
+                if time.monotonic() > deadline:
                     raise NetworkError(f"{error}; gave up after {timeout_seconds:g} s") from error
             time.sleep(0.01)
     finally:

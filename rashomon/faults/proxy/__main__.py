@@ -50,8 +50,8 @@ async def _serve(host: str, port: int, seed: int, exit_with_stdin: bool) -> None
     _allow_many_sockets()
     loop = asyncio.get_running_loop()
     stop = asyncio.Event()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, stop.set)
+    for signal_number in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(signal_number, stop.set)
     table = ProxyTable(seed)
     http_server = HttpServer(Api(table).handle)
     address, real_port = await http_server.start(host, port)

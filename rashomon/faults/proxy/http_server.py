@@ -99,24 +99,24 @@ class HttpServer:
                 head = await _read_head(reader, first)
                 body = await _read_body(reader, writer, head)
             except ApiError as error:  # after a malformed request, the start of the next request is unknown
-                await _send(writer, _error_answer(error), keep_alive=False)
+                await _send(writer, _error_response(error), keep_alive=False)
                 return False
-        answer = await self._answer(head, body)
+        response = await self._answer(head, body)
         async with asyncio.timeout(REQUEST_SECONDS):
-            await _send(writer, answer, head.keeps_alive, with_body=head.method != "HEAD")
+            await _send(writer, response, head.keeps_alive, with_body=head.method != "HEAD")
         return head.keeps_alive
 
     async def _answer(self, head: _Head, body: bytes) -> Answer:
         if _is_from_web_page(head.headers):
-            return _error_answer(
+            return _error_response(
                 ApiError("a web page may not use this server: call it as localhost, or by its IP", 403)
             )
-        *folders, last = head.target.partition("?")[0].split("/")
-        parts = tuple(unquote(part) for part in [*filter(None, folders), last])
+        *segments, last = head.target.partition("?")[0].split("/")
+        parts = tuple(unquote(part) for part in [*filter(None, segments), last])
         try:
             return await self._handler(HttpRequest(head.method, parts, body))
         except ApiError as error:
-            return _error_answer(error)
+            return _error_response(error)
 
 
 _LOCAL_HOST = re.compile(
@@ -153,7 +153,7 @@ async def _close(writer: asyncio.StreamWriter) -> None:
         writer.transport.abort()
 
 
-def _error_answer(error: ApiError) -> Answer:
+def _error_response(error: ApiError) -> Answer:
     return Answer(error.status, {"error": error.message, "status": error.status})
 
 
@@ -215,10 +215,10 @@ def _parse_size(text: str, base: Literal[10, 16], before: int = 0) -> int:
     return int(text, base)
 
 
-async def _send(writer: asyncio.StreamWriter, answer: Answer, keep_alive: bool, with_body: bool = True) -> None:
-    body = b"" if answer.body is None else json.dumps(answer.body).encode() + b"\n"
-    lines = [f"HTTP/1.1 {answer.status} {http.HTTPStatus(answer.status).phrase}"]
-    if answer.status != http.HTTPStatus.NO_CONTENT:
+async def _send(writer: asyncio.StreamWriter, response: Answer, keep_alive: bool, with_body: bool = True) -> None:
+    body = b"" if response.body is None else json.dumps(response.body).encode() + b"\n"
+    lines = [f"HTTP/1.1 {response.status} {http.HTTPStatus(response.status).phrase}"]
+    if response.status != http.HTTPStatus.NO_CONTENT:
         lines += ["Content-Type: application/json", f"Content-Length: {len(body)}"]
     if not keep_alive:
         lines.append("Connection: close")

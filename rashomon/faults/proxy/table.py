@@ -77,7 +77,7 @@ class ProxyTable:
             shown = proxy.describe()
             listen = _text(body, "listen", shown["listen"])
             upstream = _text(body, "upstream", shown["upstream"])
-            enabled = _flag(body, "enabled", proxy.enabled)
+            enabled = _boolean_field(body, "enabled", proxy.enabled)
             if not proxy.has_addresses(listen, upstream):
                 proxy.disable()
                 proxy.set_addresses(listen, upstream)
@@ -181,7 +181,7 @@ class ProxyTable:
         toxics = [parse_toxic(toxic) for toxic in given]
         if len({toxic.name for toxic in toxics}) < len(toxics):
             raise ApiError("toxic already exists", 409)
-        return _ProxyChange(proxy, _flag(body, "enabled", True), toxics)
+        return _ProxyChange(proxy, _boolean_field(body, "enabled", True), toxics)
 
 
 class _NewProxy(NamedTuple):
@@ -220,7 +220,9 @@ def _parse_proxy(body: Mapping[str, Any], where: str) -> _NewProxy:
         raise ApiError(f"missing required field: name{where}", 400)
     if not upstream:
         raise ApiError(f"missing required field: upstream{where}", 400)
-    return _NewProxy(name, _text(body, "listen", "") or _DEFAULT_LISTEN, upstream, _flag(body, "enabled", True))
+    return _NewProxy(
+        name, _text(body, "listen", "") or _DEFAULT_LISTEN, upstream, _boolean_field(body, "enabled", True)
+    )
 
 
 def _text(body: Mapping[str, Any], name: str, default: str) -> str:
@@ -232,7 +234,7 @@ def _text(body: Mapping[str, Any], name: str, default: str) -> str:
     return value
 
 
-def _flag(body: Mapping[str, Any], name: str, default: bool) -> bool:
+def _boolean_field(body: Mapping[str, Any], name: str, default: bool) -> bool:
     value = body.get(name)
     if value is None:
         return default

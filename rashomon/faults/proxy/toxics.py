@@ -35,7 +35,7 @@ _CATCH_UP_SECONDS = 0.05
 bursts.
 """
 
-_HIGHEST_ATTRIBUTE = 2**53
+_MAX_ATTRIBUTE = 2**53
 """The maximum value of a toxic's attribute. A float could not represent larger values exactly."""
 
 _numbers = itertools.count()
@@ -310,7 +310,7 @@ def _attributes(kind: str, body: Mapping[str, Any], old: Mapping[str, int]) -> d
     new = dict(old)
     for name in TOXIC_TYPES[kind].attributes:
         value = given.get(name, old[name])
-        if isinstance(value, bool) or not isinstance(value, int) or not 0 <= value <= _HIGHEST_ATTRIBUTE:
+        if isinstance(value, bool) or not isinstance(value, int) or not 0 <= value <= _MAX_ATTRIBUTE:
             raise ApiError(f"bad request body: {name} must be a whole number, not negative", 400)
         if value == 0 and name in TOXIC_TYPES[kind].positive:
             raise ApiError(f"bad request body: {name} must be greater than 0", 400)
