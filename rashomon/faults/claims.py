@@ -92,7 +92,7 @@ class Claims(Generic[Target, State]):
         """
         with self._lock:
             if self._closed:
-                raise ClusterError("the faults of this run are over: nothing is broken any more")
+                raise ClusterError("this run's faults have already been healed, so no new fault can be injected")
             self._claims.setdefault(injection, {}).update(states)
             self._count_begun_changes(states)
         self._update(states)

@@ -20,14 +20,24 @@ TOLERANCE_SECONDS = 0.02
 
 class ClockOptions(TargetOptions):
     offset_seconds: float = Field(
-        default=5.0, ge=-3_600, le=3_600, description="how far it jumps ahead, or back if it is less than 0"
+        default=5.0,
+        ge=-3_600,
+        le=3_600,
+        description="the clock skew in seconds: the clock jumps ahead by this much, or stalls for this long if the "
+        "value is negative",
     )
-    rate: float = Field(default=1.0, ge=0.05, le=20, description="how many seconds it shows for every true second")
+    rate: float = Field(
+        default=1.0,
+        ge=0.05,
+        le=20,
+        description="the clock drift, as the clock's speed relative to true time: 2 is twice as fast, 0.5 is half "
+        "as fast, and 1 means no drift",
+    )
 
     @model_validator(mode="after")
     def _not_true(self) -> ClockOptions:
         if (self.offset_seconds, self.rate) == (0, 1):
-            raise ValueError("offset_seconds 0 and rate 1 together are true time: change one of them")
+            raise ValueError("offset_seconds 0 with rate 1 leaves the clock unchanged: change at least one of them")
         return self
 
 
@@ -44,7 +54,7 @@ class Clock(Fault):
     """
 
     name = "clock"
-    summary = "a replica's clock jumps, or runs too fast or too slow, and its timers with it"
+    summary = "skews a replica's clock, so that the clock and its timers jump, or run too fast or too slow"
     Options = ClockOptions
     options: ClockOptions
     traits = FaultTraits(
@@ -73,13 +83,15 @@ class Clock(Fault):
         return Injection(self.name, number, chosen.replicas, description, roles=chosen.roles)
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
-        return self._measure(context, injection).evidence("{} clocks show what they were set to")
+        return self._measure(context, injection).evidence("{} clocks are skewed as requested")
 
     def heal(self, context: FaultContext, injection: Injection) -> None:
         context.clocks.release(injection.number)
 
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
-        return self._measure(context, injection).evidence("{} clocks are true again, or stand still until they are")
+        return self._measure(context, injection).evidence(
+            "{} clocks are correct again, or are stalled until true time catches up"
+        )
 
     def _severity(self) -> str:
         parts = []
@@ -118,7 +130,7 @@ class _ClockError:
             self.unknown_reason = f"the clock of {replica} can't be read"
             return
         if prediction is None:
-            self.unknown_reason = f"the clock of {replica} could not be set, or not be read before that"
+            self.unknown_reason = f"the clock of {replica} could not be set, or could not be read beforehand"
             return
         self._tolerance = TOLERANCE_SECONDS + reading.uncertainty_seconds + prediction.uncertainty_seconds
         true_time = prediction.zero_seconds + reading.true_seconds

@@ -133,12 +133,12 @@ class Reservations:
         """Reserve the first of `replicas` that is free, and return it. Raises `ClusterError` if none is free."""
         with self._lock:
             if self._closed:
-                raise ClusterError("the faults of this run are over: nobody joins or leaves any more")
+                raise ClusterError("this run's faults have already been healed, so no replica can join or leave")
             for replica in replicas:
                 if replica not in self._reserved:
                     self._reserved[replica] = injection
                     return replica
-        raise ClusterError("other faults have changed the members, and all replicas that could join or leave with them")
+        raise ClusterError("every replica that could join or leave is reserved by another membership fault")
 
     def release(self, injection: int) -> None:
         with self._lock:

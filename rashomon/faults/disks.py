@@ -36,13 +36,13 @@ class DiskFault(Fault):
             if run.can_be_simulated:
                 advice = "use `cluster: simulated`, or the fault kill or pause"
             elif run.is_attached:
-                advice = "only the links to clients can be impaired, by partition, latency or reset"
+                advice = "only the links to clients can be impaired, with the fault partition, latency or reset"
             else:
-                power = "`kill: {power: true}`, which loses what was not synced" if run.records_syncs else "kill"
-                advice = f"{run.system} can't have disk faults; the nearest are pause and {power}"
+                power = "`kill: {power: true}`, which loses unsynced writes" if run.records_syncs else "kill"
+                advice = f"{run.system} does not support disk faults; the closest faults are pause and {power}"
             return (
-                f"{self.name}: the replicas of a {run.cluster} cluster use the machine's own disk, which must not be "
-                f"harmed: {advice}"
+                f"{self.name}: the replicas of a {run.cluster} cluster use this machine's disk, which Rashomon does not "
+                f"tamper with: {advice}"
             )
         return target_problem(self.options.target, run)
 
@@ -98,7 +98,12 @@ def _usual_seconds(context: FaultContext, replica: str) -> float:
 
 
 class DiskSlowOptions(TargetOptions):
-    slow_ms: int = Field(default=100, ge=1, le=60_000, description="how much longer every sync takes")
+    slow_ms: int = Field(
+        default=100,
+        ge=1,
+        le=60_000,
+        description="the disk latency that is added to every sync (fsync), in milliseconds",
+    )
 
 
 class DiskSlow(DiskFault):
@@ -108,7 +113,7 @@ class DiskSlow(DiskFault):
     """
 
     name = "disk-slow"
-    summary = "a replica's disk takes longer for every sync, and the replica waits for it (simulated clusters only)"
+    summary = "slows down every sync of a replica's disk, which stalls the replica (simulated clusters only)"
     Options = DiskSlowOptions
     options: DiskSlowOptions
     traits = FaultTraits(
@@ -118,9 +123,7 @@ class DiskSlow(DiskFault):
     )
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
-        return self._measure(context, injection, faulty=True).evidence(
-            "{} disks take longer for a sync by what was added"
-        )
+        return self._measure(context, injection, faulty=True).evidence("{} disks sync more slowly, as requested")
 
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
         return self._measure(context, injection, faulty=False).evidence("{} disks sync as quickly as before")
@@ -149,7 +152,7 @@ class FatalDiskFault(DiskFault):
 
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
         disks = self._measure(context, injection, faulty=False).evidence("{} disks accept writes")
-        replicas = measure_running(context, injection).evidence("{} replicas are up and answer")
+        replicas = measure_running(context, injection).evidence("{} replicas are up and responding")
         if disks.effective is None or replicas.effective is None:
             return disks if disks.effective is None else replicas
         return Evidence(
@@ -174,13 +177,13 @@ class DiskFull(FatalDiskFault):
 
     name = "disk-full"
     summary = (
-        "a replica's disk is full: the replica exits at its next write, until it is healed (simulated clusters only)"
+        "fills a replica's disk, so that the replica exits at its next write and stays down (simulated clusters only)"
     )
     outcome = "full"
     traits = FaultTraits(category="crash", option_values={"target": EXPLORED_TARGETS})
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
-        return self._measure(context, injection, faulty=True).evidence("{} disks accept no writes")
+        return self._measure(context, injection, faulty=True).evidence("{} disks reject writes")
 
     def _disk(self) -> DiskState:
         return DiskState(full=True)
@@ -195,7 +198,7 @@ class SyncFails(FatalDiskFault):
     """
 
     name = "sync-fails"
-    summary = "a replica's disk fails to sync: the replica exits, until it is healed (simulated clusters only)"
+    summary = "makes a replica's disk fail to sync, so that the replica exits and stays down (simulated clusters only)"
     outcome = "failed"
     traits = FaultTraits(category="crash", option_values={"target": EXPLORED_TARGETS}, trigger_seconds=(0.001, 1.0))
 

@@ -30,7 +30,9 @@ from rashomon.faults.probing import (
 from rashomon.faults.targets import TARGET_DESCRIPTION, ChosenTargets, TargetOptions, choose_targets, target_problem
 from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
 
-ONLY_CLIENT_LINKS = "the replicas of {} run already, so only their links with clients can be impaired"
+ONLY_CLIENT_LINKS = (
+    "the replicas of {} were not started by Rashomon, so faults can only affect their links with clients"
+)
 MEASURABLE_SECONDS = 0.02
 """The shortest delay that can be verified. Shorter delays cannot be distinguished from those of a busy machine."""
 
@@ -46,7 +48,9 @@ EXPLORED_LINKS = ("replicas", "replicas", "both", "clients")
 
 class LinkFaultOptions(TargetOptions):
     links: Literal["replicas", "clients", "both"] = Field(
-        default="replicas", description="which links of the target: to and from other replicas, from clients, or both"
+        default="replicas",
+        description="which of the target's links are affected: `replicas` (links to and from other replicas), "
+        "`clients` (links from clients), or `both`",
     )
 
 
@@ -91,9 +95,15 @@ class LinkFault(Fault):
 
 class LatencyOptions(LinkFaultOptions):
     target: str = Field(default="all", description=TARGET_DESCRIPTION)
-    latency_ms: int = Field(default=100, ge=1, le=60_000, description="how much longer every request takes")
+    latency_ms: int = Field(
+        default=100, ge=1, le=60_000, description="the network delay that is added to every request, in milliseconds"
+    )
     jitter_ms: int = Field(
-        default=50, ge=0, le=60_000, description="how much the latency varies, drawn by the seed for each link"
+        default=50,
+        ge=0,
+        le=60_000,
+        description="how much each link's delay may differ from `latency_ms`, in milliseconds; it is chosen at "
+        "random once per link and injection, and must be less than `latency_ms`",
     )
 
     @model_validator(mode="after")
@@ -111,7 +121,7 @@ class Latency(LinkFault):
     """
 
     name = "latency"
-    summary = "requests take longer to arrive, on every link by another amount"
+    summary = "delays requests on a target's links, by a different amount on each link"
     Options = LatencyOptions
     options: LatencyOptions
     traits = FaultTraits(
@@ -128,13 +138,15 @@ class Latency(LinkFault):
         added_ms = injection.details["latency_ms"]
         measurable = [link for link in injection.links if added_ms[str(link)] / 1000 >= MEASURABLE_SECONDS]
         if not measurable:
-            return Evidence(None, f"not measured: less than {MEASURABLE_SECONDS * 1000:.0f} ms can't be told from none")
+            return Evidence(
+                None, f"not measured: a delay below {MEASURABLE_SECONDS * 1000:.0f} ms is too small to measure"
+            )
 
         def expect(link: Link) -> ExpectedPing:
             return _expect_longer(added_ms[str(link)] / 1000)
 
         measurements = measure_links(context, measurable, injection.number, expect, faulty=True)
-        return measurements.evidence("{} links delay a ping by what was added")
+        return measurements.evidence("{} links delay a ping as requested")
 
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
         added_ms = injection.details["latency_ms"]
@@ -163,7 +175,7 @@ class SlowOptions(LinkFaultOptions):
         ge=1_000,
         le=1_000_000_000,
         multiple_of=1_000,
-        description="how many bytes a second pass, in whole thousands",
+        description="the bandwidth limit of each link, in bytes per second; must be a multiple of 1000",
     )
 
 
@@ -175,7 +187,7 @@ class Slow(LinkFault):
     """
 
     name = "slow"
-    summary = "links let only so many bytes a second through, so that messages queue up"
+    summary = "limits the bandwidth of a target's links, so that messages queue up"
     Options = SlowOptions
     options: SlowOptions
     traits = FaultTraits(
@@ -191,12 +203,14 @@ class Slow(LinkFault):
         rate = self.options.rate_bytes_per_second
         seconds = PING_BYTES / rate
         if seconds < MEASURABLE_SECONDS:
-            most = int(PING_BYTES / MEASURABLE_SECONDS)
-            return Evidence(None, f"not measured: a ping is too small for {rate} bytes/s; up to {most} are measurable")
+            max_rate = int(PING_BYTES / MEASURABLE_SECONDS)
+            return Evidence(
+                None, f"not measured: a ping is too small to measure {rate} bytes/s; the maximum is {max_rate} bytes/s"
+            )
         measurements = measure_links(
             context, injection.links, injection.number, lambda link: _expect_longer(seconds), faulty=True
         )
-        return measurements.evidence("{} links take as long for a ping as its bytes need")
+        return measurements.evidence("{} links slow a ping down to the bandwidth limit")
 
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
         seconds = PING_BYTES / self.options.rate_bytes_per_second
@@ -217,7 +231,8 @@ class ResetOptions(LinkFaultOptions):
         default=1.0,
         ge=0.01,
         le=1,
-        description="how many of the requests are reset; less than all only where replicas have networks of their own",
+        description="the fraction of requests whose connection is reset; values below 1 need a local cluster with "
+        "network namespaces",
     )
 
 
@@ -228,14 +243,14 @@ class Reset(LinkFault):
     """
 
     name = "reset"
-    summary = "connections are reset: every request ends with an RST"
+    summary = "resets the connections on a target's links, so that requests fail with a TCP RST"
     Options = ResetOptions
     options: ResetOptions
     traits = FaultTraits(category="link", option_values={"target": EXPLORED_TARGETS, "links": EXPLORED_LINKS})
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         if self.options.share < 1 and not run.hits_packets:
-            return f"{self.name}: the proxies of {run.system} reset all requests or none: leave out `share`"
+            return f"{self.name}: resetting only some requests needs a local cluster with network namespaces: leave out `share`"
         return super().unsupported_reason(run)
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:

@@ -37,13 +37,16 @@ _GROUP_TARGETS = ("minority", "majority", "all")
 class JoinOptions(TargetOptions):
     target: str = Field(
         default="one",
-        description="which replica joins: `one` that is no member, a part such as `spare`, or a replica's name",
+        description="the replica that joins: `one` (a random non-member), a part of the cluster such as `spare`, "
+        "or a replica's name",
     )
 
 
 class LeaveOptions(TargetOptions):
     target: str = Field(
-        default="one", description="which member leaves: one, leader, follower, a part, or a replica's name"
+        default="one",
+        description="the member that leaves: `one` (a random member), `leader`, `follower`, a part of the cluster "
+        "such as `server`, or a replica's name",
     )
 
 
@@ -65,7 +68,10 @@ class MembershipFault(Fault):
                 "as `rashomon list systems` says"
             )
         if self.options.target in _GROUP_TARGETS:
-            return f"{self.name}: one replica at a time, not target {self.options.target!r}: use 'one'"
+            return (
+                f"{self.name}: this fault changes one replica at a time, so target {self.options.target!r} is not "
+                "allowed: use 'one'"
+            )
         if self.leaves and len(run.members) < 2:
             return f"{self.name}: the only member can't leave, since no majority would be left: use 3 replicas or more"
         return target_problem(self.options.target, run)
@@ -89,7 +95,7 @@ class MembershipFault(Fault):
         cluster, target = context.cluster, self.options.target
         candidates = candidates_of(target, cluster, members if self.leaves else _not_in(members, cluster.replicas))
         if not candidates:
-            raise ClusterError(f"no replica fits target {target!r}: the members are {' '.join(members)}")
+            raise ClusterError(f"no replica matches target {target!r}: the members are {' '.join(members)}")
         candidates = rng.sample(candidates, len(candidates))
         if self.leaves:
             problems = {replica: _problem_of_leaving(context, replica, members) for replica in candidates}
@@ -133,15 +139,15 @@ class MembershipFault(Fault):
         """Check that the membership that the replicas report reflects the given changes."""
         unconfirmed = next((change for change in changes if change.outcome != "confirmed"), None)
         if unconfirmed is not None:
-            why = unconfirmed.reason or "nobody has answered"
-            return Evidence(None, f"not measured: it was not confirmed that {unconfirmed}: {why}")
+            reason = unconfirmed.reason or "no replica responded"
+            return Evidence(None, f"not measured: it was not confirmed that {unconfirmed}: {reason}")
         now = context.cluster.members()
         if reported_members(context.cluster) is None:
-            return Evidence(None, "not measured: no replica says who is a member")
+            return Evidence(None, "not measured: no replica reports the cluster's members")
         injection.details["after"] = now
         as_expected = all((change.replica in now) == (change.f == "join") for change in changes)
         measurement = {"before": list(before), "now": list(now), "as_expected": as_expected}
-        return Evidence(as_expected, f"the members were {' '.join(before)}, and are {' '.join(now)}", [measurement])
+        return Evidence(as_expected, f"the members were {' '.join(before)}, and are now {' '.join(now)}", [measurement])
 
 
 class Join(MembershipFault):
@@ -152,7 +158,7 @@ class Join(MembershipFault):
     """
 
     name = "join"
-    summary = "a spare replica becomes a member, and leaves when the fault is healed"
+    summary = "adds a spare replica to the cluster's members, and removes it when the fault is healed"
     leaves = False
     Options = JoinOptions
     traits = FaultTraits(category="membership", hits_triggering_replica=False)
@@ -160,8 +166,8 @@ class Join(MembershipFault):
     def unsupported_reason(self, run: RunContext) -> str | None:
         if run.changes_members and len(run.members) == len(run.replicas):
             return (
-                f"{self.name}: all {len(run.replicas)} replicas are members from the start: have spare ones, "
-                "as `replicas: {server: 3, spare: 2}`"
+                f"{self.name}: all {len(run.replicas)} replicas are members from the start: add spare replicas, "
+                "as in `replicas: {server: 3, spare: 2}`"
             )
         return super().unsupported_reason(run)
 
@@ -175,7 +181,7 @@ class Leave(MembershipFault):
     """
 
     name = "leave"
-    summary = "a member leaves the cluster and stays up, and joins again when the fault is healed"
+    summary = "removes a member from the cluster without stopping it, and adds it back when the fault is healed"
     leaves = True
     Options = LeaveOptions
     traits = FaultTraits(category="membership", option_values={"target": ("one", "one", "leader", "follower")})
@@ -184,7 +190,8 @@ class Leave(MembershipFault):
 class ReplaceOptions(LeaveOptions):
     by: Literal["itself", "spare"] = Field(
         default="itself",
-        description="who takes its place: `spare`: at once a spare one; `itself`: it returns when healed",
+        description="the replacement for the removed member: `spare` (a spare replica joins immediately) or "
+        "`itself` (no replica joins until the member returns, when the fault is healed)",
     )
 
 
@@ -197,7 +204,7 @@ class Replace(MembershipFault):
 
     name = "replace"
     summary = (
-        "a member leaves and loses its disk; a spare one takes its place, or it returns as a new one when it is healed"
+        "removes a member and erases its disk; a spare can take its place, and it rejoins as a new member when healed"
     )
     leaves = True
     Options = ReplaceOptions
@@ -206,7 +213,7 @@ class Replace(MembershipFault):
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         if self.options.by == "spare" and run.changes_members and len(run.members) == len(run.replicas):
-            return f"{self.name}: no replica is spare: use `by: itself`, or `replicas: {{server: 3, spare: 1}}`"
+            return f"{self.name}: there is no spare replica: use `by: itself`, or `replicas: {{server: 3, spare: 1}}`"
         return super().unsupported_reason(run)
 
     def finish_injecting(self, context: FaultContext, injection: Injection) -> Iterator[float]:
@@ -262,7 +269,7 @@ def _problem_of_leaving(context: FaultContext, replica: str, members: Sequence[s
     up = [other for other in others if states[other] == "up"]
     if 2 * len(up) > len(others):
         return None
-    return f"{replica} can't leave: of the others, {' '.join(others) or 'none'}, no majority is up"
+    return f"{replica} can't leave: no majority of the other members ({' '.join(others) or 'none'}) is up"
 
 
 def _change(

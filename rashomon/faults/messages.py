@@ -35,10 +35,18 @@ SIGMAS = 5.0
 one in a million measurements are wrong.
 """
 
+_PACKET_FAULTS = {"lost": "packet-loss", "duplicated": "packet-duplicate", "late": "packet-reorder"}
+"""Maps each effect to the fault that has this effect on the packets of a local cluster."""
+
 
 class MessageFaultOptions(LinkFaultOptions):
     target: str = Field(default="all", description=TARGET_DESCRIPTION)
-    share: float = Field(default=0.2, ge=0.01, le=1, description="the share of all messages, from 0.01 to 1")
+    share: float = Field(
+        default=0.2,
+        ge=0.01,
+        le=1,
+        description="the probability that each message (or packet) is affected, from 0.01 to 1",
+    )
 
 
 class MessageFault(Fault):
@@ -59,9 +67,11 @@ class MessageFault(Fault):
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         if not run.cluster_kind.controls_messages:
+            has_packets = run.cluster_kind.runs_on_this_machine and run.hits_packets
+            packet_fault = f"{_PACKET_FAULTS[self.kind]}, " if has_packets else ""
             return (
-                f"{self.name}: the proxies of a {run.cluster} cluster carry bytes and can't single out messages: "
-                f"use {'`cluster: simulated`, or ' * run.can_be_simulated}the fault partition, latency or reset"
+                f"{self.name}: only a simulated cluster can affect single messages, and this is a {run.cluster} cluster: "
+                f"use {'`cluster: simulated`, or ' * run.can_be_simulated}the fault {packet_fault}partition, latency or reset"
             )
         return links_problem(self.name, self.options, run) or target_problem(self.options.target, run)
 
@@ -105,18 +115,18 @@ class MessageFault(Fault):
         limit = (usual + faulty) / 2 if usual else 0.0
         messages = messages_to_distinguish(usual, faulty)
         if messages > MOST_TEST_MESSAGES:
-            measurements.left_out.append(f"{faulty * 100:.3g}% can't be told from the usual {usual * 100:.3g}%")
+            measurements.left_out.append(f"{faulty * 100:.3g}% is too close to the usual {usual * 100:.3g}% to measure")
             return measurements
         rng = random.Random(injection.number)
         for link in sorted(rng.sample(injection.links, min(MOST_MEASURED_LINKS, len(injection.links)))):
             before = context.packets.activity(link)
             claims = context.packets.claims_on(link)
             if any(getattr(faults, self.kind) for number, faults in claims.items() if number != injection.number):
-                measurements.left_out.append(f"another fault has {self.noun} {self.effect} on {link} too")
+                measurements.left_out.append(f"another fault also causes {self.noun} to be {self.effect} on {link}")
                 continue
             stats = context.cluster.probe_delivery(link, messages)
             if before.changing or context.packets.activity(link) != before:
-                measurements.left_out.append(f"another fault changed {link} meanwhile")
+                measurements.left_out.append(f"another fault changed {link} during the measurement")
                 continue
             share = self._share(stats)
             if share is None:
@@ -143,7 +153,7 @@ class MessageLoss(MessageFault):
     """
 
     name = "message-loss"
-    summary = "messages get lost, each by a draw of its own (simulated clusters only)"
+    summary = "drops individual messages at random (simulated clusters only)"
     kind = "lost"
     effect = "lost"
     traits = FaultTraits(
@@ -161,7 +171,12 @@ class MessageLoss(MessageFault):
 
 
 class DuplicateOptions(MessageFaultOptions):
-    within_ms: int = Field(default=200, ge=1, le=60_000, description="how long after the first copy the second arrives")
+    within_ms: int = Field(
+        default=200,
+        ge=1,
+        le=60_000,
+        description="the maximum delay between the original and its duplicate, in milliseconds",
+    )
 
 
 class Duplicate(MessageFault):
@@ -172,7 +187,7 @@ class Duplicate(MessageFault):
     """
 
     name = "duplicate"
-    summary = "messages arrive twice, the second time a little later (simulated clusters only)"
+    summary = "delivers some messages twice, the second time a little later (simulated clusters only)"
     Options = DuplicateOptions
     options: DuplicateOptions
     kind = "duplicated"
@@ -195,7 +210,13 @@ class Duplicate(MessageFault):
 
 
 class ReorderOptions(MessageFaultOptions):
-    late_ms: int = Field(default=200, ge=1, le=60_000, description="the longest delay of a late message, evenly drawn")
+    late_ms: int = Field(
+        default=200,
+        ge=1,
+        le=60_000,
+        description="the maximum delay of a late message (or packet), in milliseconds; each delay is chosen at "
+        "random up to this value",
+    )
 
 
 class Reorder(MessageFault):
@@ -206,7 +227,7 @@ class Reorder(MessageFault):
     """
 
     name = "reorder"
-    summary = "messages are late, so that later messages overtake them (simulated clusters only)"
+    summary = "delays some messages, so that later messages overtake them (simulated clusters only)"
     Options = ReorderOptions
     options: ReorderOptions
     kind = "late"

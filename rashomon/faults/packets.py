@@ -13,6 +13,9 @@ from rashomon.faults.messages import Duplicate, MessageFault, MessageLoss, Reord
 from rashomon.faults.targets import target_problem
 from rashomon.faults.traits import FaultTraits
 
+_MESSAGE_FAULTS = {fault.kind: fault.name for fault in (MessageLoss, Duplicate, Reorder)}
+"""Maps each effect to the fault that has this effect on the messages of a simulated cluster."""
+
 
 class PacketFault(MessageFault):
     """The base class of packet faults. A subclass also inherits from a message fault, and applies that fault to packets."""
@@ -20,10 +23,20 @@ class PacketFault(MessageFault):
     noun = "packets"
 
     def unsupported_reason(self, run: RunContext) -> str | None:
-        if not (run.cluster_kind.runs_on_this_machine and run.hits_packets):
+        if run.cluster_kind.controls_messages:
             return (
-                f"{self.name}: replicas of {run.system} have no networks of their own here, in which it could hit packets: "
-                "use the fault latency or reset, or see `rashomon doctor`"
+                f"{self.name}: a {run.cluster} cluster delivers whole messages and has no packets: "
+                f"use the fault {_MESSAGE_FAULTS[self.kind]}, or `cluster: local`"
+            )
+        if not run.cluster_kind.runs_on_this_machine:
+            return (
+                f"{self.name}: the replicas of a {run.cluster} cluster are connected through TCP proxies, which can't affect "
+                "single packets: use `cluster: local`, or the fault latency or reset"
+            )
+        if not run.hits_packets:
+            return (
+                f"{self.name}: this fault needs network namespaces, which the replicas of {run.system} don't have here: "
+                "use the fault latency or reset, or run `rashomon doctor` to check whether this machine allows namespaces"
             )
         return links_problem(self.name, self.options, run) or target_problem(self.options.target, run)
 
@@ -35,7 +48,7 @@ class PacketLoss(PacketFault, MessageLoss):
     """
 
     name = "packet-loss"
-    summary = "packets get lost, so that connections stall (not behind proxies)"
+    summary = "drops packets at random, so that connections stall (local clusters with network namespaces only)"
     traits = FaultTraits(category="packet")
 
 
@@ -46,7 +59,7 @@ class PacketDuplicate(PacketFault, Duplicate):
     """
 
     name = "packet-duplicate"
-    summary = "packets arrive twice (not behind proxies)"
+    summary = "delivers some packets twice (local clusters with network namespaces only)"
     traits = FaultTraits(category="packet")
 
 
@@ -58,5 +71,5 @@ class PacketReorder(PacketFault, Reorder):
     """
 
     name = "packet-reorder"
-    summary = "packets are late, so that later packets overtake them (not behind proxies)"
+    summary = "delays some packets, so that later packets overtake them (local clusters with network namespaces only)"
     traits = FaultTraits(category="packet")

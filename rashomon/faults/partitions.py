@@ -80,18 +80,29 @@ def _pairs_across(count: int) -> set[tuple[int, int]]:
 
 
 class PartitionOptions(FaultOptions):
-    shape: Shape = Field(default="random-halves", description="which replicas are cut off from which")
-    target: str = Field(default="one", description=f"of isolate, one-way and clients, {TARGET_DESCRIPTION}")
+    shape: Shape = Field(
+        default="random-halves",
+        description="the shape of the network partition: `halves` or `random-halves` (a minority and a majority, "
+        "for split brain), `isolate` (the target is cut off), `bridge` (two halves joined by one "
+        "replica), `ring` (overlapping majorities), `one-way` (asymmetric), or `clients` (clients "
+        "cannot reach the target)",
+    )
+    target: str = Field(
+        default="one", description=f"for the shapes `isolate`, `one-way` and `clients`, {TARGET_DESCRIPTION}"
+    )
     direction: Literal["outgoing", "incoming"] = Field(
-        default="outgoing", description="of one-way: which of the target's links are cut"
+        default="outgoing",
+        description="for the shape `one-way`, whether the target's `outgoing` or `incoming` links are cut",
     )
     block: Literal["drop", "refuse"] = Field(
-        default="drop", description="drop: data are lost without an error; refuse: connecting fails at once"
+        default="drop",
+        description="how links are cut: `drop` silently discards data, so senders time out; `refuse` makes "
+        "connections fail immediately",
     )
     clients: bool = Field(
         default=False,
-        description="of halves, random-halves and isolate: whether the clients are cut off from the smaller side "
-        "(of halves of the same size the first), or from the isolated replicas",
+        description="for the shapes `halves`, `random-halves` and `isolate`, whether clients are also cut off from "
+        "the smaller half (the first half if they are equal) or from the isolated replicas",
     )
 
 
@@ -202,7 +213,7 @@ class Partition(Fault):
     """
 
     name = "partition"
-    summary = "replicas cannot reach one another: halves, a single one, a bridge, a ring, or in one direction"
+    summary = "partitions the network: into halves, around one replica, as a bridge or ring, or in one direction"
     Options = PartitionOptions
     options: PartitionOptions
     traits = FaultTraits(
@@ -226,7 +237,7 @@ class Partition(Fault):
         if run.is_attached and shape != "clients":
             return f"partition {shape!r}: {ONLY_CLIENT_LINKS.format(run.system)}: use `shape: clients`"
         if count < min_replicas:
-            return f"partition {shape!r} needs {min_replicas} replicas or more, here are {count}: use more replicas"
+            return f"partition {shape!r} needs {min_replicas} replicas or more, but the cluster has {count}: use more replicas"
         if self.options.clients and shape not in _SHAPES_WITH_SIDES:
             return f"partition {shape!r} has no side for the clients: leave `clients` out, or use shape 'isolate'"
         if shape in SHAPES_WITH_TARGET:
@@ -259,7 +270,7 @@ class Partition(Fault):
             return evidence
         return Evidence(
             cut.effective and others.effective,
-            f"{evidence.detail}; {others.ratio} other links did",
+            f"{evidence.detail}; {others.ratio} other links still work",
             [*cut.measured, *others.measured],
         )
 

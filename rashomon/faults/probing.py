@@ -70,8 +70,8 @@ class Measurements:
         if not self.measured:
             reason = self.left_out[0] if self.left_out else "there is nothing to measure"
             return Evidence(None, f"not measured: {reason}")
-        left_out = f" ({len(self.left_out)} left out: {self.left_out[0]})" if self.left_out else ""
-        return Evidence(self.effective, sentence.format(self.ratio) + left_out, self.measured)
+        skipped = f" ({len(self.left_out)} skipped: {self.left_out[0]})" if self.left_out else ""
+        return Evidence(self.effective, sentence.format(self.ratio) + skipped, self.measured)
 
 
 @dataclass(frozen=True)
@@ -153,11 +153,11 @@ def measure_links(
         link, expectation = ping.link, expected[ping.link]
         reason = reasons[link]
         if reason is None and _activity(context, link) != activity_before[link]:
-            reason = f"another fault changed {link} meanwhile"
+            reason = f"another fault changed {link} during the measurement"
         if reason is None and ping.outcome == "unprobed":
             reason = f"{link} could not be pinged: {ping.detail}"
         if reason is None and expectation.undecided(ping) and not expectation.meets(ping):
-            reason = f"a ping over {link} took {ping.seconds * 1000:.0f} ms, as on a busy machine"
+            reason = f"a ping over {link} took {ping.seconds * 1000:.0f} ms, which a busy machine could explain"
         if reason is None:
             measurements.add(_measurement(ping, expectation), expectation.meets(ping))
         else:
@@ -196,7 +196,7 @@ class _LinkObstacles:
         if activity.changing:
             return f"another fault is changing {link}"
         if self._faulty and self._injection not in activity.claimants:
-            return f"the fault on {link} is healed already"
+            return f"the fault on {link} has already been healed"
         if self._faulty:
             in_effect = self._meets(link, links.state(link), busy=False)
             distinct = in_effect and not self._meets(link, links.state(link, without=self._injection), busy=True)
@@ -239,7 +239,7 @@ def measure_replicas(
     results = in_parallel(lambda item: measure(item[0]), measurable)
     for (replica, before), (measurement, as_expected) in zip(measurable, results, strict=True):
         if obstacle(replica) or context.replicas.activity(replica) != before:
-            measurements.left_out.append(f"another fault changed {replica} meanwhile")
+            measurements.left_out.append(f"another fault changed {replica} during the measurement")
         else:
             measurements.add({"replica": replica, **measurement}, as_expected)
     return measurements

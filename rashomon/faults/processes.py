@@ -30,8 +30,8 @@ class ProcessFault(Fault):
     def unsupported_reason(self, run: RunContext) -> str | None:
         if run.is_attached:
             return (
-                f"{self.name}: the replicas of {run.system} run already, and Rashomon stops only what it has started: "
-                "describe with `run` how a replica starts"
+                f"{self.name}: the replicas of {run.system} were not started by Rashomon, so it will not stop them: "
+                "add `run` to the system description, so that Rashomon starts them"
             )
         return target_problem(self.options.target, run)
 
@@ -52,7 +52,7 @@ class ProcessFault(Fault):
         context.replicas.release(injection.number)
 
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
-        return measure_running(context, injection).evidence("{} replicas are up and answer")
+        return measure_running(context, injection).evidence("{} replicas are up and responding")
 
     def _measure(self, context: FaultContext, injection: Injection, state: str, silent: bool) -> Measurements:
         """Check that this injection put the targets into `state`. If `silent` is true, also check that they do not
@@ -63,7 +63,7 @@ class ProcessFault(Fault):
         def obstacle(replica: str) -> str | None:
             before = injection.details["states_before"][replica]
             if before in ("down", state):
-                return f"{replica} was {before} already"
+                return f"{replica} was already {before}"
             claims = context.replicas.claims_on(replica)
             others = any(claim & stopping for number, claim in claims.items() if number != injection.number)
             changing = context.replicas.activity(replica).changing
@@ -81,7 +81,9 @@ class ProcessFault(Fault):
 
 class KillOptions(TargetOptions):
     power: bool = Field(
-        default=False, description="whether the power fails too: what was written to files and not synced is lost"
+        default=False,
+        description="whether to emulate a power loss, so that the replica also loses file writes that it has not "
+        "synced (fsync); needs a local or simulated cluster",
     )
 
 
@@ -95,7 +97,9 @@ class Kill(ProcessFault):
     """
 
     name = "kill"
-    summary = "a replica is killed (SIGKILL), and restarted when the fault is healed; `power` takes away what it had not synced"
+    summary = (
+        "kills a replica (SIGKILL), and restarts it when the fault is healed; `power` also discards unsynced writes"
+    )
     claim = ReplicaClaim.DOWN
     Options = KillOptions
     options: KillOptions
@@ -111,8 +115,8 @@ class Kill(ProcessFault):
     def unsupported_reason(self, run: RunContext) -> str | None:
         if self.options.power and not (run.cluster_kind.can_lose_unsynced_writes and run.records_syncs):
             return (
-                f"{self.name}: it isn't known what {run.system} has synced in a {run.cluster} cluster: leave out `power`, "
-                "or use `cluster: local` with a shipped protocol, or a system that is described with `run`"
+                f"{self.name}: the syncs of {run.system} can't be recorded in a {run.cluster} cluster: leave out `power`, "
+                "or use `cluster: local` with a built-in protocol or a system description that has `run`"
             )
         return super().unsupported_reason(run)
 
@@ -148,7 +152,7 @@ class Pause(ProcessFault):
     """
 
     name = "pause"
-    summary = "a replica stops with its connections open, and continues later as if no time had passed"
+    summary = "suspends a replica with its connections open, and resumes it when the fault is healed"
     claim = ReplicaClaim.PAUSED
     traits = FaultTraits(
         category="pause",
@@ -160,13 +164,16 @@ class Pause(ProcessFault):
     )
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
-        return self._measure(context, injection, "paused", silent=True).evidence("{} replicas are paused and silent")
+        return self._measure(context, injection, "paused", silent=True).evidence(
+            "{} replicas are paused and not responding"
+        )
 
 
 class WipeOptions(TargetOptions):
     unnoticed: bool = Field(
         default=False,
-        description="whether it returns as the member that it was, though members can change (simulated clusters only)",
+        description="in a system with membership changes, whether the replica returns as the same member instead "
+        "of leaving and joining as a new member (simulated clusters only)",
     )
 
 
@@ -182,7 +189,7 @@ class Wipe(ProcessFault):
     """
 
     name = "wipe"
-    summary = "a replica is killed and loses all its data, which few protocols promise to survive"
+    summary = "kills a replica and erases all its data, which few protocols promise to survive"
     claim = ReplicaClaim.DOWN
     Options = WipeOptions
     options: WipeOptions
@@ -196,7 +203,7 @@ class Wipe(ProcessFault):
     def unsupported_reason(self, run: RunContext) -> str | None:
         if self.options.unnoticed and not run.cluster_kind.controls_disks:
             other = ", or use `cluster: simulated`" if run.can_be_simulated else ""
-            return f"{self.name}: only simulated replicas don't notice that: leave out `unnoticed`{other}"
+            return f"{self.name}: only a simulated cluster supports `unnoticed`: leave out `unnoticed`{other}"
         return super().unsupported_reason(run)
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:

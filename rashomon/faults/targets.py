@@ -27,17 +27,19 @@ from rashomon.faults.fault import FaultOptions, RunContext
 from rashomon.faults.parallel import in_parallel
 
 TARGETS = {
-    "one": "any one replica",
-    "minority": "as many replicas as can fail while a majority is left: 2 of 5; with several parts, of each of them",
-    "majority": "the smallest majority: 3 of 5",
+    "one": "one replica, chosen at random",
+    "minority": "the most replicas that can fail while a majority remains, such as 2 of 5; applies to each part separately",
+    "majority": "the smallest majority, such as 3 of 5",
     "all": "every replica",
-    "leader": "the replica that says it leads; of several the one with the highest term, or any of them if they have no terms",
-    "primary": "the same, as is the system's own word for its leader, such as `head`",
-    "follower": "any one replica that says it does not lead",
+    "leader": "the replica that reports being the leader; if several do, the highest term wins, or else a random choice",
+    "primary": "the same as `leader`; the system's own name for that role, such as `head`, also works",
+    "follower": "one random replica that reports a role other than leader",
 }
 
-TARGET_DESCRIPTION = "which replicas it hits: a replica's name, a part such as `spare`, a role, or " + ", ".join(
-    TARGETS
+TARGET_DESCRIPTION = (
+    "the replicas that the fault affects: `one` (chosen at random), `minority`, `majority`, `all`, `leader` or "
+    "`primary`, `follower`, a replica's name such as `n2`, a role that the system reports, or a part of the "
+    "cluster such as `spare`"
 )
 
 _KEYWORDS_WITHOUT_ROLE = ("one", "minority", "majority", "all")
@@ -80,7 +82,7 @@ def part_problem(part: object) -> str | None:
     The name of a part is also a fault target, so it must not clash with a target keyword or a replica's name.
     """
     if not isinstance(part, str) or not re.fullmatch(r"[a-z][a-z0-9-]*( [a-z0-9-]+)*", part) or len(part) > 40:
-        return f"{part!r} can't be a part: write small letters and numbers, as in `server` or `group 2`"
+        return f"{part!r} can't be a part: use lowercase letters and digits, as in `server` or `group 2`"
     if part in TARGETS or re.fullmatch(r"n\d+", part):
         return f"{part!r} can't be a part: faults have a target of that name"
     return None
@@ -97,12 +99,15 @@ def target_problem(target: str, run: RunContext) -> str | None:
     words = known_words(run.leader_role, *run.roles)
     if word not in words or (part and part not in parts):
         names = replicas[0] if len(replicas) == 1 else f"{replicas[0]} to {replicas[-1]}"
-        known = f"it is one of {', '.join([*words, *sorted(parts)])} or the name of a replica"
+        known = f"use one of {', '.join([*words, *sorted(parts)])} or the name of a replica"
         hint = did_you_mean(target, [*words, *parts, *replicas]) or known
         return f"unknown target {target!r} (the replicas are {names}): {hint}"
     members = [replica for replica in run.members if part in (None, run.parts.get(replica))]
     if word == "minority" and all(len(group) < 3 for group in _by_part(members, run.parts).values()):
-        return f"target 'minority': of {len(members)} replicas no minority can fail: use 'one', or 3 replicas or more"
+        return (
+            f"target 'minority': with {len(members)} replicas, any failure leaves no majority: use 'one', or 3 "
+            "replicas or more"
+        )
     if word == "follower" and len(members) < 2:
         return "target 'follower': a single replica has no followers: use 'one', or 2 replicas or more"
     if word not in (*_KEYWORDS_WITHOUT_ROLE, *run.roles) and run.leader_role is None:
@@ -161,7 +166,9 @@ def choose_targets(target: str, cluster: Cluster, rng: random.Random) -> ChosenT
     for group in _by_part(members, parts).values():
         chosen += rng.sample(group, (len(group) - 1) // 2 if word == "minority" else len(group) // 2 + 1)
     targets = with_roles(cluster, chosen)
-    return targets if chosen else replace(targets, note=f"of the members {' '.join(members)} no minority can fail")
+    return (
+        targets if chosen else replace(targets, note=f"the members {' '.join(members)} are too few to have a minority")
+    )
 
 
 def candidates_of(target: str, cluster: Cluster, replicas: Sequence[str]) -> list[str]:
@@ -224,10 +231,10 @@ def _choose_by_role(target: str, cluster: Cluster, members: Sequence[str], rng: 
     others = [replica for replica in order if roles.get(replica) != cluster.leader_role]
     candidates = [replica for replica in order if _has_role(roles.get(replica), target, cluster)]
     if not candidates and target == "follower" and others:
-        chosen, note = others[0], "no follower answers, so any replica that doesn't say it leads"
+        chosen, note = others[0], "no follower responded, so any replica that does not claim to lead"
     elif not candidates:
-        found = f"no {target} found" if roles else "no replica said what its role is"
-        chosen, note = order[0], f"{found}, so any replica"
+        reason = f"no {target} found" if roles else "no replica reported its role"
+        chosen, note = order[0], f"{reason}, so any replica"
     elif candidates[0] in others:
         chosen, note = candidates[0], ""
     else:
@@ -236,7 +243,7 @@ def _choose_by_role(target: str, cluster: Cluster, members: Sequence[str], rng: 
         if len(candidates) == 1:
             note = ""
         elif None in terms.values():  # a system may have a leader for each part of its keys
-            note = f"one of {len(terms)} that said they lead: {', '.join(terms)}"
+            note = f"one of {len(terms)} replicas that claimed to lead: {', '.join(terms)}"
         else:
             listed = ", ".join(f"{replica} (term {term})" for replica, term in terms.items())
             note = f"{len(terms)} replicas said they were the {target}: {listed}"

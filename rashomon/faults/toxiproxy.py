@@ -78,7 +78,7 @@ class _Server:
                 method, f"http://{self.address}{path}", json=json, timeout=self._call_seconds
             )
         except requests.Timeout as error:
-            text = f"the proxy server at {self.address} did not answer {call} within {self._call_seconds:g} s"
+            text = f"the proxy server at {self.address} did not respond to {call} within {self._call_seconds:g} s"
             raise Unreachable(text) from error
         except requests.RequestException as error:
             raise Unreachable(f"the proxy server at {self.address} can't be reached ({_cause(error)})") from error
@@ -90,7 +90,7 @@ class _Server:
         """Send a request and return the JSON body of the response. Raises `NetworkError` unless the request succeeds."""
         response = self.request(method, path, json)
         if not response.ok:
-            raise NetworkError(f"the proxy server at {self.address} refused {method} {path}: {_error_text(response)}")
+            raise NetworkError(f"the proxy server at {self.address} rejected {method} {path}: {_error_text(response)}")
         try:
             return response.json()
         except requests.JSONDecodeError as error:
@@ -108,7 +108,7 @@ class _Server:
             yield
         except (InvalidToxic, NotFound, ProxyExists) as error:
             text = error.args[0].decode(errors="replace").strip() if error.args else ""
-            raise NetworkError(f"the proxy server at {self.address} refused a change: {text}") from error
+            raise NetworkError(f"the proxy server at {self.address} rejected a change: {text}") from error
         finally:
             _current_server.reset(token)
 
@@ -353,7 +353,7 @@ class ToxiproxyNetwork:
     def _restore(self, health: _Health, reason: str) -> None:
         """Restart the proxy server if it does not respond, and restore all proxies. `reason` describes the failure."""
         if health.problem is not None:
-            self._tainted = f"{reason}; all links were created again, and were not as requested meanwhile"
+            self._tainted = f"{reason}; all links were created again, and until then were not in their requested state"
             if not health.answers:
                 if self._restart is None:
                     raise Unreachable(f"{health.problem}, and nothing here can restart it")

@@ -69,21 +69,21 @@ def _run(options: argparse.Namespace, stop: threading.Event) -> int:
         if synced is None or not is_damaged(synced):
             log.error("%s", error)
             return EXIT_CORRUPT
-        log.error("%s; this replica has synced it like that", error)
+        log.error("%s; the replica itself synced the journal in this damaged state", error)
         return EXIT_DAMAGED_ITSELF
     except ProvisionCorrupt as error:
         log.error("%s", error)
         return EXIT_CORRUPT
     except OSError as error:
-        log.error("cannot use the folder %s: %s", options.data, error)
+        log.error("cannot use the directory %s: %s", options.data, error)
         return EXIT_BAD_INPUT
     servers = [
         Server(public_app(replica), public_listener, PUBLIC_THREADS, "public"),
         Server(control_app(replica, stop.set), control_listener, CONTROL_THREADS, "control"),
     ]
-    log.info("listens on %s:%d, control port %d", options.host, options.port, options.control_port)
+    log.info("listening on %s:%d, control port %d", options.host, options.port, options.control_port)
     stop.wait()
-    log.info("stops")
+    log.info("stopping")
     replica.stop()
     for server in servers:
         server.close()
@@ -94,18 +94,24 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m rashomon.node", description="Run one replica.")
     parser.add_argument("--id", required=True, type=_replica_name, help="the replica's name, such as n1")
     parser.add_argument("--host", default="127.0.0.1", help="the address to listen on")
-    parser.add_argument("--port", required=True, type=int, help="for clients and peers")
-    parser.add_argument("--control-port", required=True, type=int, help="for the harness")
-    parser.add_argument("--data", required=True, type=Path, help="the folder of its journal; created if it is missing")
+    parser.add_argument("--port", required=True, type=int, help="the port for clients and peers")
+    parser.add_argument(
+        "--control-port", required=True, type=int, help="the port for control requests from the harness"
+    )
+    parser.add_argument(
+        "--data", required=True, type=Path, help="the directory for the journal; created if it is missing"
+    )
     parser.add_argument(
         "--serve",
         type=lambda text: tuple(map(_replica_name, text.split(","))),
         metavar="n1,n2,n3",
-        help="until the harness asks for something else, be one of these replicas of a key-value store; their names are host "
-        "names",
+        help="run a key-value store with these replicas until the harness provisions something else; the replica names are "
+        "used as host names",
     )
     parser.add_argument("--exit-with-stdin", action="store_true", help="exit at once when stdin is closed")
-    parser.add_argument("--record-syncs", action="store_true", help="remember what is synced, see rashomon.node.synced")
+    parser.add_argument(
+        "--record-syncs", action="store_true", help="record which data is synced, so that a power loss can be emulated"
+    )
     return parser
 
 
@@ -115,13 +121,13 @@ def _replica_name(text: str) -> str:
             return text
     except ValueError:
         pass
-    raise argparse.ArgumentTypeError(f"{text!r} is not the name of a replica: one looks like n1")
+    raise argparse.ArgumentTypeError(f"{text!r} is not a valid replica name: use a name such as n1")
 
 
 def _token() -> str:
     token = os.environ.get(TOKEN_VARIABLE, "")
     if not token:
-        raise BadArguments(f"{TOKEN_VARIABLE} is not set: it holds the token that the control port asks for")
+        raise BadArguments(f"{TOKEN_VARIABLE} is not set: set it to the secret token that protects the control port")
     if not (token.isascii() and token.isprintable()):
         raise BadArguments(f"{TOKEN_VARIABLE} must consist of printable ASCII characters: it is sent in a header")
     return token
@@ -135,10 +141,10 @@ def _lock_directory(directory: Path) -> Path:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError as error:
         raise BadArguments(
-            f"the folder {directory} belongs to a replica that is running: choose another one"
+            f"the directory {directory} is in use by a running replica: choose another directory"
         ) from error
     except OSError as error:
-        raise BadArguments(f"cannot write the folder {directory}: {error.strerror}") from error
+        raise BadArguments(f"cannot write to the directory {directory}: {error.strerror}") from error
     return directory
 
 

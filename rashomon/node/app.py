@@ -108,7 +108,7 @@ def control_app(replica: Replica, shut_down: Callable[[], None]) -> Flask:
         except BadProvision as error:
             raise Refused(400, str(error)) from error
         except OSError as error:
-            raise Refused(500, f"cannot write the replica's folder: {error}") from error
+            raise Refused(500, f"cannot write to the replica's directory: {error}") from error
         return Response(status=204)
 
     @app.post("/control/clock")
@@ -121,7 +121,7 @@ def control_app(replica: Replica, shut_down: Callable[[], None]) -> Flask:
     def ping_peer() -> Response:
         body = PingOrder.model_validate(_body_object())
         if not pings.acquire(blocking=False):
-            raise Refused(503, f"{PINGS_LIMIT} pings are on their way already")
+            raise Refused(503, f"{PINGS_LIMIT} pings are already in progress")
         try:
             return _json(200, encode(replica.ping(body.peer, body.timeout_seconds)))
         except KeyError as error:
@@ -178,7 +178,7 @@ def _app(replica: Replica) -> Flask:
 def _check_token(replica: Replica) -> None:
     presented = request.headers.get(TOKEN_HEADER, "")
     if not hmac.compare_digest(presented.encode(), replica.token.encode()):
-        raise Refused(403, f"{request.path} asks for the cluster's token in the header {TOKEN_HEADER}")
+        raise Refused(403, f"{request.path} requires the cluster's token in the header {TOKEN_HEADER}")
 
 
 def _perform(replica: Replica, body: dict[str, Any]) -> bytes:
@@ -212,7 +212,7 @@ def _change_members(replica: Replica, change: MemberOrder) -> bytes:
     if not running.runtime.protocol.changes_members:
         raise Refused(400, f"the members of {running.provision.protocol} can't change")
     if change.replica not in running.provision.replicas:
-        raise Refused(400, f"{change.replica} is none of the replicas {', '.join(running.provision.replicas)}")
+        raise Refused(400, f"{change.replica} is not among the replicas {', '.join(running.provision.replicas)}")
     try:
         operation = Operation(f=change.f, key=change.replica, value=None)
         return running.runtime.change_members(operation, change.timeout_seconds)
@@ -232,7 +232,7 @@ def _deliver(replica: Replica, body: dict[str, Any]) -> None:
     if _field(body, "run", str) != running.provision.run:
         raise Refused(409, f"{replica.id} serves another run")
     if receiver != replica.id or sender not in running.provision.peers:
-        raise Refused(409, f"{replica.id} takes no messages from {sender!r} to {receiver!r}")
+        raise Refused(409, f"{replica.id} does not accept messages from {sender!r} to {receiver!r}")
     try:
         running.runtime.deliver(sender, messages)
     except Busy as busy:

@@ -74,7 +74,7 @@ class Journal:
 
     @classmethod
     def create(cls, path: Path) -> Self:
-        """Create an empty journal, durably. Replaces an existing one."""
+        """Create an empty journal, durably. Replaces any existing file."""
         replace_file(path, _file_header(0))
         return cls(path, 0, 0)
 
@@ -89,7 +89,7 @@ class Journal:
             data = path.read_bytes()
         except FileNotFoundError as error:
             raise JournalCorrupt(
-                f"{path}: the journal is gone, although this replica had one: provision the replica anew"
+                f"{path}: the journal is missing, although this replica had one: provision the replica again"
             ) from error
         records, end = _recover(data, path)
         if end < len(data):
@@ -125,7 +125,7 @@ class Journal:
     def sync(self) -> None:
         """Make all records durable. Raises `JournalFailed`."""
         if self._failed:
-            raise JournalFailed(f"{self.path}: the journal failed before and can't be trusted any more")
+            raise JournalFailed(f"{self.path}: an earlier sync failed, so the journal can no longer be trusted")
         if not self.dirty:
             return
         try:
@@ -185,7 +185,7 @@ def _recover(data: bytes, path: Path) -> tuple[list[Record], int]:
     """Parse a journal's content. Returns the records, and the offset at which the last intact frame ends."""
     if not data.startswith(_FILE_MAGIC) or len(data) < _FILE_HEADER_BYTES:
         raise JournalCorrupt(
-            f"{path}: this is not a journal, or its first bytes are damaged: provision the replica anew"
+            f"{path}: this is not a journal, or its first bytes are damaged: provision the replica again"
         )
     records: list[Record] = []
     offset = _FILE_HEADER_BYTES
@@ -196,13 +196,13 @@ def _recover(data: bytes, path: Path) -> tuple[list[Record], int]:
             if later is None:
                 break
             raise JournalCorrupt(
-                f"{path}: record {len(records)} at byte {offset} is damaged, and whole records follow it at byte {later}: "
-                f"provision the replica anew"
+                f"{path}: record {len(records)} at byte {offset} is damaged, and intact records follow it at byte {later}: "
+                f"provision the replica again"
             )
         if frame.number != len(records):
             raise JournalCorrupt(
-                f"{path}: at byte {offset} stands record {frame.number} instead of {len(records)}: "
-                f"provision the replica anew"
+                f"{path}: found record {frame.number} at byte {offset}, but expected record {len(records)}: "
+                f"provision the replica again"
             )
         records.append(json.loads(frame.payload))
         offset = frame.end
@@ -210,7 +210,7 @@ def _recover(data: bytes, path: Path) -> tuple[list[Record], int]:
     if len(records) < durable_count:
         raise JournalCorrupt(
             f"{path}: the journal ends after {len(records)} records at byte {offset}, but {durable_count} were durable: "
-            f"provision the replica anew"
+            f"provision the replica again"
         )
     return records, offset
 

@@ -36,12 +36,11 @@ def add_kv_service(app: Flask, replica: Replica) -> None:
         """Submit the operation to the local protocol, with this replica acting as the client."""
         running = replica.running
         if running is None:
-            return {"type": "fail", "error": f"{replica.id} runs nothing yet"}
+            return {"type": "fail", "error": f"{replica.id} is not running a protocol yet"}
         if problem := running.machine.problem(operation):
             return {"type": "refused", "error": problem}
-        with (
-            replica.client_lock
-        ):  # a client has one operation open at a time, and its numbers grow, also after a restart
+        # A client may have only one pending operation. Its sequence numbers must increase, even across restarts.
+        with replica.client_lock:
             try:
                 reply = running.runtime.perform(f"{replica.id}-by-hand", time.time_ns(), operation, timeout_seconds)
             except Busy as busy:
@@ -65,7 +64,7 @@ def add_kv_service(app: Flask, replica: Replica) -> None:
             response = connection.getresponse()
             return Response(response.read(), response.status, mimetype="application/json")
         except (OSError, http.client.HTTPException) as error:
-            return _error_response(504, f"{leader} did not answer ({error}): whether it happened is unknown")
+            return _error_response(504, f"{leader} did not respond ({error}): the outcome of the operation is unknown")
         finally:
             connection.close()
 
@@ -83,7 +82,7 @@ def add_kv_service(app: Flask, replica: Replica) -> None:
             if outcome["type"] == "refused":
                 return _error_response(400, outcome["error"])
             if outcome["type"] == "info":
-                return _error_response(504, f"{outcome['error']}: whether it happened is unknown")
+                return _error_response(504, f"{outcome['error']}: the outcome of the operation is unknown")
             leader = outcome.get("leader")
             if _FORWARDED_HEADER in request.headers:
                 break
@@ -94,7 +93,7 @@ def add_kv_service(app: Flask, replica: Replica) -> None:
             ):
                 return forwarded
             time.sleep(_RETRY_SECONDS)
-        return _error_response(503, f"it did not happen: {outcome['error']}")
+        return _error_response(503, f"the operation was not executed: {outcome['error']}")
 
 
 def _value(body: bytes) -> Any:

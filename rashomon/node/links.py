@@ -232,7 +232,7 @@ class _Connection:
         response = b""
         while (match := _RESPONSE_HEAD.match(response)) is None or len(response) < match.end() + int(match["length"]):
             if len(response) > _MAX_RESPONSE_BYTES:
-                raise ConnectionError("the peer answers with something else than HTTP")
+                raise ConnectionError("the peer's response is not HTTP")
             self._socket.settimeout(_seconds_left(deadline))
             part = self._socket.recv(65536)
             if not part:
@@ -289,8 +289,8 @@ def _try_ping(
     finally:
         connection.close()
     if time.monotonic() > deadline:
-        return "timeout", f"the answer took longer than {timeout_seconds} s"
-    return ("ok", "") if status == 204 else ("closed", f"something else answered there, with the status {status}")
+        return "timeout", f"the response took longer than {timeout_seconds} s"
+    return ("ok", "") if status == 204 else ("closed", f"another server responded, with status {status}")
 
 
 def check_address(address: str) -> None:
@@ -310,7 +310,7 @@ def _host_and_port(address: str) -> tuple[str, int]:
     except ValueError:
         host = port = None
     if not host or not port or parts.scheme != "http":
-        raise ValueError(f"{address!r} is not the address of a replica: one looks like http://127.0.0.1:21001")
+        raise ValueError(f"{address!r} is not the address of a replica: use a URL such as http://127.0.0.1:21001")
     return host, port
 
 

@@ -396,7 +396,10 @@ class Protocol(ABC):
         offered = cls.machines[machine.name]
         missing = [f for f in functions if f not in offered]
         if missing:
-            return f"{cls.name} has no {missing[0]!r} of {machine.name!r}, only {_join(offered)}: {cls.machines_reason}"
+            return (
+                f"{cls.name} does not support {missing[0]!r} on {machine.name!r}, only {_join(offered)}: "
+                f"{cls.machines_reason}"
+            )
         return None
 
     @classmethod

@@ -57,15 +57,17 @@ class Provision(BaseModel):
     run: str = Field(min_length=1)
     protocol: str
     options: dict[str, Any] = Field(default_factory=dict)
-    bugs: tuple[str, ...] = Field(default=(), description="mistakes to be made: see rashomon.node.bugs")
+    bugs: tuple[str, ...] = Field(default=(), description="the seeded bugs to enable: see rashomon.node.bugs")
     machine: str
     seed: int
     replicas: tuple[ReplicaName, ...] = Field(min_length=1)
-    acts: bool = Field(default=False, description="whether the replica writes what it does, see rashomon.node.acts")
-    peers: dict[ReplicaName, str] = Field(default_factory=dict, description="where each other replica is reached")
-    parts: dict[ReplicaName, str] = Field(default_factory=dict, description="of replicas that are no plain servers")
+    acts: bool = Field(default=False, description="whether the replica writes an action log for checking invariants")
+    peers: dict[ReplicaName, str] = Field(default_factory=dict, description="the HTTP address of every other replica")
+    parts: dict[ReplicaName, str] = Field(
+        default_factory=dict, description="the purpose of each replica that is not a plain server, such as `spare`"
+    )
     newcomer: bool = Field(
-        default=False, description="whether it is new in a cluster that has begun, and waits to join"
+        default=False, description="whether the replica is new in a running cluster, and waits to be added as a member"
     )
 
 
@@ -141,7 +143,7 @@ class Replica:
                 provision = Provision.model_validate(content["provision"])
             except (ValueError, KeyError, TypeError) as error:
                 raise ProvisionCorrupt(
-                    f"{self._provision_file}: cannot be read any more: provision the replica anew in an empty folder"
+                    f"{self._provision_file}: the file is damaged: provision the replica again in an empty directory"
                 ) from error
             resolved = ResolvedProvision(self.id, provision)
             self._save(provision, incarnation)
@@ -213,7 +215,8 @@ class Replica:
         journal, records = Journal.open(self._journal_file)
         if journal.truncated_bytes:
             log.warning(
-                "cut the last %d bytes of the journal: a write that was never confirmed", journal.truncated_bytes
+                "truncated the last %d bytes of the journal: a partial write that was never acknowledged",
+                journal.truncated_bytes,
             )
         links = {
             peer: Sender(provision.run, self.id, peer, address, self.token) for peer, address in provision.peers.items()

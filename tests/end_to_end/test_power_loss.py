@@ -56,7 +56,7 @@ def test_a_replica_that_damages_its_own_journal_has_no_excuse(tmp_path: Path, mo
     results = run(case, tmp_path / "run", NoProgress(), threading.Event()).as_json()
     assert results["verdict"] == "violation"
     assert snapshot("its first bytes are damaged") in wording(results["reason"]) and snapshot(
-        "has synced it like that"
+        "itself synced the journal in this damaged state"
     ) in wording(results["reason"])
 
 

@@ -99,7 +99,7 @@ def test_the_life_of_an_injection_is_in_the_history(tmp_path: Path) -> None:
         "links": ["n1->n2", "n1->n3", "n2->n1", "n3->n1"],
     }
     assert evidence["effective"] is True
-    assert evidence["detail"] == snapshot("4 of 4 cut links let no ping through; 2 of 2 other links did")
+    assert evidence["detail"] == snapshot("4 of 4 cut links let no ping through; 2 of 2 other links still work")
     assert len(evidence["measurements"]) == 6
     evidence, healed_at = healed.pop("evidence"), healed.pop("applied")
     assert healed == {"type": "ok", "f": "heal", **common}
@@ -153,7 +153,7 @@ def test_the_packets_that_a_fault_has_hit_are_its_evidence(tmp_path: Path, lost:
     assert injection.packets == ({"n1->n2": {"lost": 38}} if lost else {})
     assert injection.proof == ("verified" if lost else "ineffective"), "a fault that hits no packet changes nothing"
     what = "38 packets lost (n1->n2 38)" if lost else "it hit no packet of the system"
-    assert injection.detail == f"{what}; 4 of 4 cut links let no ping through; 2 of 2 other links did"
+    assert injection.detail == f"{what}; 4 of 4 cut links let no ping through; 2 of 2 other links still work"
 
 
 def test_a_failed_injection_is_recorded_and_healed(tmp_path: Path) -> None:

@@ -67,7 +67,9 @@ def test_only_the_functions_that_a_scenario_calls_must_be_offered(tmp_path: Path
     text = SCENARIO.replace("systems: multi-paxos", "systems: quorum").replace("- faults: kill", "")
     (spec,) = load(tmp_path, text)  # quorum has no compare-and-set, of which the default workload has some
     check_case(spec)
-    with pytest.raises(BadInput, check=message_matches(snapshot(r"trial.yaml:12: quorum has no 'cas' of 'kv'"))):
+    with pytest.raises(
+        BadInput, check=message_matches(snapshot(r"trial.yaml:12: quorum does not support 'cas' on 'kv'"))
+    ):
         load(tmp_path, text.replace("f: read, key: x,", "f: cas, key: x, value: [1, 2],"))
 
 

@@ -149,7 +149,7 @@ def test_closing_clears_all_links_and_prevents_further_claims() -> None:
     network.broken = False
     assert context.close() == []
     assert not network.impaired_links()
-    with pytest.raises(ClusterError, match="over"):
+    with pytest.raises(ClusterError, match="already been healed"):
         context.links.claim(2, {LINKS[0]: Condition(Mode.DROP)})
     context.links.release(1)
     assert not network.impaired_links()
@@ -241,7 +241,7 @@ def test_closing_restarts_replicas_that_exited_on_their_own_and_prevents_further
     context.replicas.claim(1, {N1: PAUSED})
     assert context.close() == []
     assert cluster.is_healthy()
-    with pytest.raises(ClusterError, match="over"):
+    with pytest.raises(ClusterError, match="already been healed"):
         context.replicas.claim(2, {N1: DOWN})
     context.replicas.release(1)
     assert cluster.is_healthy()
@@ -308,7 +308,7 @@ def test_the_largest_share_of_each_packet_fault_is_in_effect() -> None:
     assert cluster.packet_faults[link] == PacketFaults(0.2, 0.1) and cluster.packet_faults[other] == NO_PACKET_FAULTS
     packets.close()
     assert cluster.is_healthy()
-    with pytest.raises(ClusterError, match="over"):
+    with pytest.raises(ClusterError, match="already been healed"):
         packets.claim(3, {link: PacketFaults(lost=0.1)})
 
 
@@ -412,5 +412,5 @@ def test_closing_makes_clocks_true_and_prevents_further_claims() -> None:
     lab.cluster.states[N1] = "down"
     lab.clocks.close()
     assert lab.cluster.clocks[N2].rate == 1
-    with pytest.raises(ClusterError, match="over"):
+    with pytest.raises(ClusterError, match="already been healed"):
         lab.clocks.claim(2, {N1: Skew(1.0, 1.0)})

@@ -177,13 +177,13 @@ def test_links_that_another_fault_affects_are_left_out() -> None:
     trial.context.links.claim(2, {Link("n1", "n3"): Condition(Mode.REFUSE)})
     evidence = trial.verify()
     assert evidence.effective is True
-    assert snapshot("1 left out: another fault affects n1->n3 too") in wording(evidence.detail)
+    assert snapshot("1 skipped: another fault affects n1->n3 too") in wording(evidence.detail)
     assert "n1->n3" not in {measurement["link"] for measurement in evidence.measurements}
     trial.heal()
     assert trial.cluster.network.actual[Link("n1", "n3")] == Condition(Mode.REFUSE)
     healed = trial.verify_healed()
     assert healed.effective is True
-    assert "1 left out" in healed.detail
+    assert "1 skipped" in healed.detail
 
 
 @pytest.mark.parametrize(
@@ -301,7 +301,7 @@ def test_a_ping_is_left_out_if_another_fault_came_and_went_meanwhile() -> None:
 
     trial.cluster.hooks["ping"] = interfere
     evidence = trial.verify()
-    assert snapshot("another fault changed n1->n2 meanwhile") in wording(evidence.detail)
+    assert snapshot("another fault changed n1->n2 during the measurement") in wording(evidence.detail)
     assert len(evidence.measurements) == 1
 
 
@@ -310,7 +310,7 @@ def test_a_replica_that_was_down_before_is_left_out(name: str) -> None:
     trial = Trial(name, target="n2")
     trial.context.replicas.claim(7, {"n2": ReplicaClaim.DOWN})
     trial.inject()
-    assert (trial.verify().effective, trial.verify().detail) == (None, snapshot("not measured: n2 was down already"))
+    assert (trial.verify().effective, trial.verify().detail) == (None, snapshot("not measured: n2 was already down"))
     trial.heal()
     assert trial.cluster.states["n2"] == "down"
     assert (trial.verify_healed().effective, trial.verify_healed().detail) == (
@@ -342,7 +342,7 @@ def test_a_partition_that_cuts_other_links_too_is_ineffective() -> None:
     trial.cluster.network.actual[Link("n4", "n5")] = Condition(Mode.DROP)
     evidence = trial.verify()
     assert evidence.effective is False
-    assert evidence.detail == snapshot("8 of 8 cut links let no ping through; 7 of 8 other links did")
+    assert evidence.detail == snapshot("8 of 8 cut links let no ping through; 7 of 8 other links still work")
 
 
 @pytest.mark.parametrize("block", ["drop", "refuse"])
@@ -387,10 +387,10 @@ def test_a_latency_that_is_too_short_is_ineffective() -> None:
 def test_effects_that_are_too_small_are_not_measured() -> None:
     latency = Trial("latency", latency_ms=10, jitter_ms=0)
     latency.inject()
-    assert latency.verify() == Evidence(None, "not measured: less than 20 ms can't be told from none")
+    assert latency.verify() == Evidence(None, "not measured: a delay below 20 ms is too small to measure")
     slow = Trial("slow", rate_bytes_per_second=50_000)
     slow.inject()
-    sentence = "not measured: a ping is too small for 50000 bytes/s; up to 6000 are measurable"
+    sentence = "not measured: a ping is too small to measure 50000 bytes/s; the maximum is 6000 bytes/s"
     assert slow.verify() == Evidence(None, sentence)
 
 
@@ -492,8 +492,8 @@ def test_a_kill_alone_loses_nothing_that_was_written() -> None:
 @pytest.mark.parametrize("run", [replace(SETTING, cluster="docker"), replace(SETTING, records_syncs=False)])
 def test_power_fails_only_where_it_is_known_what_was_synced(run: RunContext) -> None:
     assert fault_problem("kill", {"power": True}, run) == (
-        f"kill: it isn't known what multi-paxos has synced in a {run.cluster} cluster: leave out `power`, or use "
-        "`cluster: local` with a shipped protocol, or a system that is described with `run`"
+        f"kill: the syncs of multi-paxos can't be recorded in a {run.cluster} cluster: leave out `power`, or use "
+        "`cluster: local` with a built-in protocol or a system description that has `run`"
     )
     assert fault_problem("kill", {}, run) is None
     assert fault_problem("kill", {"power": True}, SIMULATED) is None
@@ -625,7 +625,7 @@ def test_a_share_close_to_the_baseline_is_not_measured() -> None:
     trial = Trial("message-loss", share=0.01)
     trial.cluster.baseline = PacketFaults(lost=0.3)
     trial.inject()
-    assert trial.verify() == Evidence(None, "not measured: 30.7% can't be told from the usual 30%")
+    assert trial.verify() == Evidence(None, "not measured: 30.7% is too close to the usual 30% to measure")
 
 
 def test_only_packet_faults_of_the_same_kind_prevent_a_measurement() -> None:
@@ -634,7 +634,7 @@ def test_only_packet_faults_of_the_same_kind_prevent_a_measurement() -> None:
     trial.context.packets.claim(2, dict.fromkeys(injection.links, PacketFaults(late=0.5, late_ms=100)))
     assert trial.verify().effective is True
     trial.context.packets.claim(3, dict.fromkeys(injection.links, PacketFaults(lost=0.05)))
-    assert snapshot("another fault has messages lost on") in wording(trial.verify().detail)
+    assert snapshot("another fault also causes messages to be lost on") in wording(trial.verify().detail)
     trial.heal()
     assert trial.verify_healed().effective is None
     trial.context.packets.release(3)
@@ -663,7 +663,7 @@ def test_a_replica_that_exited_is_restarted_when_its_disk_is_healed(name: str) -
     assert trial.cluster.is_healthy()
     evidence = trial.verify_healed()
     assert evidence.effective is True
-    assert evidence.detail == snapshot("1 of 1 disks accept writes; 1 of 1 replicas are up and answer")
+    assert evidence.detail == snapshot("1 of 1 disks accept writes; 1 of 1 replicas are up and responding")
 
 
 def test_a_disk_fault_is_not_healed_while_the_replica_does_not_answer() -> None:
@@ -784,3 +784,25 @@ def test_the_fake_network_does_what_its_conditions_say() -> None:
         "drop": "timeout",
         "refuse": "refused",
     }
+
+
+@pytest.mark.parametrize(
+    ("fault", "run", "advice"),
+    [
+        ("packet-loss", SIMULATED, "has no packets: use the fault message-loss, or `cluster: local`"),
+        ("packet-reorder", SIMULATED, "has no packets: use the fault reorder, or `cluster: local`"),
+        (
+            "packet-loss",
+            replace(SETTING, cluster="docker"),
+            "TCP proxies, which can't affect single packets: use `cluster: local`",
+        ),
+        ("packet-loss", replace(SETTING, hits_packets=False), "run `rashomon doctor`"),
+        ("message-loss", SETTING, "use `cluster: simulated`, or the fault packet-loss, partition"),
+        ("duplicate", SETTING, "use `cluster: simulated`, or the fault packet-duplicate, partition"),
+        ("message-loss", replace(SETTING, hits_packets=False), "use `cluster: simulated`, or the fault partition"),
+    ],
+)
+def test_a_fault_for_another_kind_of_cluster_names_its_counterpart(fault: str, run: RunContext, advice: str) -> None:
+    problem = fault_problem(fault, {}, run) or ""
+    assert advice in problem
+    assert ("doctor" in problem) == ("doctor" in advice) and ("proxies" in problem) == ("proxies" in advice)

@@ -75,7 +75,7 @@ def test_two_faults_change_different_replicas() -> None:
     context = cluster.context()
     (first, one), (_, other) = inject(context, "join", 1), inject(context, "join", 2)
     assert {*one.targets, *other.targets} == {"n4", "n5"}
-    with pytest.raises(ClusterError, check=message_contains(snapshot("no replica fits target 'one'"))):
+    with pytest.raises(ClusterError, check=message_contains(snapshot("no replica matches target 'one'"))):
         inject(context, "join", 3)
     heal(context, first, one)
     assert inject(context, "join", 4)[1].targets == one.targets
@@ -86,7 +86,7 @@ def test_no_member_leaves_if_no_majority_would_be_up() -> None:
     cluster.states["n3"] = "down"
     context = cluster.context()
     with pytest.raises(
-        ClusterError, check=message_contains(snapshot("n2 can't leave: of the others, n1 n3, no majority is up"))
+        ClusterError, check=message_contains(snapshot("n2 can't leave: no majority of the other members (n1 n3) is up"))
     ):
         inject(context, "leave", target="n2")
     assert inject(context, "leave", 2, target="n3")[1].targets == ("n3",), "who is down may leave"

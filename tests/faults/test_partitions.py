@@ -165,7 +165,7 @@ def test_clients_can_be_cut_off_alone() -> None:
 def test_a_cluster_that_is_too_small_is_refused(shape: str) -> None:
     fewest = 3 if shape in ("bridge", "ring") else 2
     assert problem(fewest - 1, shape=shape) == (
-        f"partition {shape!r} needs {fewest} replicas or more, here are {fewest - 1}: use more replicas"
+        f"partition {shape!r} needs {fewest} replicas or more, but the cluster has {fewest - 1}: use more replicas"
     )
     assert problem(fewest, shape=shape) is None
 

@@ -112,7 +112,7 @@ def test_of_several_leaders_without_terms_any_is_drawn() -> None:
     cluster.terms = dict.fromkeys(cluster.replicas)
     hits = [choose_targets("leader", cluster, random.Random(seed)) for seed in range(60)]
     assert {hit.replicas for hit in hits} == {("n1",), ("n3",), ("n4",)}
-    assert {hit.note for hit in hits} == {"one of 3 that said they lead: n1, n3, n4"}
+    assert {hit.note for hit in hits} == {"one of 3 replicas that claimed to lead: n1, n3, n4"}
     assert hits == [choose_targets("leader", cluster, random.Random(seed)) for seed in range(60)]
 
 
@@ -120,7 +120,7 @@ def test_replicas_that_do_not_answer_are_not_said_to_be_no_leaders() -> None:
     cluster = FakeCluster(3)
     cluster.silent.update(cluster.replicas)
     hit = choose_targets("leader", cluster, random.Random(1))
-    assert hit.note == snapshot("no replica said what its role is, so any replica")
+    assert hit.note == snapshot("no replica reported its role, so any replica")
 
 
 def test_without_a_leader_any_replica_is_chosen_with_a_note() -> None:
@@ -142,7 +142,7 @@ def test_without_a_follower_that_answers_the_leader_is_not_chosen() -> None:
     cluster.states.update(n2="down", n3="down")
     hits = [choose_targets("follower", cluster, random.Random(seed)) for seed in range(20)]
     assert {hit.replicas for hit in hits} == {("n2",), ("n3",)}
-    assert {hit.note for hit in hits} == {"no follower answers, so any replica that doesn't say it leads"}
+    assert {hit.note for hit in hits} == {"no follower responded, so any replica that does not claim to lead"}
 
 
 def test_terms_are_compared_as_numbers() -> None:
@@ -170,7 +170,9 @@ def test_all_targets_are_accepted_if_the_run_has_them() -> None:
         (
             "minority",
             setting(2),
-            snapshot("target 'minority': of 2 replicas no minority can fail: use 'one', or 3 replicas or more"),
+            snapshot(
+                "target 'minority': with 2 replicas, any failure leaves no majority: use 'one', or 3 replicas or more"
+            ),
         ),
         (
             "follower",

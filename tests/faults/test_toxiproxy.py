@@ -399,7 +399,7 @@ class TestOtherServers:
         [
             (200, b"<html>", snapshot("not a Toxiproxy server: 200 <html>")),
             (500, b'{"error": "out of order", "status": 500}', snapshot("failed at GET /version: 500 out of order")),
-            (404, b"nothing here", snapshot("refused GET /version: 404 nothing here")),
+            (404, b"nothing here", snapshot("rejected GET /version: 404 nothing here")),
         ],
     )
     def test_creating_fails_with_one_sentence(self, status: int, body: bytes, sentence: str) -> None:

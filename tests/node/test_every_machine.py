@@ -87,7 +87,7 @@ def test_what_a_protocol_cannot_carry_it_refuses_with_the_reason() -> None:
     )
     assert PROTOCOLS["quorum"].unsupported_reason(MACHINES["kv"], ["read", "cas"]) == (
         snapshot(
-            "quorum has no 'cas' of 'kv', only 'read' and 'write': an operation that depends on the current value, "
+            "quorum does not support 'cas' on 'kv', only 'read' and 'write': an operation that depends on the current value, "
             "such as cas, requires consensus"
         )
     )

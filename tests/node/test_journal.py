@@ -185,7 +185,7 @@ def test_a_record_that_is_missing_as_a_whole_is_noticed(path: Path, missing: int
     sizes = written(path)
     whole = path.read_bytes()
     path.write_bytes(whole[: sizes[missing]] + whole[sizes[missing + 1] :])
-    with pytest.raises(JournalCorrupt, match=f"instead of {missing}"):
+    with pytest.raises(JournalCorrupt, match=f"but expected record {missing}"):
         Journal.open(path)
 
 
@@ -245,7 +245,7 @@ def test_a_full_disk_is_told_in_one_sentence_and_never_tried_again(path: Path, m
     with pytest.raises(JournalFailed, check=message_contains(snapshot("No space left on device"))):
         journal.sync()
     monkeypatch.undo()
-    with pytest.raises(JournalFailed, match="failed before"):
+    with pytest.raises(JournalFailed, match="an earlier sync failed"):
         journal.sync()
     journal.close()
     assert reopened(path) == []

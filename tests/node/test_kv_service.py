@@ -41,4 +41,6 @@ def test_without_a_leader_nothing_happens_and_the_answer_says_so(replica, monkey
     peers = {"n2": "http://127.0.0.1:9", "n3": "http://127.0.0.1:9"}
     replica.provision(Provision(**{**ALONE, "replicas": ("n1", "n2", "n3"), "peers": peers}))
     answer = public_app(replica).test_client().put("/kv/x", data="5")
-    assert answer.status_code == 503 and wording(answer.json["error"]).startswith(snapshot("it did not happen"))
+    assert answer.status_code == 503 and wording(answer.json["error"]).startswith(
+        snapshot("the operation was not executed")
+    )

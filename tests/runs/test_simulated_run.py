@@ -50,7 +50,7 @@ def test_a_run_leaves_what_every_run_leaves(tmp_path: Path) -> None:
     files = {path.name for path in tmp_path.iterdir()}
     assert files >= {"run.yaml", "history.jsonl", "statuses.jsonl", "results.json", "report.html", "junit.xml", "logs"}
     assert "trace.jsonl" not in files
-    assert "starts (life 1)" in (tmp_path / "logs" / "n1.log").read_text("utf-8")
+    assert "starting (incarnation 1)" in (tmp_path / "logs" / "n1.log").read_text("utf-8")
     assert read_spec(tmp_path).cluster == "simulated"
 
 

@@ -84,8 +84,8 @@ def test_a_message_that_only_the_next_request_brings_again_is_noticed() -> None:
     spec = spec_with(SendsWithTheNextRequest, SEEDS[0])
     simulated = simulate(spec)
     assert simulated.stalled is not None
-    assert wording(simulated.stalled.sentence).startswith(snapshot("a client that was alone got no answer from n"))
-    assert snapshot("which it sent twice; messages between replicas got lost only in the first 0.") in wording(
+    assert wording(simulated.stalled.sentence).startswith(snapshot("a lone client got no response from n"))
+    assert snapshot("twice; messages between replicas were lost only in the first 0.") in wording(
         simulated.stalled.sentence
     )
     findings, _ = check_run(spec, simulated)

@@ -76,12 +76,20 @@ def test_only_members_are_sent_operations(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("replicas", "fault", "sentence"),
     [
-        ("5", "join", snapshot("join: all 5 replicas are members from the start: have spare ones")),
-        ("5", "replace: {by: spare}", snapshot("replace: no replica is spare: use `by: itself`")),
+        ("5", "join", snapshot("join: all 5 replicas are members from the start: add spare replicas")),
+        ("5", "replace: {by: spare}", snapshot("replace: there is no spare replica: use `by: itself`")),
         ("1", "leave", snapshot("leave: the only member can't leave, since no majority would be left")),
-        ("5", "leave: {target: minority}", snapshot("leave: one replica at a time, not target 'minority'")),
+        (
+            "5",
+            "leave: {target: minority}",
+            snapshot("leave: this fault changes one replica at a time, so target 'minority' is not allowed"),
+        ),
         ("{server: 3, spare: 2}", "join: {target: n9}", "unknown target 'n9'"),
-        ("{server: 2, spare: 2}", "kill: {target: minority}", snapshot("of 2 replicas no minority can fail")),
+        (
+            "{server: 2, spare: 2}",
+            "kill: {target: minority}",
+            snapshot("with 2 replicas, any failure leaves no majority"),
+        ),
         ("{server: 3, cache: 2}", "kill", snapshot("has no part 'cache', only server and spare")),
     ],
 )

@@ -185,7 +185,10 @@ def test_clients_that_give_up_before_any_answer_can_come_prove_no_standstill(tim
     assert not operations(simulated.events)
     result = CHECKERS["liveness"]().check(simulated.events, check_options(spec, LIMITS))
     assert result.verdict == "unknown"
-    assert f"took longer than clients wait ({timeout_seconds} s): raise `clients.timeout_seconds`" in result.sentence
+    assert (
+        f"took longer than the clients' timeout ({timeout_seconds} s): raise `clients.timeout_seconds`"
+        in result.sentence
+    )
 
 
 def test_replicas_that_follow_a_leader_with_a_long_queue_are_no_laggards() -> None:
@@ -229,7 +232,7 @@ def test_progress_is_asked_for_while_a_minority_is_cut_off(minority: str) -> Non
         return
     assert simulated.stalled is not None
     (deaf,) = {"n1", "n2", "n3"} - set(simulated.stalled.replicas)
-    assert simulated.stalled.sentence.endswith(f"connected while {deaf} heard nobody")
+    assert simulated.stalled.sentence.endswith(f"connected while {deaf} could not receive messages")
 
 
 @pytest.mark.parametrize("replicas", [1, 2])
@@ -237,7 +240,7 @@ def test_liveness_is_not_tested_where_no_replica_may_fail(replicas: int) -> None
     spec = simulated_spec(replicas=replicas, duration_seconds=0.5)
     result = CHECKERS["liveness"]().check(simulate(spec).events, check_options(spec, LIMITS))
     assert result.verdict == "valid"
-    assert wording(result.sentence).startswith(snapshot("not asked for: of "))
+    assert wording(result.sentence).startswith(snapshot("liveness was not tested: a cluster of "))
 
 
 def test_packet_faults_end_before_liveness_is_tested() -> None:

@@ -57,12 +57,12 @@ def test_links_with_clients_can_be_impaired(tmp_path: Path, fault: str) -> None:
 @pytest.mark.parametrize(
     ("campaign", "sentence"),
     [
-        ("faults: partition", snapshot("only their links with clients can be impaired: use `shape: clients`")),
-        ("faults: latency", snapshot("only their links with clients can be impaired: add `links: clients`")),
-        ("faults: packet-loss", snapshot("only their links with clients can be impaired: add `links: clients`")),
-        ("faults: kill", snapshot("Rashomon stops only what it has started: describe with `run` how a replica starts")),
-        ("faults: pause", snapshot("Rashomon stops only what it has started")),
-        ("faults: wipe", snapshot("Rashomon stops only what it has started")),
+        ("faults: partition", snapshot("can only affect their links with clients: use `shape: clients`")),
+        ("faults: latency", snapshot("can only affect their links with clients: add `links: clients`")),
+        ("faults: packet-loss", snapshot("can only affect their links with clients: add `links: clients`")),
+        ("faults: kill", snapshot("so it will not stop them: add `run` to the system description")),
+        ("faults: pause", snapshot("were not started by Rashomon, so it will not stop them")),
+        ("faults: wipe", snapshot("were not started by Rashomon, so it will not stop them")),
         ("faults: clock", snapshot("the clocks of mine can't be set")),
         ("replicas: 5", snapshot("mine has 3 replicas, not 5")),
     ],

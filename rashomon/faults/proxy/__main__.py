@@ -24,9 +24,15 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(
         prog="python -m rashomon.faults.proxy", description="A server for Toxiproxy's HTTP API."
     )
-    parser.add_argument("--host", default="127.0.0.1", help="where the API listens (default: %(default)s)")
-    parser.add_argument("--port", type=int, default=8474, help="0 takes a free port (default: %(default)s)")
-    parser.add_argument("--seed", type=int, help="decides jitter, toxicity and slices (default: random)")
+    parser.add_argument(
+        "--host", default="127.0.0.1", help="the address on which the API listens (default: %(default)s)"
+    )
+    parser.add_argument(
+        "--port", type=int, default=8474, help="the API's port; 0 picks a free port (default: %(default)s)"
+    )
+    parser.add_argument(
+        "--seed", type=int, help="the random seed for jitter, toxicity and slice sizes (default: random)"
+    )
     parser.add_argument("--exit-with-stdin", action="store_true", help="exit when standard input ends")
     options = parser.parse_args(arguments)
     seed = random.SystemRandom().randrange(2**32) if options.seed is None else options.seed

@@ -108,7 +108,7 @@ class Connection:
             host, port = split_address(upstream)
             async with asyncio.timeout(DIAL_SECONDS):
                 await asyncio.get_running_loop().create_connection(lambda: UpstreamSocket(self), host, port)
-        except (OSError, ValueError):  # unreachable, refused, no such name, too slow; or no valid address
+        except (OSError, ValueError):  # the address is invalid, or connecting failed or timed out
             self.up.stop()
             self.down.drop_rest_and_close()
 

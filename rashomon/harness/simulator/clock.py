@@ -41,9 +41,9 @@ class VirtualClock:
             self._latest = shown
         return self._latest
 
-    def true_ns_until(self, moment: float) -> int:
-        """Return how much true time passes until `now()` reaches `moment`, if offset and rate stay as they are."""
-        if self.now() >= moment:
+    def true_ns_until(self, target: float) -> int:
+        """Return the true nanoseconds until `now()` reaches `target`, at the current offset and rate."""
+        if self.now() >= target:
             return 0
         skewed = self._loop.now * self._slope + self._start
-        return max(0, int((moment - skewed) / self._slope) + 1)
+        return max(0, int((target - skewed) / self._slope) + 1)

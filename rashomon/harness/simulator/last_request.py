@@ -104,9 +104,9 @@ class _LastRequest:
         if self._runtime.run_loop(seconds, lambda: self._is_answered, every_ms=10):
             return None
         sentence = (
-            f"a client that was alone got no answer from {self._replica} within {seconds:g} s to "
-            f"{describe_operation(self._operation)!r}, which it sent twice; messages between replicas got lost only in "
-            f"the first {lossy_seconds:.2f} s: {', '.join(f'{count} {kind!r}' for kind, count in lost) or 'none'}"
+            f"a lone client got no response from {self._replica} within {seconds:g} s, although it sent "
+            f"{describe_operation(self._operation)!r} twice; messages between replicas were lost only in "
+            f"the first {lossy_seconds:.2f} s (lost: {', '.join(f'{count} {kind!r}' for kind, count in lost) or 'none'})"
         )
         return Unanswered(sentence, began_ns)
 

@@ -92,10 +92,10 @@ Deliver = Callable[..., object]
 class _MessageType:
     """The counters and the random stream for all messages of one type in one direction of a link."""
 
-    __slots__ = ("draw", "extra_ns", "latest", "sent", "sent_at")
+    __slots__ = ("extra_ns", "latest", "next_random", "sent", "sent_at")
 
     def __init__(self, next_random: Callable[[], float], extra_ns: int) -> None:
-        self.draw = next_random
+        self.next_random = next_random
         """Returns the next random number of this message type, in the range [0, 1)."""
         self.sent = 0
         """The number of messages of this type that were sent."""
@@ -291,7 +291,9 @@ class VirtualNetwork:
     def probe_delivery(self, link: Link, messages: int) -> DeliveryStats:
         """See `rashomon.faults.cluster.Cluster.probe_delivery`."""
         direction = self.requests[link]
-        next_random = (direction.message_types.get(_TEST_MESSAGE) or self._add_type(direction, _TEST_MESSAGE)).draw
+        next_random = (
+            direction.message_types.get(_TEST_MESSAGE) or self._add_type(direction, _TEST_MESSAGE)
+        ).next_random
         deliveries = Counter(self._delivery(direction, next_random(), next_random()) for _ in range(messages))
         return DeliveryStats(messages, deliveries["lost"], deliveries["duplicated"], deliveries["late"])
 
@@ -304,7 +306,7 @@ class VirtualNetwork:
         for direction in (self.requests[link], self.responses[link]):
             pings = direction.message_types.get(_PING) or self._add_type(direction, _PING)
             pings.sent += 1
-            elapsed_ns += direction.delay_ns + int(self._jitter_ns * pings.draw())
+            elapsed_ns += direction.delay_ns + int(self._jitter_ns * pings.next_random())
             mode = direction.condition.mode
             if mode is Mode.REFUSE:
                 return Ping(link, "refused", elapsed_ns / SECOND)
@@ -328,7 +330,7 @@ class VirtualNetwork:
         """
         message_type = direction.message_types.get(kind) or self._add_type(direction, kind)
         message_type.sent += 1
-        next_random = message_type.draw
+        next_random = message_type.next_random
         # Always take four random numbers, so that the numbers of later messages do not depend on this message's fate.
         jitter_roll, loss_roll, late_roll, order_roll = next_random(), next_random(), next_random(), next_random()
         if self._exponential:
@@ -516,10 +518,10 @@ class VirtualNetwork:
         def next_random() -> float:
             nonlocal stream
             if stream is None:
-                stream = message_type.draw = self._draw_of(direction, kind)
+                stream = message_type.next_random = self._draw_of(direction, kind)
             return stream()
 
-        message_type.draw = next_random
+        message_type.next_random = next_random
 
     def _draw_of(self, direction: LinkDirection, kind: str) -> Callable[[], float]:
         name = kind.encode(errors="backslashreplace").decode()  # JSON allows lone surrogates, but a seed doesn't
@@ -556,7 +558,7 @@ def _parse_override(text: str) -> Override:
         if text.startswith(delivery):
             milliseconds = text.removeprefix(delivery)
             return delivery, round(float(milliseconds) * MILLISECOND) if milliseconds else None
-    raise ValueError(f"{text!r} is no fate of a message: {', '.join(DELIVERIES)}")
+    raise ValueError(f"{text!r} is not a valid fate for a message: use one of {', '.join(DELIVERIES)}")
 
 
 @dataclass

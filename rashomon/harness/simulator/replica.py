@@ -223,7 +223,7 @@ class SimulatedReplica:
         self._turn_began = elapsed_seconds
         self.world.judge.clock_changed(self.id, False, self.clock.rate)
         self.add_step("start", incarnation=self.incarnation)
-        self.log(f"starts (life {self.incarnation})")
+        self.log(f"starting (incarnation {self.incarnation})")
         if self.judges_records:
             self.world.judge.start(self.world.time_ns, self.id, self.disk.records())
         records = self.disk.records()
@@ -413,8 +413,8 @@ class SimulatedReplica:
         reply = answer_from_old_messages(self.protocol, self.clock, timers, query, seconds, messages, changes)
         if reply is not None:
             sentence = (
-                f"{self.id} would answer {describe_operation(query)} with {describe_value(reply.result)} also if it heard "
-                f"nothing new for {seconds:g} s; by then the others may have changed that without it"
+                f"{self.id} would reply to {describe_operation(query)} with {describe_value(reply.result)} even after "
+                f"receiving no new messages for {seconds:g} s, although the other replicas could have changed the value by then"
             )
             world.invariants.add_violation(READ_FROM_NEWS, sentence, world.time_ns, self.id)
 
@@ -555,7 +555,7 @@ class SimulatedReplica:
             reader.recover(self.disk.records())
             status = reader.status()
         except Exception as error:
-            sentence = f"{self.id} can't start from its new journal: {type(error).__name__}: {error}"
+            sentence = f"{self.id} cannot recover from its compacted journal: {type(error).__name__}: {error}"
             self.world.invariants.add_violation(RECOVERED, sentence, time_ns, self.id)
             return
         monitor.stopped(self.id, self.protocol.status(), partial(_clients_of, self.protocol))

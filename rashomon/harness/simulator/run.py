@@ -50,7 +50,11 @@ LIVENESS_GRACE_SECONDS = 1.0
 """In the liveness test, an operation proves progress only if it was sent at least this long after the minority was killed."""
 
 
-_IMPAIRED = {"isolated": "could reach nobody", "deaf": "heard nobody", "mute": "were heard by nobody"}
+_IMPAIRED = {
+    "isolated": "could neither send nor receive",
+    "deaf": "could not receive messages",
+    "mute": "could not send messages",
+}
 """Maps each value of `SimulationSpec.minority` to the phrase that describes the impaired replicas in messages."""
 
 
@@ -295,7 +299,8 @@ class _Simulation:
         if any(position == before.get(name) and position != furthest for name, position in after.items()):
             applied = ", ".join(f"{name} {position}" for name, position in after.items())
             sentence = (
-                f"{seconds:g} s after everything was healed replicas have applied different parts of the log: {applied}"
+                f"{seconds:g} s after all faults were healed, the replicas had still applied the log up to different "
+                f"indexes: {applied}"
             )
             self.world.invariants.add_violation(CATCHES_UP, sentence, self.world.time_ns)
 
@@ -324,17 +329,21 @@ class _Simulation:
             self.runtime.run_loop(limit_seconds, self._agree_about_members, every_ms=10)
         replicas = self.cluster.members()
         if not limit_seconds:
-            self.history.note_observation(PROGRESS, "not asked for")
+            self.history.note_observation(PROGRESS, "liveness was not tested")
             return
         if len(replicas) < 3:
             count = "1 replica" if len(replicas) == 1 else f"{len(replicas)} replicas"
-            self.history.note_observation(PROGRESS, f"not asked for: of {count} none may fail")
+            self.history.note_observation(
+                PROGRESS, f"liveness was not tested: a cluster of {count} tolerates no failure"
+            )
             return
         if self.spec.scenario is not None and not self.spec.scenario.operations:
-            self.history.note_observation(PROGRESS, "not asked for: the scenario has no operations")
+            self.history.note_observation(PROGRESS, "liveness was not tested: the scenario has no operations")
             return
         if self.spec.clients.replica is not None:
-            self.history.note_observation(PROGRESS, f"not asked for: all clients use {self.spec.clients.replica}")
+            self.history.note_observation(
+                PROGRESS, f"liveness was not tested: all clients use {self.spec.clients.replica}"
+            )
             return
         needed = self._draw_needed(replicas)
         survivors = tuple(replica for replica in replicas if replica in needed)
@@ -350,7 +359,9 @@ class _Simulation:
         if self.phases.wait_for_recovery(began + grace_ns, limit_seconds) is not None:
             seconds = (self.history.now() - began) / SECOND
             self.history.note_observation(
-                PROGRESS, f"{', '.join(survivors)} alone answered after {seconds:.2f} s{meanwhile}", survivors
+                PROGRESS,
+                f"{', '.join(survivors)} made progress on their own after {seconds:.2f} s{meanwhile}",
+                survivors,
             )
         elif self._was_asked(survivors, half_time):
             sentence = f"no progress for {limit_seconds:g} s with {', '.join(survivors)} connected{meanwhile}"
@@ -365,7 +376,8 @@ class _Simulation:
             return None
         seconds = self.spec.clients.timeout_seconds
         return (
-            f"operations succeeded, but took longer than clients wait ({seconds:g} s): raise `clients.timeout_seconds`"
+            f"operations succeeded, but took longer than the clients' timeout ({seconds:g} s): raise "
+            "`clients.timeout_seconds`"
         )
 
     def _agree_about_members(self) -> bool:

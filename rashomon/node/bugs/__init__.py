@@ -66,15 +66,15 @@ class Bug(Protocol):
             lines.append(f"Harmless: {cls.harmless}.")
         else:
             lines.append(
-                f"Shows under {' and '.join(cls.shows_under)}." if cls.shows_under else "Shows without faults."
+                f"Exposed by {' and '.join(cls.shows_under)}." if cls.shows_under else "Occurs without faults."
             )
         if cls.needs_options:
             lines.append(f"Needs {_describe_options(cls.needs_options)}.")
         if cls.shows_at:
             triggers = [f"{fault} at {trigger!r}" for fault, triggers in cls.shows_at.items() for trigger in triggers]
-            lines.append(f"Shows best under {' and '.join(triggers)}, simulated.")
+            lines.append(f"In a simulation, best exposed by {' and '.join(triggers)}.")
         if cls.shows_with:
-            lines.append(f"Shows sooner with {_describe_options(cls.shows_with)}.")
+            lines.append(f"Occurs sooner with {_describe_options(cls.shows_with)}.")
         if cls.hint_reason:
             lines.append(f"The self-test needs a hint: {cls.hint_reason}.")
         return "\n".join(lines)

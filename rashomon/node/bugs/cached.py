@@ -31,8 +31,11 @@ class _ValidatesWrites(CacheServer):
 
 
 class ValidatesOnlyWrites(Bug, Cached):
-    mistake = "The server compares only the versions of the items that a transaction writes."
-    rule = "All that a transaction has read is still current when it commits: else two may each overwrite what the other read."
+    mistake = "The server validates only the items that a transaction writes, and ignores the items that it only reads."
+    rule = (
+        "Everything that a transaction read must still be current when it commits. Otherwise two transactions can "
+        "each overwrite an item that the other read (write skew)."
+    )
     server_class = _ValidatesWrites
 
 
@@ -42,8 +45,13 @@ class _ReservesNothing(CacheServer):
 
 
 class ValidatedThenOvertaken(Bug, Cached):
-    mistake = "The server validates the next transaction while the last one is still on its way into the store."
-    rule = "Validation and installation are one step: in between, nobody else gets the keys."
+    mistake = (
+        "The server validates the next transaction before the previous transaction's writes have reached the store."
+    )
+    rule = (
+        "Validating a transaction and installing its writes must be atomic: no other transaction may use its keys in "
+        "between."
+    )
     server_class = _ReservesNothing
 
 
@@ -53,8 +61,8 @@ class _StampsWithSeconds(Cache):
 
 
 class VersionsByClock(Bug, Cached):
-    mistake = "The version of an item is the second in which it was written, like the time of a file."
-    rule = "Every write makes a new version: an item that looks the same as before may have changed in between."
+    mistake = "An item's version is the second in which it was written, like a file's modification time."
+    rule = "Every write must create a new version. Otherwise an item can change without its version changing."
     cache_class = _StampsWithSeconds
 
 
@@ -65,8 +73,8 @@ class _RetriesCommit(Cache):
 
 
 class CommitRepeated(Bug, Cached):
-    mistake = "A cache whose server is replaced during a commit runs the transaction again."
-    rule = "A commit without an answer may have happened."
+    mistake = "If the server fails over during a commit, the cache runs the transaction again."
+    rule = "A commit that got no reply may have taken effect, so it must not be repeated."
     shows_under = ("kill", "partition")
     cache_class = _RetriesCommit
 
@@ -83,8 +91,8 @@ class _UnlocksEarly(Locking):
 
 
 class LocksReleasedEarly(Bug, Cached):
-    mistake = "A transaction that has to wait for a lock releases those that it has, and takes them again afterwards."
-    rule = "Two phases: a transaction that has released a lock takes no other."
+    mistake = "A transaction that must wait for a lock releases the locks that it holds, and acquires them again later."
+    rule = "In two-phase locking, a transaction must not acquire any lock after it has released a lock."
     needs_options = _LOCKING
     locking = _UnlocksEarly
 
@@ -95,8 +103,10 @@ class _IgnoresReadLocks(Locking):
 
 
 class CallbackWhileReadLocked(Bug, Cached):
-    mistake = "A cache answers a callback at once if its transaction has only read the item."
-    rule = "A read-lock keeps writers out until its transaction ends."
+    mistake = (
+        "A cache gives up an item as soon as the server calls it back, even if a transaction holds a read lock on it."
+    )
+    rule = "A read lock must block writers until its transaction ends."
     needs_options = _LOCKING
     locking = _IgnoresReadLocks
 
@@ -107,8 +117,8 @@ class _UpgradesAlone(Locking):
 
 
 class UpgradesWithoutAsking(Bug, Cached):
-    mistake = "A cache takes the write-lock on an item that it only holds to read."
-    rule = "Other caches may hold a read-only item as well: the server has to call their copies back first."
+    mistake = "A cache takes a write lock on an item for which it has only read permission, without asking the server."
+    rule = "Other caches may also hold a read-only item, so the server must invalidate their copies before anyone writes it."
     needs_options = _LOCKING
     locking = _UpgradesAlone
 
@@ -119,8 +129,8 @@ class _LocksInStepOrder(Locking):
 
 
 class LockOrderIgnored(Bug, Cached):
-    mistake = "In spite of `lock_order`, a transaction takes its locks in the order of its steps."
-    rule = "If all take their locks in one order, nobody waits for a transaction that waits for it."
+    mistake = "A transaction acquires locks in the order of its steps, even though the option `lock_order` is set."
+    rule = "All transactions must acquire locks in the same order, which prevents deadlocks."
     needs_options = {**_LOCKING, "lock_order": True}
     locking = _LocksInStepOrder
 
@@ -134,8 +144,10 @@ class _DoesNotWaitForCallbacks(CacheServer):
 
 
 class CommitsBeforeInvalidated(Bug, Cached):
-    mistake = "The server sends its callbacks and commits, without waiting for their answers."
-    rule = "A commit is acknowledged when no cache can answer from an older copy any more."
+    mistake = (
+        "The server sends callbacks to invalidate cached copies, and commits without waiting for the acknowledgments."
+    )
+    rule = "A commit may be acknowledged only when no cache can still serve a stale copy."
     server_class = _DoesNotWaitForCallbacks
 
 
@@ -145,8 +157,10 @@ class _FillsDuringCommit(CacheServer):
 
 
 class LateFill(Bug, Cached):
-    mistake = "The server gives out the old version of an item whose copies it has just called back for a commit."
-    rule = "Between the callbacks and the commit nobody gets a copy: no callback would ever follow for it."
+    mistake = "After invalidating an item's cached copies for a commit, the server hands out the old version again."
+    rule = (
+        "No cache may get a copy between the invalidation and the commit, because that copy would never be invalidated."
+    )
     server_class = _FillsDuringCommit
 
 
@@ -156,8 +170,11 @@ class _IgnoresInvalidation(Optimistic):
 
 
 class InvalidCopyCommits(Bug, Cached):
-    mistake = "A transaction goes on although a copy that it has read was called back."
-    rule = "A transaction that only reads is validated by nobody else, so it starts again."
+    mistake = "A transaction continues although a cached copy that it read has been invalidated."
+    rule = (
+        "A transaction must restart when a copy that it read is invalidated, because the server does not validate "
+        "read-only transactions."
+    )
     optimistic = _IgnoresInvalidation
 
 
@@ -171,8 +188,13 @@ class _TakesOverSoon(CacheServer):
 
 
 class TakenOverTooEarly(Bug, Cached):
-    mistake = "The server takes the items of a cache as soon as it has missed a few of its heartbeats."
-    rule = "Until its lease is over, a cache answers from its items, also if the server believes it dead."
+    mistake = (
+        "The server takes over a cache's items after a few missed heartbeats, before the cache's lease has expired."
+    )
+    rule = (
+        "The server must wait for the lease to expire, because the cache may serve its items until then, even if it "
+        "seems dead."
+    )
     shows_under = ("partition",)
     needs_options = _WRITE_BACK
     server_class = _TakesOverSoon
@@ -184,8 +206,8 @@ class _TakesAnyVersion(Store):
 
 
 class ReplayedOverNewer(Bug, Cached):
-    mistake = "The server takes everything from the log of a cache, also items that others have written since."
-    rule = "An entry of a log is replayed only if its version is newer than the item's."
+    mistake = "The server replays a cache's whole log, and overwrites items that other caches have written since."
+    rule = "A log entry may be replayed only if its version is newer than the stored item's version."
     shows_under = ("kill", "partition")
     needs_options = _WRITE_BACK
     store_class = _TakesAnyVersion
@@ -197,8 +219,8 @@ class _KeepsItems(Cache):
 
 
 class TwoOwners(Bug, Cached):
-    mistake = "A cache that comes back after its lease has ended still owns its items."
-    rule = "When a lease has ended, the items may have gone to others."
+    mistake = "A cache that reconnects after its lease has expired still acts as the owner of its items."
+    rule = "A cache must drop its items when its lease expires, because they may have been given to other caches."
     shows_under = ("partition", "pause")
     needs_options = _WRITE_BACK
     cache_class = _KeepsItems
@@ -211,8 +233,8 @@ class _AcknowledgesAtOnce(ClientLog):
 
 
 class CommittedBeforeCopied(Bug, Cached):
-    mistake = "An owner acknowledges a commit when it is in its own log."
-    rule = "Another node continues from the copies of the log, so a majority of them has each commit first."
+    mistake = "A cache acknowledges a commit as soon as it is in the cache's own log, before it is replicated."
+    rule = "A commit must reach a majority of the log's copies before it is acknowledged, because recovery uses those copies."
     shows_under = ("kill", "partition")
     needs_options = _WRITE_BACK
     log_class = _AcknowledgesAtOnce
@@ -227,8 +249,8 @@ class _ServesAtOnce(CacheServer):
 
 
 class ServesDuringPoll(Bug, Cached):
-    mistake = "A new server serves at once, while it is still asking the caches what they hold."
-    rule = "Until all caches have answered, the server doesn't know whose copies it has to call back."
+    mistake = "A new server starts serving while it is still asking the caches which items they hold."
+    rule = "A new server must wait for the caches' replies, because until then it does not know which copies to invalidate."
     shows_under = ("kill", "partition")
     server_class = _ServesAtOnce
 
@@ -239,7 +261,10 @@ class _DoesNotWaitForLeases(CacheServer):
 
 
 class ForgetsSilentCaches(Bug, Cached):
-    mistake = "A new server takes a cache that doesn't answer at once for one that holds nothing."
-    rule = "A cache that doesn't answer may have a lease of the last server, and uses its items until that is over."
+    mistake = "A new server assumes that a cache which does not reply promptly holds no items."
+    rule = (
+        "A silent cache may still have a lease from the previous server, so the new server must wait for that lease "
+        "to expire."
+    )
     shows_under = ("partition",)
     server_class = _DoesNotWaitForLeases

@@ -8,8 +8,8 @@ from rashomon.node.protocols.causal import Causal, Update
 
 
 class IgnoresCauses(Bug, Causal):
-    mistake = "A replica installs an update although it lacks another update that this one depends on."
-    rule = "An update becomes visible after everything that its writer had seen."
+    mistake = "A replica applies an update before it has the updates that this update depends on."
+    rule = "An update may become visible only after every update that its writer had seen."
     shows_under = ("partition", "latency")
 
     def _causes_are_here(self, update: Update) -> bool:
@@ -17,8 +17,11 @@ class IgnoresCauses(Bug, Causal):
 
 
 class ForgetsWhatWasRead(Bug, Causal):
-    mistake = "An update depends only on the earlier updates of its writer, and not on what was read there."
-    rule = "What a client has read before it writes is a cause of what it writes."
+    mistake = (
+        "An update's dependencies include only the same replica's earlier updates, and not the values read at that "
+        "replica."
+    )
+    rule = "A write causally depends on everything that the client read before it."
     shows_under = ("partition", "latency")
 
     def _dependencies(self) -> dict[str, int]:
@@ -26,8 +29,8 @@ class ForgetsWhatWasRead(Bug, Causal):
 
 
 class SkipsUpdates(Bug, Causal):
-    mistake = "A replica installs the updates that reach it, and never notices that one between them is missing."
-    rule = "Updates of one writer are installed in the order of their numbers, without a gap."
+    mistake = "A replica applies updates as they arrive, and does not notice when an update in between is missing."
+    rule = "Each writer's updates must be applied in sequence, without gaps."
     shows_under = ("partition", "message-loss", "reorder")
 
     def _is_next(self, update: Update) -> bool:
@@ -35,8 +38,8 @@ class SkipsUpdates(Bug, Causal):
 
 
 class LastToArriveWins(Bug, Causal):
-    mistake = "Of two writes of one key a replica keeps the one that reaches it last."
-    rule = "Of two writes that don't know of each other all replicas choose the same one, by their versions."
+    mistake = "When two writes to a key conflict, a replica keeps the write that arrives last."
+    rule = "All replicas must resolve concurrent writes in the same way, by comparing their versions."
     shows_under = ()
 
     def _wins(self, version: tuple[int, int], held: tuple[int, int]) -> bool:
@@ -44,8 +47,11 @@ class LastToArriveWins(Bug, Causal):
 
 
 class CountsOnlyItsOwn(Bug, Causal):
-    mistake = "The counter in a version counts the writer's own updates, and not all that it has seen."
-    rule = "A write has a higher version than all of its causes. Otherwise it loses against the value that it replaces."
+    mistake = "The counter in a version counts only the writer's own updates, instead of all updates that the writer has seen."
+    rule = (
+        "A write must have a higher version than every write that it depends on. Otherwise it loses to the value "
+        "that it should replace."
+    )
     shows_under = ()
 
     def _new_version(self, key: str) -> tuple[int, int]:

@@ -75,8 +75,8 @@ class DelayedJournal(Io):
 
 
 class RepliesBeforeSync(Bug):
-    mistake = f"Messages and answers leave at once; the journal is written {WRITE_AFTER_SECONDS} s later."
-    rule = "What a handler appended is durable before anything that it sent or answered leaves."
+    mistake = f"Messages and replies are sent immediately, and the journal is written {WRITE_AFTER_SECONDS} s later."
+    rule = "A handler's journal records must be durable before its messages and replies leave the replica."
     shows_under = ("kill",)
 
     def __init__(self, io: Io, machine: Machine, options: ProtocolOptions) -> None:
@@ -91,8 +91,8 @@ class RepliesBeforeSync(Bug):
 
 
 class SyncSkipped(Bug):
-    mistake = "The journal is never synced: after a kill a replica restarts with nothing."
-    rule = "What was appended and synced is still there after a kill."
+    mistake = "The journal is never synced, so a killed replica restarts with no data."
+    rule = "Records that were appended to the journal and synced must survive a kill."
     shows_under = ("kill",)
 
     def __init__(self, io: Io, machine: Machine, options: ProtocolOptions) -> None:
@@ -100,9 +100,12 @@ class SyncSkipped(Bug):
 
 
 class HandledTwice(Bug):
-    mistake = "Every message of a peer is handled twice."
-    rule = "A message is handled as often as it arrives."
-    harmless = "links may repeat messages, so a correct protocol survives it, and a wrong one fails sooner"
+    mistake = "Every message from a peer is handled twice."
+    rule = "A message is handled once each time it arrives."
+    harmless = (
+        "links may duplicate messages anyway, so a correct protocol survives this bug, and an incorrect protocol "
+        "fails sooner"
+    )
 
     def on_message(self, sender: str, message: Message) -> None:
         duplicate = copy.deepcopy(message)
@@ -112,10 +115,10 @@ class HandledTwice(Bug):
 
 class RetriedUnderNewName(Bug):
     mistake = (
-        f"The host delivers every request that may change something once more, {RETRY_AFTER_SECONDS} s later, "
-        "as if another client had sent it."
+        f"Every request that may change the state is delivered a second time, {RETRY_AFTER_SECONDS} s later, "
+        "under a different client ID."
     )
-    rule = "A request that is sent again keeps the id that its client gave it."
+    rule = "A retried request must keep the ID that its client gave it."
 
     def __init__(self, io: Io, machine: Machine, options: ProtocolOptions) -> None:
         super().__init__(io, machine, options)

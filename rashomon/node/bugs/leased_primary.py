@@ -10,8 +10,8 @@ from rashomon.node.protocols.leased_primary import LeasedPrimary
 
 
 class DoesNotWait(Bug, LeasedPrimary):
-    mistake = "A replica that believes the primary dead votes for another one, although it has granted a lease."
-    rule = "No primary is elected before every granted lease has certainly ended."
+    mistake = "A replica that suspects the primary votes for a new primary, although the lease that it granted is still valid."
+    rule = "A new primary may be elected only after every granted lease has certainly expired."
     shows_under = ("partition",)
 
     def _bound_seconds(self) -> float:
@@ -19,8 +19,11 @@ class DoesNotWait(Bug, LeasedPrimary):
 
 
 class IgnoresDrift(Bug, LeasedPrimary):
-    mistake = "A replica that granted a lease waits exactly as long as the lease lasts, by its own clock."
-    rule = "Clocks run at different speeds: a replica that granted a lease waits longer, by the most that two clocks differ."
+    mistake = (
+        "A replica that granted a lease waits exactly the lease's duration on its own clock, with no margin for "
+        "clock drift."
+    )
+    rule = "A replica that granted a lease must wait longer than the lease, by the maximum drift between two clocks."
     shows_under = ("partition", "clock")
 
     def _grant_seconds(self) -> float:
@@ -28,8 +31,8 @@ class IgnoresDrift(Bug, LeasedPrimary):
 
 
 class ServesAfterExpiry(Bug, LeasedPrimary):
-    mistake = "A primary answers reads until it hears of another primary."
-    rule = "A primary looks at its clock before each answer, and answers nothing after its lease."
+    mistake = "A primary keeps serving reads after its lease has expired, until it hears from another primary."
+    rule = "A primary must check its clock before each reply, and must not reply after its lease has expired."
     shows_under = ("partition",)
 
     def _has_lease(self) -> bool:
@@ -40,8 +43,8 @@ class ServesAfterExpiry(Bug, LeasedPrimary):
 
 
 class NoFencing(Bug, LeasedPrimary):
-    mistake = "A backup takes entries from every sender, also from a primary of an earlier term."
-    rule = "A backup refuses messages of an earlier term than the latest that it knows."
+    mistake = "A backup accepts log entries from any sender, including a primary of an earlier term."
+    rule = "A backup must reject messages whose term is lower than the latest term that it knows."
     shows_under = ("partition", "pause")
 
     def on_message(self, sender: str, message: Message) -> None:
@@ -54,8 +57,8 @@ class NoFencing(Bug, LeasedPrimary):
 
 
 class ForgetsGrants(Bug, LeasedPrimary):
-    mistake = "A replica that was restarted votes at once, as if it had granted no lease."
-    rule = "A replica that can't remember whether it granted a lease waits until any such lease has ended."
+    mistake = "A restarted replica votes immediately, as if it had never granted a lease."
+    rule = "A replica that cannot remember whether it granted a lease must wait until any such lease has expired."
     shows_under = ("kill", "partition")
 
     def recover(self, records: Sequence[Record]) -> None:

@@ -7,8 +7,8 @@ from rashomon.node.protocols.log_shipping import LogShipping
 
 
 class PromotedWithoutReplay(Bug, LogShipping):
-    mistake = "A backup that becomes primary answers at once, from the part of its log that it has executed so far."
-    rule = "A backup that becomes primary replays its log to the end before it answers any client."
+    mistake = "A backup that becomes primary serves clients immediately, without applying the rest of its log."
+    rule = "A backup that becomes primary must replay its whole log before it serves any client."
     shows_under = ("kill",)
 
     def _prepare_to_lead(self) -> None:
@@ -16,8 +16,8 @@ class PromotedWithoutReplay(Bug, LogShipping):
 
 
 class LogCutTooEarly(Bug, LogShipping):
-    mistake = "When a backup replaces its log by a checkpoint, it drops updates that it has not executed yet."
-    rule = "A checkpoint replaces only the part of the log that it contains."
+    mistake = "When a backup replaces its log with a checkpoint, it drops updates that it has not applied yet."
+    rule = "A checkpoint may replace only the log entries whose effects it contains."
     shows_under = ("kill",)
 
     def _compact(self) -> None:

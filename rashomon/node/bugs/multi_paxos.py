@@ -11,8 +11,8 @@ from rashomon.node.protocols.multi_paxos import AcceptedDecree, Ballot, Decree, 
 
 
 class PromiseNotPersisted(Bug, MultiPaxos):
-    mistake = "An acceptor keeps its promise in memory only: after a restart it takes part in lower ballots again."
-    rule = "A promise is on disk before it is sent to any replica."
+    mistake = "An acceptor keeps its promise only in memory, so after a restart it takes part in lower ballots again."
+    rule = "A promise must be on disk before it is sent."
     shows_under = ("kill", "partition")
 
     def _promise(self, ballot: Ballot) -> None:
@@ -20,8 +20,8 @@ class PromiseNotPersisted(Bug, MultiPaxos):
 
 
 class AcceptedNotPersisted(Bug, MultiPaxos):
-    mistake = "An acceptor says that it has accepted a decree, and has forgotten it after a restart."
-    rule = "An accepted decree is on disk before the answer that tells of it."
+    mistake = "An acceptor keeps accepted decrees only in memory, and forgets them when it restarts."
+    rule = "An accepted decree must be on disk before the acceptor acknowledges it."
     shows_under = ("kill",)
 
     def _accept(self, ballot: Ballot, slot: int, decree: Decree) -> None:
@@ -30,8 +30,8 @@ class AcceptedNotPersisted(Bug, MultiPaxos):
 
 
 class MajorityOffByOne(Bug, MultiPaxos):
-    mistake = "One replica less than a majority is enough, to lead and to decide."
-    rule = "Any two quorums share a replica."
+    mistake = "The quorum for electing a leader and choosing a decree is one replica smaller than a majority."
+    rule = "Any two quorums must share a replica."
     shows_under = ("partition", "kill")
 
     def __init__(self, io: Io, machine: Machine, options: MultiPaxosOptions) -> None:
@@ -40,8 +40,8 @@ class MajorityOffByOne(Bug, MultiPaxos):
 
 
 class NewLeaderIgnoresAccepted(Bug, MultiPaxos):
-    mistake = "A new leader proposes its own decrees in slots in which others have accepted decrees already."
-    rule = "In each slot a new leader proposes the accepted decree of the highest ballot, if its majority has one."
+    mistake = "A new leader proposes its own decrees for slots in which acceptors have already accepted decrees."
+    rule = "For each slot, a new leader must propose the highest-ballot decree that its majority reported, if there is any."
     shows_under = ("kill", "partition")
 
     def _decrees_to_propose(self, promises: Iterable[Message]) -> list[tuple[int, Decree]]:
@@ -49,8 +49,8 @@ class NewLeaderIgnoresAccepted(Bug, MultiPaxos):
 
 
 class LowestBallotWins(Bug, MultiPaxos):
-    mistake = "Of several decrees that were accepted in a slot, a new leader proposes the one of the lowest ballot."
-    rule = "Of the decrees that were accepted in a slot, only the one of the highest ballot can have been chosen."
+    mistake = "If several decrees were accepted for a slot, a new leader proposes the decree with the lowest ballot."
+    rule = "A new leader must propose the decree with the highest ballot, because no other decree can have been chosen."
     shows_under = ("kill", "partition")
 
     def _decrees_to_propose(self, promises: Iterable[Message]) -> list[tuple[int, Decree]]:
@@ -62,8 +62,8 @@ class LowestBallotWins(Bug, MultiPaxos):
 
 
 class SameBallotTwice(Bug, MultiPaxos):
-    mistake = "A ballot is a round without the replica's number, so that two replicas may use the same one."
-    rule = "A ballot belongs to one replica alone."
+    mistake = "A ballot does not include the replica's number, so two replicas can use the same ballot."
+    rule = "Each ballot must belong to exactly one replica."
     shows_under = ("partition", "pause")
 
     def _new_ballot(self) -> Ballot:
@@ -71,8 +71,10 @@ class SameBallotTwice(Bug, MultiPaxos):
 
 
 class RepliesBeforeCommit(Bug, MultiPaxos):
-    mistake = "The leader answers as soon as it has proposed a request, with what it believes the result will be."
-    rule = "A request is answered after its decree was chosen and executed."
+    mistake = (
+        "The leader replies with the expected result as soon as it proposes a request, before the request is chosen."
+    )
+    rule = "The leader may reply to a request only after its decree has been chosen and executed."
     shows_under = ("kill", "partition")
 
     def on_request(self, request: Request) -> None:
@@ -82,8 +84,8 @@ class RepliesBeforeCommit(Bug, MultiPaxos):
 
 
 class LocalReads(Bug, MultiPaxos):
-    mistake = "Every replica answers reads from its own copy, however old that is."
-    rule = "A read goes through the log like every other request."
+    mistake = "Every replica serves reads from its local state, however stale that state is."
+    rule = "A read must go through the log, like any other request."
 
     def on_request(self, request: Request) -> None:
         if self.machine.is_query(request.operation):
@@ -93,8 +95,8 @@ class LocalReads(Bug, MultiPaxos):
 
 
 class LeaderReadsLocally(Bug, MultiPaxos):
-    mistake = "A replica that believes it is the leader answers reads from its own copy."
-    rule = "A leader that was deposed without knowing it answers nothing stale."
+    mistake = "A replica that believes it is the leader serves reads from its local state."
+    rule = "A leader must not serve stale reads, even if it was deposed without knowing it."
     shows_under = ("partition", "pause")
 
     def on_request(self, request: Request) -> None:
@@ -105,8 +107,8 @@ class LeaderReadsLocally(Bug, MultiPaxos):
 
 
 class RetriesAppliedTwice(Bug, MultiPaxos):
-    mistake = "A request that is sent again is executed again."
-    rule = "Each replica remembers the last request of each client, and executes it once."
+    mistake = "A retried request is executed a second time."
+    rule = "Each replica must remember each client's last request, so that it executes the request only once."
     shows_under = ("latency", "kill")
 
     def _is_repeated(self, client: str, sequence: int) -> bool:
@@ -114,8 +116,8 @@ class RetriesAppliedTwice(Bug, MultiPaxos):
 
 
 class GapSkipped(Bug, MultiPaxos):
-    mistake = "A replica executes a chosen decree although it doesn't know the one before."
-    rule = "Decrees are executed in the order of their slots, without a gap."
+    mistake = "A replica executes a chosen decree although it does not know the decree of an earlier slot."
+    rule = "Decrees must be executed in slot order, without gaps."
     shows_under = ("message-loss", "kill")
 
     def _apply_chosen(self) -> None:
@@ -126,8 +128,8 @@ class GapSkipped(Bug, MultiPaxos):
 
 
 class SnapshotWithoutClients(Bug, MultiPaxos):
-    mistake = "A snapshot contains the machine's state, but not the table of the clients' last requests."
-    rule = "The client table is part of the replicated state."
+    mistake = "A snapshot contains the state machine, but not the table of the clients' last requests."
+    rule = "The table of the clients' last requests is part of the replicated state, so snapshots must include it."
     shows_under = ("kill", "partition")
 
     def _snapshot(self) -> Message:

@@ -22,17 +22,18 @@ class _BroadcastsBeforeLogging(Course):
 
 
 class ToldBeforeDecided(Bug, Partitioned):
-    mistake = "The home group's leader tells the other groups to commit before the decision is in the log."
+    mistake = "The coordinator tells the other groups to commit before its decision is in its own group's log."
     rule = (
-        "A decision is an entry of the home group's log before anybody is told: the next leader may decide otherwise."
+        "A decision must be in the coordinating group's log before it is announced. Otherwise the group's next "
+        "leader may decide differently."
     )
     shows_under = ("kill", "partition")
     course = _BroadcastsBeforeLogging
 
 
 class PreparedForgotten(Bug, Partitioned):
-    mistake = "A new leader of a group forgets the transactions to which the group has said yes."
-    rule = "A yes binds the group and not its leader: the next leader waits for the decision as well."
+    mistake = "A group's new leader forgets the transactions for which the group has voted yes."
+    rule = "A yes vote binds the whole group, so the next leader must also wait for the decision."
     shows_under = ("kill", "partition")
 
     def begin_to_lead(self, group: Group) -> None:
@@ -54,8 +55,11 @@ class PreparedForgotten(Bug, Partitioned):
 
 
 class AbortPresumed(PreparedForgotten):
-    mistake = "A group that has said yes takes the transaction for aborted if the decision doesn't come soon."
-    rule = "A group that has said yes waits for the decision, however long that takes: it may be to commit."
+    mistake = "A group that has voted yes aborts the transaction if the decision does not arrive soon."
+    rule = (
+        "A group that has voted yes must wait for the decision, however long that takes, because the decision may be "
+        "to commit."
+    )
     shows_under = ("partition", "latency")
 
     def begin_to_lead(self, group: Group) -> None:
@@ -83,8 +87,8 @@ class _ReleasesLocks(GroupState):
 
 
 class LocksReleasedByNewLeader(Bug, Partitioned):
-    mistake = "A new leader of a group keeps the group's promises to commit, but not the locks that belong to them."
-    rule = "The locks of a transaction in doubt outlive the leader: until the decision, nobody else may use its keys."
+    mistake = "A group's new leader keeps the prepared transactions, but releases their locks."
+    rule = "A prepared transaction must keep its locks until the decision, even if the leader changes."
     shows_under = ("kill", "partition")
     group_state = _ReleasesLocks
 
@@ -101,8 +105,11 @@ class _ReadsWithoutLocks(GroupState):
 
 
 class ReadsBetweenCommits(Bug, Partitioned):
-    mistake = "A transaction that only reads doesn't wait for locks."
-    rule = "Between the decision and its arrival in a group, the group's values are old, and nobody may read them."
+    mistake = "A read-only transaction does not wait for locks."
+    rule = (
+        "Reads must wait for locks, because a group's values are stale from the commit decision until that decision "
+        "reaches the group."
+    )
     shows_under = ()
     group_state = _ReadsWithoutLocks
 
@@ -113,8 +120,11 @@ class _MovesLockedRanges(GroupState):
 
 
 class MovedWhilePrepared(Bug, Partitioned):
-    mistake = "A group gives a range of keys to another group while a transaction in doubt has locks on them."
-    rule = "A range moves when no transaction in doubt has a lock on it: else its changes would be made where the keys were."
+    mistake = "A group hands a key range to another group while a prepared transaction holds locks in that range."
+    rule = (
+        "A range may move only when no prepared transaction holds a lock in it. Otherwise the transaction's writes "
+        "are applied in the old group."
+    )
     shows_under = ()
     group_state = _MovesLockedRanges
 
@@ -125,11 +135,17 @@ class _ImpatientMap(MapCommands):
 
 
 class NamedTooEarly(Bug, Partitioned):
-    mistake = "The map names another primary as soon as it doesn't hear the old one, whose lease isn't over."
-    rule = "Until its lease is over, a primary answers reads from its own state, and nobody else may change anything."
+    mistake = (
+        "The map service appoints a new primary as soon as the old primary is silent, before the old primary's lease "
+        "has expired."
+    )
+    rule = (
+        "No other replica may accept writes until the old lease has expired, because the old primary serves reads "
+        "locally until then."
+    )
     shows_under = ("partition",)
     needs_options = {"groups": "primary-backup"}
     shows_at = {"partition": ("isolate-leader",)}
     shows_with = {"group_options": {"lease_seconds": 4}}
-    hint_reason = "by default the two primaries overlap for about 0.3 s, and the options of groups are not drawn"
+    hint_reason = "by default the two primaries overlap for only about 0.3 s, and `group_options` is not randomized"
     map_commands = _ImpatientMap

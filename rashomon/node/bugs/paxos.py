@@ -10,8 +10,14 @@ from rashomon.node.protocols.paxos import Agreement, Command, Number, Paxos, Pro
 
 
 class PromiseNotPersisted(Bug, Paxos):
-    mistake = "A replica doesn't write the highest number that it has seen to disk, and forgets it in a restart."
-    rule = "n_h is on disk before the promise is sent: a promise holds after a restart, too."
+    mistake = (
+        "An acceptor does not write the highest proposal number that it has seen to disk, and forgets it when it "
+        "restarts."
+    )
+    rule = (
+        "The highest proposal number (n_h) must be on disk before the promise is sent, so that the promise survives "
+        "a restart."
+    )
     shows_under = ("kill",)
 
     def _promise(self, key: str, agreement: Agreement, n: Number) -> None:
@@ -21,8 +27,8 @@ class PromiseNotPersisted(Bug, Paxos):
 
 
 class AcceptedNotPersisted(Bug, Paxos):
-    mistake = "A replica doesn't write the value that it accepted to disk, and forgets it in a restart."
-    rule = "n_a and v_a are on disk before the answer: a majority that forgets has chosen nothing."
+    mistake = "An acceptor does not write the value that it accepted to disk, and forgets it when it restarts."
+    rule = "The accepted number and value (n_a and v_a) must be on disk before the reply. Otherwise a chosen value can be lost."
     shows_under = ("kill", "partition")
 
     def _accept(self, key: str, agreement: Agreement, n: Number, value: Command) -> None:
@@ -32,8 +38,8 @@ class AcceptedNotPersisted(Bug, Paxos):
 
 
 class MajorityOffByOne(Bug, Paxos):
-    mistake = "One replica less than a majority is enough for a proposal, and for choosing a value."
-    rule = "Any two groups that decide must share a replica."
+    mistake = "The quorum for both phases is one replica smaller than a majority."
+    rule = "Any two quorums must share a replica."
     shows_under = ("partition",)
 
     def recover(self, records: Sequence[Record]) -> None:
@@ -42,16 +48,18 @@ class MajorityOffByOne(Bug, Paxos):
 
 
 class IgnoresAccepted(Bug, Paxos):
-    mistake = "A proposer proposes its own value, whatever values the acceptors have accepted."
-    rule = "The value accepted under the highest number may be chosen already: it must be proposed again."
+    mistake = "A proposer always proposes its own value, and ignores the values that acceptors have already accepted."
+    rule = (
+        "A proposer must propose the accepted value with the highest number, because that value may already be chosen."
+    )
 
     def _accepted_value(self, proposal: Proposal) -> Command | None:
         return None
 
 
 class LowestAcceptedWins(Bug, Paxos):
-    mistake = "Of several accepted values a proposer takes the one with the lowest number."
-    rule = "Only the value with the highest number can have been chosen."
+    mistake = "If acceptors report several accepted values, the proposer takes the value with the lowest number."
+    rule = "A proposer must take the value with the highest number, because no other value can have been chosen."
     shows_under = ("partition", "kill")
 
     def _accepted_value(self, proposal: Proposal) -> Command | None:
@@ -60,24 +68,27 @@ class LowestAcceptedWins(Bug, Paxos):
 
 
 class SameNumberTwice(Bug, Paxos):
-    mistake = "Proposal numbers are mere counts, so that two replicas may use the same one."
-    rule = "A proposal number is unique: the number of its replica is part of it."
+    mistake = "A proposal number is only a counter, so two replicas can use the same number."
+    rule = "Proposal numbers must be unique, so each includes the number of the proposing replica."
 
     def _new_number(self, agreement: Agreement) -> Number:
         return super()._new_number(agreement)[0], 0
 
 
 class AcceptsBelowPromise(Bug, Paxos):
-    mistake = "A replica accepts every value that it is sent, also under a lower number than it has promised."
-    rule = "n_h is checked again when a value comes: another proposer may have been faster since the prepare."
+    mistake = "An acceptor accepts every proposal, even if it has promised a higher number."
+    rule = (
+        "An acceptor must check its promise (n_h) again in the accept phase, because another proposer may have "
+        "prepared a higher number since."
+    )
 
     def _may_accept(self, agreement: Agreement, n: Number) -> bool:
         return True
 
 
 class AnswersBeforeMajority(Bug, Paxos):
-    mistake = "A proposer tells its client that the value is chosen when it has only proposed it."
-    rule = "A value is chosen when a majority has accepted it, and not before."
+    mistake = "A proposer reports success to its client as soon as it has proposed the value."
+    rule = "A value is chosen only when a majority has accepted it."
     shows_under = ("partition",)
 
     def _decide_if_accepted(self, key: str, proposal: Proposal) -> None:
@@ -89,8 +100,8 @@ class AnswersBeforeMajority(Bug, Paxos):
 
 
 class LocalReads(Bug, Paxos):
-    mistake = "A replica answers a read from its own state, without asking others."
-    rule = "A decision may exist although this replica doesn't know it."
+    mistake = "A replica serves reads from its local state, without asking other replicas."
+    rule = "A read must consult other replicas, because a value may have been chosen without this replica knowing it."
 
     def on_request(self, request: Request) -> None:
         if self._is_query(request):

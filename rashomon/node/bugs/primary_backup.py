@@ -8,8 +8,8 @@ from rashomon.node.protocols.primary_backup import PrimaryBackup, View
 
 
 class AcknowledgesBeforeBackups(Bug, PrimaryBackup):
-    mistake = "The primary answers when it has sent the update to the backups, and doesn't wait for their OK."
-    rule = "A client is answered when every backup has the update on its disk."
+    mistake = "The primary replies as soon as it has sent the update to the backups, without waiting for their acknowledgments."
+    rule = "The primary may reply to a client only when every backup has the update on disk."
     shows_under = ("kill",)
 
     def _acknowledged(self) -> int:
@@ -17,8 +17,11 @@ class AcknowledgesBeforeBackups(Bug, PrimaryBackup):
 
 
 class StaleBackupPromoted(Bug, PrimaryBackup):
-    mistake = "After a crash of all, the lowest-numbered replica becomes primary, even if it was excluded before."
-    rule = "After a crash of all, the member of the last view with the longest log becomes primary."
+    mistake = (
+        "After all replicas crash, the lowest-numbered replica becomes primary, even if it had been excluded from "
+        "the view."
+    )
+    rule = "After all replicas crash, the new primary must be the member of the last view that has the longest log."
     shows_under = ("kill",)
 
     def _successor(self, known: dict[str, tuple[View, int]]) -> str | None:
@@ -26,8 +29,8 @@ class StaleBackupPromoted(Bug, PrimaryBackup):
 
 
 class ReturnsWithoutState(Bug, PrimaryBackup):
-    mistake = "A backup that returns becomes a member again with its old state, and ignores the state that it is sent."
-    rule = "A replica that was no member needs the whole state before its OK counts."
+    mistake = "A returning backup rejoins with its stale state, and ignores the state that the primary sends it."
+    rule = "A replica that was not a member must receive the whole state before its acknowledgments count."
     shows_under = ("kill",)
 
     def _on_state(self, sender: str, view: View, message: Message) -> None:
@@ -36,8 +39,8 @@ class ReturnsWithoutState(Bug, PrimaryBackup):
 
 
 class NoIdempotence(Bug, PrimaryBackup):
-    mistake = "A request that is sent again is executed again."
-    rule = "A request that was executed already is answered with the remembered result."
+    mistake = "A retried request is executed a second time."
+    rule = "A request that was already executed must get the stored result."
     shows_under = ("kill", "latency")
 
     def _remembered(self, request: Request) -> Outcome | None:
@@ -45,8 +48,8 @@ class NoIdempotence(Bug, PrimaryBackup):
 
 
 class AppliesOutOfOrder(Bug, PrimaryBackup):
-    mistake = "A backup installs updates in the order in which they arrive, and acknowledges the highest number."
-    rule = "A backup installs updates in the order of their numbers, and acknowledges the last one before a gap."
+    mistake = "A backup applies updates in arrival order, and acknowledges the highest update number that it has seen."
+    rule = "A backup must apply updates in sequence, and acknowledge only the updates before the first gap."
     shows_under = ("latency", "kill")
 
     def _on_update(self, sender: str, view: View, message: Message) -> None:

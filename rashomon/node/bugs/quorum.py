@@ -10,8 +10,8 @@ from rashomon.node.protocols.quorum import Quorum, QuorumOperation, RequestId, V
 
 
 class NoWriteBack(Bug, Quorum):
-    mistake = "A read returns the newest copy that it finds, and doesn't store it on other replicas."
-    rule = "A read stores its value on a write quorum before it returns it. Otherwise the next read may return an older one."
+    mistake = "A read returns the newest copy that it finds, without writing it back to other replicas."
+    rule = "A read must store its value on a write quorum before it returns. Otherwise a later read may return an older value."
     shows_under = ("latency", "partition")
 
     def _store_newest(self, task: QuorumOperation) -> None:
@@ -20,8 +20,11 @@ class NoWriteBack(Bug, Quorum):
 
 
 class VersionsByClock(Bug, Quorum):
-    mistake = "A version is the time on the writer's clock, so that the write with the latest time wins."
-    rule = "A new version is above all versions that a read quorum knows; clocks of two replicas can't be compared."
+    mistake = "A version is a timestamp from the writer's clock, so the write with the latest timestamp wins."
+    rule = (
+        "A new version must exceed every version that a read quorum knows. The clocks of different replicas cannot "
+        "be compared."
+    )
     shows_under = ("clock",)
 
     def _new_version(self, highest: Version) -> Version:
@@ -29,8 +32,8 @@ class VersionsByClock(Bug, Quorum):
 
 
 class QuorumsDoNotOverlap(Bug, Quorum):
-    mistake = "Half of the replicas are a quorum, for reads and for writes."
-    rule = "R + W > N: a read meets every finished write."
+    mistake = "Read and write quorums are only half of the replicas, so they may not overlap."
+    rule = "Read and write quorums must overlap (R + W > N), so that a read sees every completed write."
     shows_under = ("partition",)
 
     def recover(self, records: Sequence[Record]) -> None:
@@ -39,8 +42,8 @@ class QuorumsDoNotOverlap(Bug, Quorum):
 
 
 class RetriesWrittenTwice(Bug, Quorum):
-    mistake = "A write that is sent again gets a new version from the replica that receives it."
-    rule = "A request is executed once: a second execution would bring back a value that was overwritten."
+    mistake = "A retried write gets a new version from the replica that receives the retry."
+    rule = "A write must be executed only once, because a second execution can bring back a value that was overwritten."
     shows_under = ("latency", "partition")
 
     def _numbered_by(self, id: RequestId) -> str:

@@ -11,8 +11,8 @@ from rashomon.node.protocols.raft_log import Entry
 
 
 class VotesTwice(Bug, Raft):
-    mistake = "A replica writes its term to disk but not its vote, so that it votes again after a restart."
-    rule = "A replica votes once in a term, also if it is restarted: the vote is on disk before it is sent."
+    mistake = "A replica persists its term but not its vote, so after a restart it can vote again in the same term."
+    rule = "A replica may vote only once per term, even across restarts, so the vote must be on disk before it is sent."
     shows_under = ("kill",)
 
     def _term_record(self) -> Record:
@@ -21,9 +21,10 @@ class VotesTwice(Bug, Raft):
 
 class CommitsByCounting(Bug, Raft):
     mistake = (
-        "A leader commits entries of earlier terms as soon as a majority has them, without an entry of its own term."
+        "A leader commits entries from earlier terms as soon as a majority has them, without committing an entry of "
+        "its own term."
     )
-    rule = "Only entries of the leader's own term are committed by counting, and earlier ones along with them."
+    rule = "A leader may count replicas only to commit entries of its own term. Earlier entries are committed along with them."
     shows_under = ("kill", "partition")
 
     def _may_commit(self, index: int) -> bool:
@@ -34,8 +35,12 @@ class CommitsByCounting(Bug, Raft):
 
 
 class NoLogMatching(Bug, Raft):
-    mistake = "A follower appends all entries that it is sent, if only its log is long enough."
-    rule = "Entries are appended only after an entry with the same index and term as the leader's, so that logs stay equal."
+    mistake = (
+        "A follower appends entries whenever its log is long enough, without checking the term of the preceding entry."
+    )
+    rule = (
+        "A follower may append entries only if the preceding entry has the same index and term as in the leader's log."
+    )
     shows_under = ("partition", "kill")
 
     def _matches(self, index: int, term: int) -> bool:
@@ -43,8 +48,8 @@ class NoLogMatching(Bug, Raft):
 
 
 class ShortLogWins(Bug, Raft):
-    mistake = "A replica votes for the first candidate that asks, even if its log lacks entries of the voter's log."
-    rule = "A vote goes only to a candidate whose log is at least as up to date as the voter's own."
+    mistake = "A replica votes for the first candidate that asks, even if the candidate's log is behind its own."
+    rule = "A replica may vote only for a candidate whose log is at least as up to date as its own."
     shows_under = ("partition", "kill")
 
     def _is_up_to_date(self, last_index: int, last_term: int) -> bool:
@@ -52,8 +57,8 @@ class ShortLogWins(Bug, Raft):
 
 
 class StaleReads(Bug, Raft):
-    mistake = "A replica that believes it is the leader answers reads at once from its own state."
-    rule = "Before it answers a read, a leader asks whether a majority still follows it: it may have been deposed."
+    mistake = "A replica that believes it is the leader serves reads immediately from its local state."
+    rule = "Before serving a read, a leader must confirm that a majority still follows it, because it may have been deposed."
     shows_under = ("partition", "pause")
 
     def _read(self, request: Request) -> None:
@@ -61,8 +66,11 @@ class StaleReads(Bug, Raft):
 
 
 class ReadsBeforeItsFirstCommit(Bug, Raft):
-    mistake = "A new leader answers reads from what it has applied, before an entry of its own term is committed."
-    rule = "Until its no-op is committed, a leader can't know how much earlier leaders had committed."
+    mistake = "A new leader serves reads from its applied state before it has committed an entry of its own term."
+    rule = (
+        "A new leader must commit its no-op entry before serving reads, because until then it does not know which "
+        "entries are committed."
+    )
     shows_under = ("kill", "message-loss")
 
     def _read_index(self) -> int:
@@ -70,8 +78,11 @@ class ReadsBeforeItsFirstCommit(Bug, Raft):
 
 
 class CutsWhatMatches(Bug, Raft):
-    mistake = "A follower drops all entries after those that it was just sent, even if they are of the same leader."
-    rule = "A follower drops only entries that differ: a late message must not remove entries that were acknowledged since."
+    mistake = "A follower truncates its log after the entries that it just received, even if the later entries do not conflict."
+    rule = (
+        "A follower may drop only conflicting entries. Otherwise a delayed message can remove entries that the "
+        "follower has already acknowledged."
+    )
     shows_under = ("partition", "duplicate")
 
     def _merge_entries(self, first: int, entries: Sequence[Entry]) -> None:
@@ -81,8 +92,8 @@ class CutsWhatMatches(Bug, Raft):
 
 
 class MajorityOffByOne(Bug, Raft):
-    mistake = "One replica less than a majority is enough to elect a leader and to commit an entry."
-    rule = "Any two groups that decide must share a replica."
+    mistake = "The quorum for electing a leader and committing an entry is one replica smaller than a majority."
+    rule = "Any two quorums must share a replica."
     shows_under = ("partition",)
 
     def recover(self, records: Sequence[Record]) -> None:
@@ -91,8 +102,8 @@ class MajorityOffByOne(Bug, Raft):
 
 
 class SnapshotWithoutClients(Bug, Raft):
-    mistake = "A snapshot contains the machine's state, but not the table of the clients' last requests."
-    rule = "The client table is part of the replicated state: it prevents a second execution of a request."
+    mistake = "A snapshot contains the state machine, but not the table of the clients' last requests."
+    rule = "Snapshots must include the table of the clients' last requests, which prevents a retry from being executed again."
     shows_under = ("kill",)
 
     def _snapshot(self) -> Message:
@@ -101,11 +112,11 @@ class SnapshotWithoutClients(Bug, Raft):
 
 class RetriesAppliedTwice(Bug, Raft):
     mistake = "A request that is in the log twice is executed twice."
-    rule = "A request is executed once, and a client that sends it again gets the first result."
+    rule = "A request must be executed only once, and a retry must get the original result."
     shows_under = ("kill", "partition")
     shows_at = {"kill": ("send append",), "partition": ("send append",)}
     hint_reason = (
-        "the repetition must reach a new leader that has the first entry, in the moment before it commits that"
+        "the retry must reach a new leader that already has the original entry, just before that leader commits it"
     )
 
     def _is_repeated(self, client: str, sequence: int) -> bool:

@@ -8,10 +8,10 @@ from rashomon.node.protocols.raft_members import MembershipChange, Progress
 
 
 class ChangesMembersTooEarly(Bug, Raft):
-    mistake = "A new leader changes the members before an entry of its own term is committed."
+    mistake = "A new leader starts a membership change before it has committed an entry of its own term."
     rule = (
-        "Only after a commit in its own term does a leader know which members count: two leaders could each change those "
-        "that the last one left, and then decide with majorities that share no replica."
+        "A leader must commit an entry of its own term before it changes the membership. Otherwise two leaders can "
+        "make different changes to the same membership, and their majorities may not overlap."
     )
     shows_under = ("join", "leave", "partition")
 
@@ -20,8 +20,11 @@ class ChangesMembersTooEarly(Bug, Raft):
 
 
 class TwoChangesAtOnce(Bug, Raft):
-    mistake = "A leader changes the members again while the last change is not committed."
-    rule = "Members change one at a time: majorities of members that differ by two replicas may share none."
+    mistake = "A leader starts a membership change while the previous change is still uncommitted."
+    rule = (
+        "Only one membership change may be in progress, because memberships that differ by two replicas can have "
+        "disjoint majorities."
+    )
     shows_under = ("join", "leave", "partition")
 
     def _is_change_open(self) -> bool:
@@ -29,9 +32,10 @@ class TwoChangesAtOnce(Bug, Raft):
 
 
 class CountsNewcomersAtOnce(Bug, Raft):
-    mistake = "A replica that joins is a member at once, with an empty log."
+    mistake = "A joining replica becomes a voting member immediately, while its log is still empty."
     rule = (
-        "A newcomer first gets the log, and counts when it lacks almost nothing: before, it can acknowledge no entry."
+        "A joining replica must nearly catch up before it counts toward majorities, because until then it cannot "
+        "acknowledge new entries."
     )
     shows_under = ("join",)
 
@@ -40,8 +44,10 @@ class CountsNewcomersAtOnce(Bug, Raft):
 
 
 class DisturbsAfterLeaving(Bug, Raft):
-    mistake = "A replica that has left, and so hears no leader, enters one new term after the other and asks for votes."
-    rule = "Who has left disturbs nobody: a higher term would depose the leader, again and again."
+    mistake = (
+        "A removed replica, which no longer hears from the leader, keeps starting elections with ever higher terms."
+    )
+    rule = "A removed replica must not disrupt the cluster. Its higher terms would depose the leader repeatedly."
     shows_under = ("leave",)
 
     def _may_stand(self) -> bool:
@@ -58,8 +64,8 @@ class DisturbsAfterLeaving(Bug, Raft):
 
 
 class VotesWithoutItsDisk(Bug, Raft):
-    mistake = "A replica that has lost its disk votes and counts as the member that it was."
-    rule = "A replica without its disk has forgotten its votes and entries: it is a new one, which must join first."
+    mistake = "A replica that has lost its disk still votes, and counts as the same member."
+    rule = "A replica that has lost its disk has forgotten its votes and entries, so it must rejoin as a new member."
     shows_under = ("replace", "kill")
 
     def _draw_disk_number(self) -> int:

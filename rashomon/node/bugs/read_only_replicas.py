@@ -8,8 +8,8 @@ from rashomon.node.protocols.read_only_replicas import CachedResponse, ReadOnlyR
 
 
 class TimeToLiveNeverEnds(Bug, ReadOnlyReplicas):
-    mistake = "A copy uses an answer that it has fetched for ever, however old it is."
-    rule = "A fetched answer is used for its time to live, counted from when the origin was asked."
+    mistake = "A read-only replica caches a fetched response forever, ignoring its time to live."
+    rule = "A cached response may be used only for its time to live, counted from the request to the origin."
     shows_under = ()
     needs_options = {"spread": "pull"}
 
@@ -18,8 +18,10 @@ class TimeToLiveNeverEnds(Bug, ReadOnlyReplicas):
 
 
 class CopiesSkipGaps(Bug, ReadOnlyReplicas):
-    mistake = "A copy installs the updates that reach it, and never notices that one between them is missing."
-    rule = "A copy installs updates in the order of their numbers, without a gap."
+    mistake = (
+        "A read-only replica applies updates as they arrive, and does not notice when an update in between is missing."
+    )
+    rule = "A read-only replica must apply updates in sequence, without gaps."
     shows_under = ("partition", "latency")
 
     def _follows(self, number: int) -> bool:
@@ -28,8 +30,8 @@ class CopiesSkipGaps(Bug, ReadOnlyReplicas):
 
 
 class CopiesTakeWrites(Bug, ReadOnlyReplicas):
-    mistake = "A copy that is asked for a change executes it on its own state."
-    rule = "Only the origin executes changes."
+    mistake = "A read-only replica that receives a write executes it on its own state."
+    rule = "Only the origin may execute writes."
     shows_under = ()
 
     def on_request(self, request: Request) -> None:
@@ -40,8 +42,8 @@ class CopiesTakeWrites(Bug, ReadOnlyReplicas):
 
 
 class NoIdempotence(Bug, ReadOnlyReplicas):
-    mistake = "A change that is sent again is executed again."
-    rule = "A request that was executed already is answered with the remembered result."
+    mistake = "A retried write is executed a second time."
+    rule = "A request that was already executed must get the stored result."
     shows_under = ("latency",)
 
     def _remembered(self, client: str, sequence: int) -> Outcome | None:

@@ -11,7 +11,7 @@ from rashomon.node.protocols.two_phase_commit import Prepared, TwoPhaseCommit
 
 class CommitsWithoutAll(Bug, TwoPhaseCommit):
     mistake = "The leader commits as soon as a majority has voted yes."
-    rule = "An operation is committed only if every replica has voted yes and has it on disk."
+    rule = "An operation may commit only if every replica has voted yes and has the operation on disk."
     shows_under = ("latency", "kill")
 
     def _are_enough(self, votes: Collection[str]) -> bool:
@@ -19,8 +19,11 @@ class CommitsWithoutAll(Bug, TwoPhaseCommit):
 
 
 class ForgetsPrepared(Bug, TwoPhaseCommit):
-    mistake = "A replica keeps a prepared operation in memory only, and has forgotten it after a restart."
-    rule = "An operation is on disk before the vote leaves, so that the replica can execute it after a crash."
+    mistake = "A replica forgets its prepared operation when it restarts."
+    rule = (
+        "A prepared operation must be on disk before the vote is sent, so that the replica can still commit it after "
+        "a crash."
+    )
     shows_under = ("kill",)
 
     def recover(self, records: Sequence[Record]) -> None:
@@ -30,8 +33,8 @@ class ForgetsPrepared(Bug, TwoPhaseCommit):
 
 
 class DecidesAlone(Bug, TwoPhaseCommit):
-    mistake = "A replica in doubt that gets no answer at once treats the operation as aborted, and goes on."
-    rule = "A replica that has voted yes waits for the leader's decision, however long that takes."
+    mistake = "A replica that has voted yes aborts the operation by itself if the decision does not arrive promptly."
+    rule = "A replica that has voted yes must wait for the leader's decision, however long that takes."
     shows_under = ("partition", "kill")
 
     def _wait_for_decision(self, prepared: Prepared) -> None:
@@ -39,9 +42,10 @@ class DecidesAlone(Bug, TwoPhaseCommit):
 
 
 class ReadsInDoubt(Bug, TwoPhaseCommit):
-    mistake = "A replica in doubt answers reads as if there were no prepared operation."
+    mistake = "A replica that is waiting for a decision serves reads as if there were no prepared operation."
     rule = (
-        "A prepared operation may be acknowledged already: until the replica knows the decision, it answers no reads."
+        "A replica must not serve reads until it knows the decision, because the prepared operation may already be "
+        "acknowledged."
     )
     shows_under = ()
 
@@ -50,8 +54,8 @@ class ReadsInDoubt(Bug, TwoPhaseCommit):
 
 
 class NoIdempotence(Bug, TwoPhaseCommit):
-    mistake = "A request that is sent again is executed again."
-    rule = "A request that was executed already is answered with the remembered result."
+    mistake = "A retried request is executed a second time."
+    rule = "A request that was already executed must get the stored result."
     shows_under = ("latency",)
 
     def _remembered(self, request: Request) -> Outcome | None:

@@ -48,10 +48,10 @@ class FirstValueWins(Protocol):
     """
 
     name = "first-value-wins"
-    promises = "never two values for one key; but none at all if the votes are split"
+    promises = "never chooses two values for one key, but chooses no value if the votes are split"
     tolerates = "none for certain"
     machines = {"write-once": frozenset({"read", "write"})}
-    machines_reason = "each key is one decision, once and for ever"
+    machines_reason = "each key is decided once, and never changes"
 
     def __init__(self, io: Io, machine: Machine, options: ProtocolOptions) -> None:
         super().__init__(io, machine, options)
@@ -140,7 +140,7 @@ class OneAcceptor(FirstValueWins):
     """A flawed consensus protocol in which n1 is the only acceptor. It is unavailable while n1 is down."""
 
     name = "one-acceptor"
-    promises = "never two values for one key; but no answer while n1 is down"
+    promises = "never chooses two values for one key, but is unavailable while n1 is down"
     tolerates = "all but n1"
 
     @property

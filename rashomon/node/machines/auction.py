@@ -43,11 +43,11 @@ class Auction(Keyed):
 
     name = "auction"
     functions = {
-        "register": "value is a person; the result is true, or false if the person was registered already",
-        "open": "value is [person, auction]; the result is true, or why not",
-        "bid": "value is [person, auction, amount]; the result is true, or why not",
-        "close": "value is [person, auction]; the result is [winner, amount], or why not",
-        "look": "value is an auction; the result is ['open' or 'closed', highest bidder, amount], null if there is none",
+        "register": "registers the person in `value`; returns true, or false if the person was already registered",
+        "open": "takes [person, auction] and opens the auction; returns true, or the reason for rejecting it",
+        "bid": "takes [person, auction, amount] and places a bid; returns true, or the reason for rejecting it",
+        "close": "takes [person, auction] and closes the auction; returns [winner, amount], or the reason for rejecting it",
+        "look": "takes an auction; returns ['open' or 'closed', highest bidder, amount], or null if it does not exist",
     }
     queries = frozenset({"look"})
     initial: ClassVar[Any] = ([], {})

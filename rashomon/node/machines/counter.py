@@ -21,8 +21,8 @@ class Counter(Keyed):
 
     name = "counter"
     functions = {
-        "add": "value, a whole number of at most 64 bits, is added; the result is the new sum",
-        "read": "value null; the result is the sum",
+        "add": "adds `value`, an integer of at most 64 bits; returns the new sum",
+        "read": "takes no value; returns the sum",
     }
     queries = frozenset({"read"})
     initial = 0

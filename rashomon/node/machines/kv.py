@@ -21,9 +21,9 @@ class KeyValue(Machine):
 
     name = "kv"
     functions = {
-        "read": "value null; the result is what the key holds, null if it was never written",
-        "write": "value is written to the key; the result is null",
-        "cas": "value is [from, to]; if the key holds `from`, `to` is written and the result is true, else false",
+        "read": "takes no value; returns the key's value, or null if it was never written",
+        "write": "writes `value` to the key; returns null",
+        "cas": "takes [from, to]; if the key holds `from`, writes `to` and returns true; otherwise returns false",
     }
     queries = frozenset({"read"})
 

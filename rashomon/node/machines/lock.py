@@ -29,8 +29,8 @@ class Lock(Keyed):
 
     name = "lock"
     functions = {
-        "acquire": "value names the owner; the result is the fencing token, or false if the lock is held",
-        "release": "value names the owner; if it holds the lock, the lock is freed and the result is true, else false",
+        "acquire": "takes the owner's name; returns the fencing token, or false if the lock is held",
+        "release": "takes the owner's name; if that owner holds the lock, frees it and returns true; otherwise returns false",
     }
     initial = (None, 0)
 

@@ -23,8 +23,8 @@ class Log(Keyed):
 
     name = "log"
     functions = {
-        "append": "value goes to the end; the result is its index, counted from 0",
-        "read": "value null; the result is an array of all values, in the order of the log",
+        "append": "appends `value` to the log; returns its index, starting at 0",
+        "read": "takes no value; returns an array of all values, in log order",
     }
     queries = frozenset({"read"})
     initial = ()

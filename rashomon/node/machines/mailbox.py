@@ -1,15 +1,15 @@
-"""The machine `mailbox`: messages that must not be lost, and marks that may be. Each key is a mailbox, empty at first.
+"""The machine `mailbox`. Each key is a mailbox that starts empty. Messages must be durable, but read marks may be lost.
 
-It shows two levels of consistency in one service. A message that was sent must never disappear, so `send` is acknowledged
-only when it is replicated. A message that is shown as unread once more does little harm, so `mark` (as read) is
-`weakly_durable`: a protocol may acknowledge it at once, and replicate it later::
+This machine shows two consistency levels in one service. A sent message must never disappear, so `send` is acknowledged
+only after it is replicated. Showing a message as unread again does little harm, so `mark` (as read) is
+`weakly_durable`. A protocol may acknowledge a `mark` immediately, and replicate it later::
 
     {"f": "send", "key": "ann", "value": "m1"}    -> null
     {"f": "mark", "key": "ann", "value": "m1"}    -> true
     {"f": "list", "key": "ann", "value": null}    -> [["m1", true]]
 
-`mark` returns false if there is no such message. `list` returns every message once, in the order of sending, and whether it
-is marked.
+`mark` returns false if the message does not exist. `list` returns each message once, in the order of sending, together
+with its mark.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ class Mailbox(Keyed):
 
     name = "mailbox"
     functions = {
-        "send": "value names a message, which is added to the mailbox; the result is null",
-        "mark": "value names a message, which is marked as read; the result is whether there is such a message",
-        "list": "value null; the result is an array of [message, whether it is marked]",
+        "send": "adds the message named by `value` to the mailbox; returns null",
+        "mark": "marks the message named by `value` as read; returns whether the message exists",
+        "list": "takes no value; returns an array of [message, whether it is marked]",
     }
     queries = frozenset({"list"})
     weakly_durable = frozenset({"mark"})

@@ -23,8 +23,8 @@ class Queue(Keyed):
 
     name = "queue"
     functions = {
-        "enqueue": "value, never null, goes to the end; the result is null",
-        "dequeue": "value null; the first value is removed, and is the result; null if the queue is empty",
+        "enqueue": "appends `value`, which must not be null, to the queue; returns null",
+        "dequeue": "takes no value; removes and returns the first value, or returns null if the queue is empty",
     }
     initial = ()
     takes_no_value = frozenset({"dequeue"})

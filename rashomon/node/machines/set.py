@@ -26,10 +26,10 @@ class Set(Keyed):
 
     name = "set"
     functions = {
-        "add": "value is added to the set; the result is whether it was new",
-        "remove": "value is removed from the set; the result is whether it was there",
-        "contains": "the result is whether value is in the set",
-        "read": "value null; the result is an array of all elements",
+        "add": "adds `value` to the set; returns whether it was new",
+        "remove": "removes `value` from the set; returns whether it was present",
+        "contains": "returns whether `value` is in the set",
+        "read": "takes no value; returns an array of all elements",
     }
     queries = frozenset({"contains", "read"})
     initial = ()

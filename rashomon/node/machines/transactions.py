@@ -31,8 +31,8 @@ class Transactions(Machine):
 
     name = "transactions"
     functions = {
-        "transaction": 'value is a list of steps: ["r", key, null] reads, ["w", key, value] writes, and ["append", key, value] '
-        "adds to a list; the result is the same list with what was read"
+        "transaction": 'takes a list of steps: ["r", key, null] reads, ["w", key, value] writes, and ["append", key, value] '
+        "appends to a list; returns the same list with the values of the reads filled in"
     }
 
     def __init__(self) -> None:

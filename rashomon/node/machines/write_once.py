@@ -22,8 +22,8 @@ class WriteOnce(Keyed):
 
     name = "write-once"
     functions = {
-        "read": "value null; the result is the value that was written, or null if there is none",
-        "write": "value, never null, is written if the key has none yet; the result is whether it was",
+        "read": "takes no value; returns the value that was written, or null if there is none",
+        "write": "writes `value`, which must not be null, if the key has no value yet; returns whether it was written",
     }
     queries = frozenset({"read"})
     takes_no_value = frozenset({"read"})
