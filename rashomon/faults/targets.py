@@ -96,7 +96,8 @@ def target_problem(target: str, run: RunContext) -> str | None:
     if target in replicas or target in parts:
         return None
     word, part = _split(target)
-    words = known_words(run.leader_role, *run.roles)
+    roles = run.roles or ()  # a user's protocol may have set them to None
+    words = known_words(run.leader_role, *roles)
     if word not in words or (part and part not in parts):
         names = replicas[0] if len(replicas) == 1 else f"{replicas[0]} to {replicas[-1]}"
         known = f"use one of {', '.join([*words, *sorted(parts)])} or the name of a replica"
@@ -110,7 +111,7 @@ def target_problem(target: str, run: RunContext) -> str | None:
         )
     if word == "follower" and len(members) < 2:
         return "target 'follower': a single replica has no followers: use 'one', or 2 replicas or more"
-    if word not in (*_KEYWORDS_WITHOUT_ROLE, *run.roles) and run.leader_role is None:
+    if word not in (*_KEYWORDS_WITHOUT_ROLE, *roles) and run.leader_role is None:
         return f"target {target!r}: {run.system} has no leader: use 'one' or a replica's name"
     return None
 

@@ -52,7 +52,7 @@ import functools
 import random
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, ClassVar, Literal, NamedTuple, NotRequired, TypedDict
+from typing import Any, ClassVar, Literal, NamedTuple, NotRequired, TypedDict, cast
 
 from pydantic import BaseModel, ConfigDict
 
@@ -255,10 +255,17 @@ class ProtocolOptions(BaseModel):
     """
 
 
+class _ClassName:
+    """The default of `Protocol.name`: a class attribute that evaluates to the name of the class."""
+
+    def __get__(self, instance: object, owner: type) -> str:
+        return owner.__name__
+
+
 class Protocol(ABC):
     """The base class of replication protocols. An instance implements the protocol on one replica.
 
-    A subclass must set `name` and `promises`, and must implement `recover`, `on_request`, `on_message`, `on_timer` and
+    A subclass should set `name` and `promises`, and must implement `recover`, `on_request`, `on_message`, `on_timer` and
     `status`. The handlers execute operations on `self.machine`. They use `self.io` to send messages, reply, set timers
     and write to disk: see `help(rashomon.Io)`. `help("rashomon.node.protocol")` lists the rules for handlers, and the
     guarantees that they can rely on.
@@ -268,8 +275,8 @@ class Protocol(ABC):
 
     These class attributes describe the protocol:
 
-    - `name` (required): the protocol's name in campaigns and reports, such as `multi-paxos`.
-    - `promises` (required): one sentence that says which consistency the protocol guarantees, and under which faults.
+    - `name`: the protocol's name in messages, such as `multi-paxos`. The default is the name of the class.
+    - `promises`: one sentence that says which consistency the protocol guarantees, and under which faults.
     - `consistency`: the consistency level, in a word or two. `linearizable` and `causal` enable additional checks.
     - `tolerates`: a phrase that says how many replicas may fail while the protocol stays available.
     - `roles`: every role that `status()` can report.
@@ -297,8 +304,8 @@ class Protocol(ABC):
       other attributes, it is not inherited.
     """
 
-    name: ClassVar[str]
-    promises: ClassVar[str]
+    name: ClassVar[str] = cast(str, _ClassName())
+    promises: ClassVar[str] = "no guarantees are stated"
     consistency: ClassVar[str] = "linearizable"
     tolerates: ClassVar[str] = "f of 2f + 1 replicas"
     roles: ClassVar[tuple[str, ...]] = ("replica",)

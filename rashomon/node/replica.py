@@ -30,6 +30,7 @@ from rashomon.node.links import PingResult, Sender, check_address, ping
 from rashomon.node.machine import Machine
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocol import Protocol, ProtocolOptions
+from rashomon.node.protocol_checks import class_problem
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import UnknownName
 from rashomon.node.runtime import Crash, Runtime, crash, rng_for_incarnation
@@ -86,6 +87,8 @@ class ResolvedProvision:
                 check_address(address)
             self.protocol: type[Protocol] = _check_class(PROTOCOLS[provision.protocol], Protocol, provision.protocol)
             self.protocol = with_bugs(provision.protocol, provision.bugs)
+            if problem := class_problem(self.protocol):
+                raise BadProvision(problem)
             self.machine: type[Machine] = _check_class(MACHINES[provision.machine], Machine, provision.machine)
             self.options: ProtocolOptions = self.protocol.Options.model_validate(provision.options)
         except ValidationError as error:

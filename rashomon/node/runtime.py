@@ -21,7 +21,7 @@ import time
 import traceback
 from collections.abc import Callable, Mapping, Sequence
 from itertools import count
-from typing import Any, NamedTuple, TypedDict
+from typing import Any, NoReturn, TypedDict
 from typing import Protocol as Interface
 
 from rashomon.node.acts import ActLog
@@ -42,6 +42,7 @@ from rashomon.node.protocol import (
     Status,
     replica_number,
 )
+from rashomon.node.protocol_checks import ProtocolError, checked_status, explain_exception, status_warning
 
 EXIT_BAD_INPUT = 3
 EXIT_CORRUPT = 4
@@ -57,6 +58,7 @@ OPEN_REQUESTS_LIMIT = 224
 """The maximum number of pending client requests. It is below the server's thread count, so peers always get a thread."""
 LONGEST_WAIT_SECONDS = 30.0
 STOP_SECONDS = 5.0
+FIRST_STATUS_SECONDS = 5.0
 IDLE_SECONDS = 60.0
 """The maximum time that the event loop waits for an event."""
 
@@ -142,6 +144,8 @@ class _RuntimeIo(Io):
     def send(self, peer: str, message: Message) -> None:
         if peer not in self.peers:
             raise ValueError(f"{self.id} has no peer {peer!r} to send to")
+        if not isinstance(message, dict):  # the peer would reject it, together with all other messages of its batch
+            raise TypeError("a message must be a dict")
         runtime, text = self._runtime, encode(message)
         runtime.outgoing.append((peer, text))
         if runtime.acts is not None and (kind := str(message.get("type"))) not in runtime.protocol.background_messages:
@@ -230,7 +234,15 @@ class Runtime:
         """The lock that gives one thread at a time access to the protocol. It is held while handlers run."""
         self._stopping = False
         peers = tuple(sorted(links, key=replica_number))
-        self.protocol = protocol(_RuntimeIo(self, id, peers, rng, parts or {}, is_newcomer), machine, options)
+        self._has_reported_status = False
+        self._status_error: str | None = None
+        """The most recently logged problem with the protocol's status."""
+        self._created_at = time.monotonic()
+        try:
+            self.protocol = protocol(_RuntimeIo(self, id, peers, rng, parts or {}, is_newcomer), machine, options)
+        except Exception as error:
+            self._crash_on_exception(explain_exception(protocol, None, error))
+            raise
         self._thread = threading.Thread(target=self._work, name="handlers", daemon=True)
 
     def start(self, records: Sequence[Record]) -> None:
@@ -305,13 +317,30 @@ class Runtime:
         self._mailbox.wake()
 
     def protocol_status(self) -> Status:
-        """Return the protocol's `status()`. Raises `Busy` if handlers keep the protocol locked for more than two seconds."""
+        """Return a copy of the protocol's status. Raises `Busy` if it is unusable, or if handlers run for over two seconds.
+
+        A replica that has no usable status within `FIRST_STATUS_SECONDS` exits, because its cluster could never start.
+        """
         if not self._handling.acquire(timeout=2):
             raise Busy("a handler has been running for 2 s")
         try:
-            return self.protocol.status()
+            status = checked_status(self.protocol, _raise_protocol_error, lambda status: json.loads(encode(status)))
+            if not self._has_reported_status:
+                self._has_reported_status = True
+                self._log_status_problem(status_warning(type(self.protocol), status))
+            return status
+        except ProtocolError as error:
+            if not self._has_reported_status and time.monotonic() - self._created_at > FIRST_STATUS_SECONDS:
+                self._crash(EXIT_HANDLER_RAISED, str(error))
+            self._log_status_problem(str(error))
+            raise Busy(str(error)) from error
         finally:
             self._handling.release()
+
+    def _log_status_problem(self, message: str | None) -> None:
+        if message not in (None, self._status_error):
+            self._status_error = message
+            log.warning("warning: %s", message)
 
     def host_status(self) -> HostStatus:
         return HostStatus(
@@ -337,10 +366,18 @@ class Runtime:
             self._crash(EXIT_JOURNAL_FAILED, str(failure))
             return False
         except Exception as error:
-            log.error("%s", traceback.format_exc())
-            self._crash(EXIT_HANDLER_RAISED, f"a handler of the protocol raised {type(error).__name__}: {error}")
+            self._crash_on_exception(explain_exception(type(self.protocol), self.protocol, error))
             return False
         return True
+
+    def _crash_on_exception(self, message: str) -> None:
+        """End the process because of the exception that is being handled.
+
+        The message is logged before and after the traceback, because the harness quotes the first error of a replica that
+        fails to start, and the last line of a replica that crashes later.
+        """
+        log.error("error: %s\n%s", message, traceback.format_exc())
+        self._crash(EXIT_HANDLER_RAISED, message)
 
     def _recover(self, records: Sequence[Record]) -> None:
         if self.acts is not None:
@@ -386,7 +423,7 @@ class Runtime:
             self.journal.sync()
         if self.has_logged:
             self.has_logged = False
-            status = self.protocol.status()
+            status = checked_status(self.protocol, _raise_protocol_error)
             if (role := (status["role"], status["leader"], status["term"])) != self._role:
                 self._role, self._role_since = role, time.monotonic()
         if self.acts is not None:
@@ -406,6 +443,10 @@ class Runtime:
             waiting.answered.set()
 
 
+def _raise_protocol_error(message: str) -> NoReturn:
+    raise ProtocolError(message)
+
+
 def encode(value: Any) -> bytes:
     """The value as JSON text. Raises `TypeError` or `ValueError` if it isn't a JSON value."""
     return json.dumps(value, separators=(",", ":"), allow_nan=False).encode("ascii")
@@ -415,6 +456,8 @@ def encode_outcome(outcome: Outcome) -> bytes:
     """Encode an outcome as the response body of `POST /op`."""
     if outcome.type == "ok":
         return encode({"type": "ok", "result": outcome.result})
+    if outcome.type not in ("fail", "info"):
+        raise ValueError(f"{outcome.type!r} is not a type of outcome")
     return encode({"type": outcome.type, "error": outcome.error, "leader": outcome.leader})
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import threading
 import time
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -225,9 +226,11 @@ def test_a_handler_that_raises_ends_the_replica_and_nothing_of_its_turn_gets_out
         fixture.protocol.on_each = on_each
         fixture.runtime.deliver("n2", [{"n": 1}, {"n": 2}, {"n": 3}])
         wait_for(lambda: fixture.crashes)
-        assert fixture.crashes == [
-            (EXIT_HANDLER_RAISED, snapshot("a handler of the protocol raised ValueError: broken"))
-        ]
+        ((code, message),) = fixture.crashes
+        assert code == EXIT_HANDLER_RAISED
+        assert re.fullmatch(
+            r"a handler of the protocol raised ValueError: broken \(replica_protocols\.py, line \d+\)", message
+        )
         assert fixture.links["n2"].sent == []
         assert stored(fixture) == []
         assert len(fixture.protocol.seen) == (2 if late else 1)
@@ -247,7 +250,7 @@ def test_sending_to_oneself_or_to_a_stranger_is_an_error(tmp_path: Path, peer: s
         fixture.protocol.on_each = lambda event: fixture.protocol.io.send(peer, {})
         fixture.runtime.deliver("n2", [{}])
         wait_for(lambda: fixture.crashes)
-        assert "no peer" in fixture.crashes[0][1]
+        assert peer in fixture.crashes[0][1] and "`self.io.peers`" in fixture.crashes[0][1]
 
 
 def test_recovery_that_raises_ends_the_replica(tmp_path: Path) -> None:
@@ -257,9 +260,11 @@ def test_recovery_that_raises_ends_the_replica(tmp_path: Path) -> None:
 
     fixture = RuntimeFixture(tmp_path, Hopeless)
     fixture.runtime.start([])
-    assert fixture.crashes == [
-        (EXIT_HANDLER_RAISED, snapshot("a handler of the protocol raised LookupError: nothing makes sense"))
-    ]
+    ((code, message),) = fixture.crashes
+    assert code == EXIT_HANDLER_RAISED
+    assert message.startswith(
+        "a handler of the protocol raised LookupError: nothing makes sense (test_runtime.py, line "
+    )
     fixture.runtime.stop()
 
 
@@ -433,3 +438,53 @@ def stored(fixture: RuntimeFixture) -> list[dict[str, Any]]:
     journal, records = Journal.open(fixture.journal.path)
     journal.close()
     return records
+
+
+# Protocols that misuse their interface
+
+
+@pytest.mark.parametrize(
+    ("handler", "fix"),
+    [
+        (lambda io, request: io.reply(request, 5), "io.reply needs a valid Outcome"),
+        (lambda io, request: io.reply(request, Outcome("done")), "io.reply needs a valid Outcome"),  # type: ignore[arg-type]
+        (lambda io, request: io.send("n9", {}), "unknown replica 'n9'"),
+        (lambda io, request: io.send("n2", "ack"), "the message passed to io.send must be a dict"),
+        (lambda io, request: io.append({"votes": {1}}), "it contains {1}, of type set"),
+    ],
+)
+def test_a_wrong_argument_of_io_is_explained_when_the_replica_exits(tmp_path: Path, handler: Any, fix: str) -> None:
+    with RuntimeFixture(tmp_path) as fixture:
+        fixture.protocol.on_each = lambda request: handler(fixture.protocol.io, request)
+        perform(fixture, timeout_seconds=0.01)
+        wait_for(lambda: fixture.crashes)
+    ((code, message),) = fixture.crashes
+    assert (
+        code == EXIT_HANDLER_RAISED and message.startswith("a bug in the protocol RecordsEvents: ") and fix in message
+    )
+
+
+def test_a_replica_that_never_has_a_usable_status_exits(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with RuntimeFixture(tmp_path) as fixture:
+        fixture.protocol.status = lambda: None
+        with pytest.raises(Busy, match=r"status\(\) returned None"):
+            fixture.runtime.protocol_status()
+        assert not fixture.crashes, "the status may still become usable"
+        monkeypatch.setattr("rashomon.node.runtime.FIRST_STATUS_SECONDS", -1.0)
+        with pytest.raises(Busy):
+            fixture.runtime.protocol_status()
+    ((code, message),) = fixture.crashes
+    assert code == EXIT_HANDLER_RAISED and "a bug in the protocol RecordsEvents: status() returned None" in message
+
+
+def test_a_status_that_fails_later_is_only_logged(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr("rashomon.node.runtime.FIRST_STATUS_SECONDS", -1.0)
+    with RuntimeFixture(tmp_path) as fixture:
+        fixture.runtime.protocol_status()
+        fixture.protocol.status = lambda: 1 / 0
+        for _ in range(2):
+            with pytest.raises(Busy):
+                fixture.runtime.protocol_status()
+    assert not fixture.crashes and caplog.text.count("status() raised ZeroDivisionError") == 1

@@ -290,7 +290,9 @@ def test_an_exception_in_a_handler_ends_the_replica_before_its_output_leaves() -
     assert lab.cluster.state("n1") == "down"
     assert [outcome.type for _, outcome in lab.told] == ["ok", "info"]
     (death,) = lab.cluster.deaths()
-    assert death.sentence == snapshot("n1 crashed: a handler of the protocol raised RuntimeError: out of ink")
+    assert death.sentence.startswith(
+        "n1 crashed: a handler of the protocol raised RuntimeError: out of ink (test_replica.py, line "
+    )
     assert lab.cluster.deaths() == []
 
 

@@ -35,6 +35,7 @@ from rashomon.node.bugs import with_bugs
 from rashomon.node.machine import Machine
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocol import SPARE
+from rashomon.node.protocol_checks import class_problem
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import UnknownName, unknown_name
 
@@ -160,7 +161,9 @@ def check_system(name: str, options: Mapping[str, Any], bugs: Any) -> System:
         system = make_system(name)
     except UnknownName as error:
         raise validation_error(error) from error
-    if source_of(name).is_python_class and (problem := traits_problem(PROTOCOLS[name])):
+    if source_of(name).is_python_class and (
+        problem := class_problem(PROTOCOLS[name]) or traits_problem(PROTOCOLS[name])
+    ):
         raise validation_error(problem)
     check_options(system.Options, "system", name, options, more=["bugs"])
     if not isinstance(bugs, list) or not all(isinstance(bug, str) for bug in bugs):

@@ -30,6 +30,7 @@ from rashomon.harness.explore.executor import (
 )
 from rashomon.harness.explore.simulate_and_check import ExploredRun, FindingKind, RunFinding, explore_run
 from rashomon.harness.invariants.declaration import InvariantsBug
+from rashomon.harness.simulator.world import ProtocolBug
 from rashomon.harness.spec import RunSpec
 
 RUN_TIMEOUT_SECONDS = 120.0  # real time; an ordinary run takes a tenth of a second
@@ -284,7 +285,7 @@ class Exploration:
                     error = future.exception()
                     if isinstance(error, WorkersLost):
                         raise RunFailed(str(error))
-                    if isinstance(error, InvariantsBug):
+                    if isinstance(error, InvariantsBug | ProtocolBug):
                         raise RunFailed(f"seed {seed}: {error}")
                     deaths = deaths + 1 if isinstance(error, ProcessExpired) else 0
                     if deaths >= MAX_DEATHS_IN_A_ROW or isinstance(error, BrokenExecutor):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Generator, Mapping
 from contextlib import suppress
-from typing import Any, Literal
+from typing import Any, Literal, cast
 
 from rashomon.faults.cluster import (
     CLIENT,
@@ -107,7 +107,7 @@ class SimulatedCluster:
         target = self.hosts[replica]
         if target.protocol is None or target.paused:
             return None
-        status: dict[str, Any] = copy(target.protocol.status())
+        status = cast(dict[str, Any], target.status(copy))
         status["host"] = {"role_seconds": (target.world.loop.now - target.role_since_ns) / SECOND}
         return status
 
@@ -159,8 +159,8 @@ class SimulatedCluster:
 
     def members(self) -> tuple[str, ...]:
         if self.changes_members:
-            protocols = [target.protocol for target in self.hosts.values() if target.state == "up"]
-            members = latest_members((dict(protocol.status()) for protocol in protocols if protocol), self.leader_role)
+            statuses = (dict(target.status()) for target in self.hosts.values() if target.state == "up")
+            members = latest_members(statuses, self.leader_role)
             if members is not None:
                 self.known_members = tuple(replica for replica in self.replicas if replica in members)
         return self.known_members

@@ -28,7 +28,8 @@ from rashomon.harness.systems.death import Death
 from rashomon.node.codec import copy, decode, encode
 from rashomon.node.describe import describe_operation, describe_value
 from rashomon.node.machine import Operation
-from rashomon.node.protocol import Io, Message, Outcome, Protocol, Record, Request
+from rashomon.node.protocol import Io, Message, Outcome, Protocol, Record, Request, Status
+from rashomon.node.protocol_checks import checked_observations, checked_status, explain_exception, status_warning
 from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.runtime import ADMINISTRATOR, MAILBOX_LIMIT, TURN_LIMIT, is_change, rng_for_incarnation
 
@@ -113,7 +114,7 @@ class ReplicaIo(Io):
         self._replica.timers.pop(name, None)
 
     def log(self, text: str) -> None:
-        self._replica.log(text)
+        self._replica.log(str(text))
 
 
 class SilentIo(ReplicaIo):
@@ -211,6 +212,11 @@ class SimulatedReplica:
             return "down"
         return "paused" if self.paused else "up"
 
+    def status(self, copy: Callable[[Any], Any] | None = None) -> Status:
+        """Return the protocol's status, optionally copied with `copy`. An unusable status ends the run with `ProtocolBug`."""
+        assert self.protocol is not None
+        return checked_status(self.protocol, self.world.fail_protocol, copy)
+
     def start(self) -> None:
         """Start the replica, and let the protocol recover from the records on its disk."""
         self.incarnation += 1
@@ -231,7 +237,7 @@ class SimulatedReplica:
             self.protocol = self.world.make_protocol(ReplicaIo(self))
             self.protocol.recover(records)
             if self.world.judge.remembers(self.id):
-                status, clients = self.protocol.status(), partial(_clients_of, self.protocol)
+                status, clients = self.status(), partial(_clients_of, self.protocol)
                 self.world.judge.recovered(self.world.time_ns, self.id, status, clients)
         except Exception as error:
             self._crash(error)
@@ -248,7 +254,7 @@ class SimulatedReplica:
         if self.protocol is None:
             return
         is_durable = not self._syncing and not self.disk.dirty and why is None
-        status = self.protocol.status() if is_durable else None
+        status = self.status() if is_durable else None
         self.world.judge.stopped(self.id, status, partial(_clients_of, self.protocol))
         if self._syncing:
             self._tear_sync(written or self._choose_written())
@@ -279,14 +285,14 @@ class SimulatedReplica:
         self.disk.tear(1.0)
         assert self.protocol is not None
         self.world.judge_turn(self.id, [action for action in self.acts if action[0] != "reply"], self._turn_began)
-        self.world.observe(self.id, self.protocol.observe())
+        self.world.observe(self.id, checked_observations(self.protocol, self.world.fail_protocol))
         sent = random_share_for(self.world.seed, "torn output", self.id, self.incarnation)
         self._send_output(self.outgoing[: int(sent * (len(self.outgoing) + 1))], [])
 
     def _crash(self, error: Exception) -> None:
         """End the replica because a handler of the protocol raised an exception."""
         self.world.on_crash(error)
-        self._exit(Death(self.id, f"a handler of the protocol raised {type(error).__name__}: {error}"))
+        self._exit(Death(self.id, explain_exception(self.world.protocol, self.protocol, error)))
 
     def _exit(self, death: Death) -> None:
         self.log(death.reason)
@@ -404,7 +410,7 @@ class SimulatedReplica:
     def _try_read(self, query: Operation) -> None:
         """Report a violation if old messages alone would let the replica serve this read, since its result could be stale."""
         assert self.protocol is not None
-        if self.protocol.status().get("members") == [self.id]:
+        if self.status().get("members") == [self.id]:
             return  # a sole member does not need to consult other replicas
         world, seconds = self.world, self.world.settings.liveness_seconds
         timers = {name: due for due, _, name in self.timers.values()}
@@ -558,7 +564,7 @@ class SimulatedReplica:
             sentence = f"{self.id} cannot recover from its compacted journal: {type(error).__name__}: {error}"
             self.world.invariants.add_violation(RECOVERED, sentence, time_ns, self.id)
             return
-        monitor.stopped(self.id, self.protocol.status(), partial(_clients_of, self.protocol))
+        monitor.stopped(self.id, self.status(), partial(_clients_of, self.protocol))
         if monitor.remembers(self.id):
             monitor.recovered(time_ns, self.id, status, partial(_clients_of, reader))
 
@@ -567,13 +573,15 @@ class SimulatedReplica:
         assert self.protocol is not None
         if self._has_logged:
             self._has_logged = False
-            status = self.protocol.status()
+            status = self.status()
+            if self.role is None and (warning := status_warning(self.world.protocol, status)):
+                self.log_lines.append((self.world.loop.now, f"warning: {warning}"))
             if (role := (status["role"], status["leader"], status["term"])) != self.role:
                 self.role, self.role_since_ns = role, self.world.loop.now
         if self.acts:
             actions, self.acts = self.acts, []
             self.world.judge_turn(self.id, actions, self._turn_began)
-        if observations := self.protocol.observe():
+        if observations := checked_observations(self.protocol, self.world.fail_protocol):
             self.world.observe(self.id, observations)
         if self.outgoing or self.answers:
             outgoing, self.outgoing = self.outgoing, []
@@ -638,9 +646,12 @@ def encode_outcome(outcome: Outcome) -> bytes:
     """Encode an outcome as JSON, in the same format as a real replica's response."""
     if outcome.type == "ok":
         return encode({"type": "ok", "result": outcome.result})
+    if outcome.type not in ("fail", "info"):
+        raise ValueError(f"{outcome.type!r} is not a type of outcome")
     return encode({"type": outcome.type, "error": outcome.error, "leader": outcome.leader})
 
 
 def _deliver_reply(on_outcome: OnOutcome, text: bytes) -> None:
     reply = decode(text)
-    on_outcome(Outcome(reply["type"], reply.get("result"), reply.get("error"), reply.get("leader")))
+    error = reply.get("error")  # the client of a real cluster also converts it to a string
+    on_outcome(Outcome(reply["type"], reply.get("result"), error if error is None else str(error), reply.get("leader")))

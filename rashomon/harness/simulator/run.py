@@ -29,7 +29,7 @@ from rashomon.harness.checkers.invariants import BROKEN_INVARIANT, INVARIANTS_KE
 from rashomon.harness.checkers.liveness import PROGRESS, STALLED, observation
 from rashomon.harness.engine.monitor import SAMPLE_SECONDS, Sample, monitor_replicas
 from rashomon.harness.engine.phases import Phases, ProgressDisplay
-from rashomon.harness.errors import RunFailed
+from rashomon.harness.errors import RashomonError, RunFailed
 from rashomon.harness.history.events import HARNESS, Event
 from rashomon.harness.invariants.invariants import CATCHES_UP
 from rashomon.harness.invariants.observations import InvariantViolation
@@ -39,11 +39,13 @@ from rashomon.harness.simulator.last_request import send_last_requests
 from rashomon.harness.simulator.runtime import EventLoopStopped, SimulatedRuntime
 from rashomon.harness.simulator.trace import Step, Trace
 from rashomon.harness.simulator.triggers import Triggers
-from rashomon.harness.simulator.world import World
+from rashomon.harness.simulator.world import ProtocolBug, World
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.workloads import make_workload
 from rashomon.harness.workloads.pacing import first_unused_process
 from rashomon.node.protocol import SERVER, SPARE
+from rashomon.node.protocol_checks import exception_in_user_code
+from rashomon.node.protocols import PROTOCOLS
 
 MAX_SETUP_SECONDS = 20.0  # of virtual time, until the cluster has a leader
 LIVENESS_GRACE_SECONDS = 1.0
@@ -118,9 +120,23 @@ def simulate(
 
     Raises `BadInput` if the spec cannot be simulated, and `RunFailed` if the cluster does not start.
     """
-    with sequentially(), _rare_garbage_collection():
+    with _attribute_protocol_bugs(spec), sequentially(), _rare_garbage_collection():
         # The simulation is not stored in a variable, so that it can be freed as soon as it returns.
         return _Simulation(spec, trace, stop_at_violation, progress, interrupt, statuses, sample_seconds).run(until_ns)
+
+
+@contextmanager
+def _attribute_protocol_bugs(spec: RunSpec) -> Iterator[None]:
+    """Raise `ProtocolBug` for an exception from a method of the user's protocol that is not a handler, such as `needs_all`."""
+    try:
+        yield
+    except RashomonError:
+        raise
+    except Exception as error:
+        protocol = PROTOCOLS.trusted(spec.system.name)
+        if protocol is not None and (message := exception_in_user_code(protocol, error)):
+            raise ProtocolBug(message) from error
+        raise
 
 
 @contextmanager
@@ -219,6 +235,8 @@ class _Simulation:
             pass
         except TooManyEvents as error:
             raise RunFailed(str(error)) from error
+        if world.protocol_bug is not None:
+            raise world.protocol_bug
         world.judge.raise_if_buggy()
         return SimulationResult(
             events=self.history.events,
@@ -244,11 +262,19 @@ class _Simulation:
         for replica in self.cluster.hosts.values():
             replica.start()
         if not self.runtime.run_loop(MAX_SETUP_SECONDS, self._is_healthy, every_ms=20):
-            deaths = "; ".join(death.sentence for death in self.cluster.deaths())
-            why = deaths or f"no replica became {self.cluster.leader_role}"
-            raise RunFailed(f"the simulated cluster was not healthy within {MAX_SETUP_SECONDS:g} s: {why}")
+            raise RunFailed(self._setup_failure())
         self.setup_seconds = self.runtime.now()
         self.world.begin()
+
+    def _setup_failure(self) -> str:
+        """Return the error message for a cluster that did not start."""
+        if deaths := self.cluster.deaths():
+            return f"the simulated cluster did not start: {deaths[0].sentence}"
+        roles = sorted({repr(replica.status()["role"]) for replica in self.cluster.hosts.values()})
+        return (
+            f"the simulated cluster was not healthy within {MAX_SETUP_SECONDS:g} s: no replica became "
+            f"{self.cluster.leader_role} (the protocol's `leader_role`), and status() reported only {', '.join(roles)}"
+        )
 
     def _is_healthy(self) -> bool:
         statuses = [self.cluster.status(replica) for replica in self.cluster.replicas]

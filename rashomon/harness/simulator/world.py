@@ -8,10 +8,11 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any
+from typing import Any, NoReturn
 
 from rashomon.faults.randomness import random_share_for
 from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.errors import RashomonError
 from rashomon.harness.fault_catalogue import recorded_fault_traits
 from rashomon.harness.invariants.monitor import Act, InvariantMonitor
 from rashomon.harness.invariants.observations import InvariantChecker, InvariantViolation, Silence
@@ -35,6 +36,13 @@ OnReplicaEvent = Callable[[str, str, str, str], None]
 """The type of a callback for trigger events. It takes the event (see `rashomon.harness.spec.Trigger`), the type of the
 message or record, the replica and its peer.
 """
+
+
+class ProtocolBug(RashomonError):
+    """A user's protocol has misused its interface, so that the simulation cannot continue.
+
+    This is neither `BadInput` nor `RunFailed`, which `explore` and `shrink` treat as a run without a finding.
+    """
 
 
 class World:
@@ -72,6 +80,8 @@ class World:
         to it.
         """
         self.protocol = protocol
+        self.protocol_bug: ProtocolBug | None = None
+        """The first error that `fail_protocol` raised, or None."""
         self._options = options
         self.needs_all = self.protocol.needs_all(self._options)
         self._machine = machine
@@ -166,6 +176,15 @@ class World:
             return False
         self._reads += 1
         return self._reads in _TRIED_READS
+
+    def fail_protocol(self, message: str) -> NoReturn:
+        """Stop the run because of a bug in the user's protocol.
+
+        The error is also stored, because the nemesis would catch it and record it as a failed fault injection.
+        """
+        self.protocol_bug = self.protocol_bug or ProtocolBug(message)
+        self.loop.stop()
+        raise self.protocol_bug
 
     def note_late_success(self, token: int) -> None:
         if token > self._unwatched_requests:
