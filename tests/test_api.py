@@ -27,7 +27,7 @@ def test_type_checkers_see_the_same_names() -> None:
 
 
 def test_the_manual_names_all_of_them() -> None:
-    text = (ROOT / "docs/api.md").read_text("utf-8")
+    text = (ROOT / "docs/reference/python-api.md").read_text("utf-8")
     assert [name for name in rashomon.__all__ if f"`{name}`" not in text] == []
 
 
