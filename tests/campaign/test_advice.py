@@ -52,10 +52,10 @@ def test_for_seconds_next_to_a_mix_is_the_default_of_its_faults(tmp_path: Path) 
     ("description", "sentence"),
     [
         ("run:\n", snapshot("mine.yaml:2: `run` is empty: write the shell script")),
-        ('run: ""\n', snapshot(": `run` is empty: a system has one of")),
-        ("", snapshot(": `run` is missing: a system has one of")),
-        ("run: [a, b]\n", snapshot("mine.yaml:2: `run` is a shell script, or several by name")),
-        ("run:\n  server:\n", snapshot("mine.yaml:3: the program 'server' of `run` needs a name and a shell script")),
+        ('run: ""\n', snapshot(": `run` is empty: a system needs exactly one of")),
+        ("", snapshot(": `run` is missing: a system needs exactly one of")),
+        ("run: [a, b]\n", snapshot("mine.yaml:2: `run` must be a shell script or a mapping of names")),
+        ("run:\n  server:\n", snapshot("mine.yaml:3: the name and the script of the program 'server' in `run`")),
     ],
 )
 def test_a_description_without_a_script(tmp_path: Path, description: str, sentence: str) -> None:
@@ -68,5 +68,5 @@ def test_a_python_that_the_user_can_not_reach(tmp_path: Path) -> None:
     case = load(tmp_path, description="run: exec $PYTHON -m http.server\nuser: nobody\npython: /closed/bin/python\n")
     system, place = make_system(case.system.name), Place("n1", "127.0.0.1", 80, 81)
     hint = system.hint_for_death(place, 126, "sh: 1: exec: /closed/bin/python: Permission denied")
-    assert snapshot("the user nobody may not run $PYTHON, which leads to /closed/bin/python") in wording(hint)
+    assert snapshot("the user nobody is not allowed to run $PYTHON (/closed/bin/python)") in wording(hint)
     assert system.hint_for_death(place, 1, "data/log: Permission denied") == ""

@@ -334,9 +334,10 @@ def test_check_returns_all_problems_and_touches_nothing(tmp_path: Path) -> None:
     assert run.nemesis.check() == [
         snapshot("unknown target 'n9' (the replicas are n1 to n5): did you mean 'n5'?"),
         snapshot("unknown fault 'partitoin': did you mean 'partition'?"),
-        snapshot("the faults 'trial' have no schedule: say `every_seconds` or `at_seconds`"),
+        snapshot("the faults 'trial' have no schedule: set `every_seconds` or `at_seconds`"),
         snapshot(
-            "the faults 'trial' would be 35 at the same time, more than 32: raise `every_seconds` or shorten `for_seconds`"
+            "the faults 'trial' would have 35 active injections at once (limit: 32): "
+            "raise `every_seconds` or shorten `for_seconds`"
         ),
     ]
     assert run.cluster.actions == []

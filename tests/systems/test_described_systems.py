@@ -76,27 +76,39 @@ def test_the_replicas_themselves_are_left_alone(tmp_path: Path, campaign: str, s
 @pytest.mark.parametrize(
     ("description", "read", "sentence"),
     [
-        (f"{ADDRESSES}\nrun: sleep 9", READ, snapshot("a system has one of `run`")),
-        ("ready_seconds: 5", READ, snapshot("a system has one of `run`")),
+        (f"{ADDRESSES}\nrun: sleep 9", READ, snapshot("a system needs exactly one of `run`")),
+        ("ready_seconds: 5", READ, snapshot("a system needs exactly one of `run`")),
         (f"{ADDRESSES}\nprepare: ls", READ, snapshot("`prepare` is for replicas that Rashomon starts")),
-        ("addresses: ['http://db1']", READ, snapshot("'http://db1' is no address: write it as host:port")),
+        ("addresses: ['http://db1']", READ, snapshot("'http://db1' is not a valid address: write host:port")),
         (ADDRESSES, 'read: {request: "GET /value", result: ""}', snapshot("'read' has no {key}")),
-        ("run: ls", 'read: {request: "GET /{kye}", result: ""}', snapshot("there is no {kye}, only {key}, {value}")),
-        ("run: ls", 'read: {request: "GET /", body: [{x: "{amount}"}]}', snapshot("there is no {amount}, only {key}")),
+        (
+            "run: ls",
+            'read: {request: "GET /{kye}", result: ""}',
+            snapshot("unknown placeholder {kye}: use one of {key}, {value}"),
+        ),
+        (
+            "run: ls",
+            'read: {request: "GET /", body: [{x: "{amount}"}]}',
+            snapshot("unknown placeholder {amount}: use one of {key}"),
+        ),
         (
             "run: ls",
             'append: {request: "PUT /{key}"}, ' + READ,
-            snapshot("'append' has no {value}: put it into `request` or `body`"),
+            snapshot("'append' has no {value}: add it to `request` or `body`"),
         ),
         (
             "run: ls",
             'read: {request: "GET /{key}", reslt: ""}',
             snapshot("mine.yaml:2: unknown key 'reslt': did you mean 'result'?"),
         ),
-        ("run: ls", 'read: {request: "/{key}"}', snapshot("mine.yaml:2: '/{key}': a request is a method and a path")),
-        ("systems: raft", READ, snapshot("this file is a campaign: `rashomon run mine.yaml`")),
-        ("cases: [{systems: raft}]", READ, snapshot("this file is a campaign: `rashomon run mine.yaml`")),
-        ("services: {}", READ, snapshot("this is a compose file: `rashomon init mine.yaml` writes a description")),
+        ("run: ls", 'read: {request: "/{key}"}', snapshot("mine.yaml:2: '/{key}' is not a valid request")),
+        ("systems: raft", READ, snapshot("is a campaign, not a system description: use `rashomon run mine.yaml`")),
+        (
+            "cases: [{systems: raft}]",
+            READ,
+            snapshot("is a campaign, not a system description: use `rashomon run mine.yaml`"),
+        ),
+        ("services: {}", READ, snapshot("a compose file, not a system description: run `rashomon init mine.yaml`")),
         (
             "run: ls",
             'add: {request: "POST /{key}", body: {amount: {value}}}, ' + READ,
@@ -113,9 +125,13 @@ def test_the_replicas_themselves_are_left_alone(tmp_path: Path, campaign: str, s
         (
             "run: ls",
             READ + ', append: {request: "POST /{key}", body: "v={value}"}',
-            snapshot("'append' has no {value}: a text in `body` is replaced only as a whole"),
+            snapshot("'append' has no {value}: a placeholder in `body` must be the entire string"),
         ),
-        ("run: ls", 'read: {request: "GET /{key}", result: "", results: {9999: 1}}', snapshot("9999 is no status")),
+        (
+            "run: ls",
+            'read: {request: "GET /{key}", result: "", results: {9999: 1}}',
+            snapshot("9999 is not an HTTP status code"),
+        ),
         (
             "run: ls",
             'read: {request: "GET /{key}", result: "", results: {4:04: 1}}',
@@ -124,14 +140,14 @@ def test_the_replicas_themselves_are_left_alone(tmp_path: Path, campaign: str, s
         (
             "run: ls",
             'read: {request: "GET /{key}", result: "", headers: {"a b": c}}',
-            snapshot("can't be the name of a header"),
+            snapshot("is not a valid header name"),
         ),
         (
             "run: ls",
             'read: {request: "GET /{key}", result: "", headers: {A: "{id}"}}',
-            snapshot("there is no {id}, only {key}"),
+            snapshot("unknown placeholder {id}: use one of {key}"),
         ),
-        ("run: node mine.py", READ, snapshot("there is no mine.py: did you mean $HERE/mine.py?")),
+        ("run: node mine.py", READ, snapshot("which has no mine.py. Did you mean $HERE/mine.py?")),
     ],
 )
 def test_a_description_that_contradicts_itself_is_refused(
@@ -419,9 +435,13 @@ def wait_until_closed(client: HttpOperations) -> None:
             None,
             snapshot("the header Authorization needs the environment variable API_TOKEN, which is not set"),
         ),
-        ("API_TOKEN", "correct horse\n", snapshot("which has a line break")),
-        ("API_TOKEN", "short", snapshot("which would be seen in logs and reports: its value needs six characters")),
-        ("AUTH", "correct horse", snapshot("which would be seen in logs and reports")),
+        ("API_TOKEN", "correct horse\n", snapshot("which contains a line break")),
+        (
+            "API_TOKEN",
+            "short",
+            snapshot("would appear in logs and reports. To be redacted, it needs a value of at least six"),
+        ),
+        ("AUTH", "correct horse", snapshot("which would appear in logs and reports")),
     ],
 )
 def test_a_variable_that_a_header_can_not_have_is_named_before_the_start(
@@ -470,9 +490,9 @@ GO = "panic: no quorum: 1 of 3\n\ngoroutine 1 [running]:\n" + 9 * "main.main()\n
         (GO, snapshot("panic: no quorum: 1 of 3 / ... / ")),
         (
             "ValueError: old\nTraceback:\n  File\nValueError: no disk\n",
-            snapshot("its last words: Traceback: / File / ValueError"),
+            snapshot("last output: Traceback: / File / ValueError"),
         ),
-        ("one\ntwo\n", snapshot("its last words: one / two")),
+        ("one\ntwo\n", snapshot("last output: one / two")),
     ],
     ids=["node", "java", "go", "python", "no error"],
 )
