@@ -16,7 +16,7 @@ from rashomon.harness.report.log_lines import read_log_lines
 from tests.end_to_end.test_described_systems import results_of, skip_client_check
 from tests.support.manual import DOCS, example
 from tests.support.snapshots import wording
-from tests.support.trial import Trial, ended, read_until
+from tests.support.trial import Trial, ended
 from tests.support.wired import require_networks
 
 pytestmark = [pytest.mark.long, pytest.mark.docker(images=False)]
@@ -121,7 +121,7 @@ def test_what_init_writes_for_the_file_runs_unchanged(trial: Trial, monkeypatch:
 def test_containers_of_a_killed_harness_are_gone_after_the_next_command(trial: Trial) -> None:
     skip_client_check(trial, str(trial.folder / "etcd.yaml"))
     with ended(trial.start("{systems: etcd.yaml, faults: {pause: {target: all, at_seconds: [0]}}}")) as process:
-        read_until(process, "working")
+        trial.wait_for_phase(process, "working")
         process.kill()
     trial.run("list", "checkers")
     trial.assert_nothing_left({})

@@ -107,7 +107,7 @@ def test_replicas_that_crash_or_never_answer_again_are_a_violation(
 ) -> None:
     code, output, results, suite = run_campaign(tmp_path, PROTOCOLS, system)
     assert code == 1, output
-    assert snapshot("violation, NOT as expected") in wording(output) and f"{anomaly}: " in output
+    assert snapshot("violation (expected: valid)") in wording(output) and f"{anomaly}: " in output
     assert (results["verdict"], results["as_expected"]) == ("violation", False)
     findings = [finding for check in results["checks"] for finding in check["findings"]]
     assert {finding["anomaly"] for finding in findings} == {anomaly}

@@ -40,7 +40,7 @@ from tests.support.ordinary_user import NOBODY, as_ordinary_user
 from tests.support.ports import free_port
 from tests.support.proxy import ProxyProcess
 from tests.support.snapshots import wording
-from tests.support.trial import RECOVERY_SECONDS, Trial, ended, read_until, with_short_recovery
+from tests.support.trial import RECOVERY_SECONDS, Trial, ended, with_short_recovery
 from tests.support.waiting import wait_for
 from tests.support.wired import require_networks, require_strace
 
@@ -123,11 +123,11 @@ def dictionary(replicas: int, faults: str, seconds: int = 3, recovery_seconds: i
 
 def test_an_interrupted_check_of_the_client_ends_the_command(trial: Trial) -> None:
     with ended(trial.start(dictionary(3, "none"))) as process:
-        read_until(process, "working")
+        trial.wait_for_phase(process, "working")
         process.send_signal(signal.SIGINT)
         output, _ = process.communicate(timeout=60)
     assert process.returncode == 130, output
-    assert wording(output).endswith(snapshot("Interrupted: no run of the campaign was begun.\n"))
+    assert wording(output).endswith(snapshot("Interrupted: the campaign was not started.\n"))
     trial.assert_nothing_left({})
 
 
@@ -262,7 +262,7 @@ CONNECTING = """
         (
             f"ATTEMPTS = 1\n{CLIENT}    not_done = (TimeoutError,)",
             1,
-            snapshot("nothing happened after `TimeoutError: timed out`"),
+            snapshot("had no effect after `TimeoutError: timed out`"),
         ),
         (f"ATTEMPTS = 1\n{CLIENT}{CACHING}", 1, snapshot("the client produces results itself")),
         (f"ATTEMPTS = 1\n{CLIENT}{KEEPING}", 1, snapshot("and do not reuse a connection after an error")),
@@ -308,7 +308,9 @@ def test_clients_that_remember_together_and_replicas_that_all_lead_are_noted(tri
     results = results_of(trial, dictionary(2, "{kill: {at_seconds: [1], for_seconds: 0.5}}"), [0, 1, 2])
     notes = notes_on_client(parse_results(Path(), results))
     assert snapshot("share `newest`, a default of `Client.__init__`, which") in wording("\n".join(notes)), notes
-    assert any(note.startswith("n1, n2 said at once that they lead") for note in results["notes"]), results["notes"]
+    assert any(note.startswith("n1, n2 reported being the leader at the same time") for note in results["notes"]), (
+        results["notes"]
+    )
 
 
 @pytest.mark.long
@@ -398,7 +400,7 @@ def test_a_replica_of_several_programs_lives_and_dies_as_one(trial: Trial) -> No
 def test_nothing_outlives_a_killed_harness(trial: Trial) -> None:
     (trial.folder / "dictionary.yaml").write_text(f"run: (sleep 1000 &); exec python3 {SERVER} 0.0.0.0 8000\n{HTTP}")
     with ended(trial.start(dictionary(3, "{pause: {target: all, at_seconds: [0.2], for_seconds: 50}}"))) as process:
-        read_until(process, "working")
+        trial.wait_for_phase(process, "working")
         time.sleep(1)  # not a wait for anything: the pause has begun, or is about to
         process.kill()
     killed = time.monotonic()
@@ -650,7 +652,7 @@ def test_a_cluster_that_runs_already_is_judged_and_left_as_it_was(trial: Trial) 
         code, output = trial.run("up", str(trial.folder / "mine.yaml"))
         assert code == 0, output
         assert sorted(line.split()[2] for line in output.splitlines()[:3]) == ["follower", "follower", "leader"]
-        assert snapshot("always work together") in wording(
+        assert snapshot("requires several replicas") in wording(
             trial.run("check-client", str(trial.folder / "mine.yaml"))[1]
         )
         assert snapshot("was not started by Rashomon") in wording(trial.run("exec", "n1", "true")[1])

@@ -83,11 +83,11 @@ def test_the_first_line_that_differs_is_named(tmp_path: Path) -> None:
     history.write_text("\n".join([*lines[:7], lines[7].replace("ok", "no").replace("invoke", "no"), *lines[8:]]) + "\n")
     comparison = compare_runs(tmp_path / "one", tmp_path / "other")
     assert not comparison.same
-    assert any(sentence.startswith("history.jsonl differs from line 8 on: ") for sentence in comparison.sentences)
+    assert any(sentence.startswith("history.jsonl first differs at line 8: ") for sentence in comparison.sentences)
     (tmp_path / "short" / "history.jsonl").write_text("\n".join(lines[:20]) + "\n")
     comparison = compare_runs(tmp_path / "one", tmp_path / "short")
     assert not comparison.same
-    assert f"history.jsonl has {len(lines)} lines in the one run and 20 in the other" in comparison.sentences
+    assert f"history.jsonl has {len(lines)} lines in the first run and 20 in the second" in comparison.sentences
     assert compare_runs(tmp_path / "one", tmp_path / "one").same
 
 
@@ -109,7 +109,7 @@ def test_a_run_that_is_interrupted_is_judged_by_what_there_is(tmp_path: Path) ->
     )
     carried_out(simulated_spec(), tmp_path / "whole")
     comparison = compare_runs(tmp_path / "cut", tmp_path / "whole")
-    assert comparison.same and snapshot("as far as both go") in wording(comparison.sentences[0])
+    assert comparison.same and snapshot("up to the end of the shorter run") in wording(comparison.sentences[0])
 
 
 def test_a_case_that_can_not_be_simulated_is_refused(tmp_path: Path) -> None:

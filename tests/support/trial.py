@@ -125,12 +125,3 @@ def ended(process: subprocess.Popen[str]) -> Iterator[subprocess.Popen[str]]:
         if process.poll() is None:
             process.kill()
         process.communicate(timeout=LIMIT_SECONDS)
-
-
-def read_until(process: subprocess.Popen[str], phase: str) -> None:
-    """Read the output of a run until this phase begins."""
-    assert process.stdout
-    for line in process.stdout:
-        if line.strip() == phase:
-            return
-    raise AssertionError(f"it ended before {phase!r}")
