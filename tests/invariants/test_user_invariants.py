@@ -213,7 +213,9 @@ def test_the_example_finds_the_bug_of_the_protocol(example: Path) -> None:
     edit(example / "copies.yaml", "replicas: 3", "replicas: 3\nchecks: {checkers: [invariants]}")
     assert RULE in rashomon("run copies.yaml", example, 1)
     assert RULE in rashomon("replay results/latest", example, 1)
-    assert f"INVARIANT VIOLATED: {RULE}" in rashomon("shrink results/latest", example, 0)
+    shrunk = rashomon("shrink results/latest", example, 0)
+    assert "INVARIANT VIOLATED: see below" in shrunk
+    assert f'This violates the invariant "{RULE}".' in shrunk
     assert RULE in rashomon("explore copies.yaml --runs 4 --jobs 2", example, 1)
 
 
@@ -221,6 +223,20 @@ def test_the_example_finds_the_bug_of_the_protocol(example: Path) -> None:
 def test_the_example_accepts_the_fixed_protocol(example: Path) -> None:
     edit(example / "copies.py", "in self.machine.queries:", 'in self.machine.queries and self.io.id == "n1":')
     rashomon("explore copies.yaml --runs 10 --jobs 1", example, 0)
+
+
+@pytest.mark.slow
+def test_a_restart_by_the_liveness_test_is_explained(example: Path) -> None:
+    edit(example / "copies.yaml", "faults: partition", "faults: none")
+    edit(example / "copies.yaml", "checked:CheckedCopies", "copies:Copies\nseeds: [1]")  # this seed spares n1
+    edit(example / "copies.py", "in self.machine.queries:", 'in self.machine.queries and self.io.id == "n1":')
+    edit(example / "copies.py", 'progresses_with = "all"', 'progresses_with = "majority"')
+    # Like a protocol that keeps no log: its position says nothing about its state.
+    edit(example / "copies.py", "len(self.writes), self.machine.digest()", "0, self.machine.digest()")
+    output = " ".join(rashomon("run copies.yaml", example, 1).split())
+    assert "had a different state after a restart than before it" in output
+    assert "This restart was not a fault of the campaign." in output
+    assert 'set `progresses_with = "all"`' in output
 
 
 @pytest.mark.slow

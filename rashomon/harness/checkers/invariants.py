@@ -63,7 +63,7 @@ def _describe(event: Event) -> str:
     The clock of the history does not advance while the cluster is being set up, so a violation in that phase has no time.
     """
     when = "before the run began" if event.get("early") else f"at {_time_ns(event) / 1e9:.3f} s"
-    return f"{str(event['value']).removesuffix('.')}.\nThis happened {when}."
+    return f"{str(event['value']).removesuffix('.')}.\nThe violation was detected {when}."
 
 
 def _time_ns(event: Event) -> int:

@@ -419,8 +419,9 @@ class SimulatedReplica:
         reply = answer_from_old_messages(self.protocol, self.clock, timers, query, seconds, messages, changes)
         if reply is not None:
             sentence = (
-                f"{self.id} would reply to {describe_operation(query)} with {describe_value(reply.result)} even after "
-                f"receiving no new messages for {seconds:g} s, although the other replicas could have changed the value by then"
+                f"{self.id} would keep serving reads while it is cut off from the other replicas.\n"
+                f"After {seconds:g} s without new messages, it would reply to {describe_operation(query)} with "
+                f"{describe_value(reply.result)}.\nThe other replicas could have changed the value by then."
             )
             world.invariants.add_violation(READ_FROM_NEWS, sentence, world.time_ns, self.id)
 
@@ -561,12 +562,15 @@ class SimulatedReplica:
             reader.recover(self.disk.records())
             status = reader.status()
         except Exception as error:
-            sentence = f"{self.id} cannot recover from its compacted journal: {type(error).__name__}: {error}"
+            sentence = (
+                f"{self.id} could not be restarted from its compacted journal.\n"
+                f"When Rashomon recovered a copy from that journal, it raised {type(error).__name__}: {error}"
+            )
             self.world.invariants.add_violation(RECOVERED, sentence, time_ns, self.id)
             return
         monitor.stopped(self.id, self.status(), partial(_clients_of, self.protocol))
         if monitor.remembers(self.id):
-            monitor.recovered(time_ns, self.id, status, partial(_clients_of, reader))
+            monitor.recovered(time_ns, self.id, status, partial(_clients_of, reader), after_compaction=True)
 
     def _release_output(self) -> None:
         """After the handlers' records are durable, check the invariants, send the output, and schedule any waiting work."""

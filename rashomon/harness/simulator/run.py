@@ -325,8 +325,8 @@ class _Simulation:
         if any(position == before.get(name) and position != furthest for name, position in after.items()):
             applied = ", ".join(f"{name} {position}" for name, position in after.items())
             sentence = (
-                f"{seconds:g} s after all faults were healed, the replicas had still applied the log up to different "
-                f"indexes: {applied}"
+                "A replica did not catch up after all faults were healed.\n"
+                f"After {seconds:g} s, the replicas had applied the log up to these indexes: {applied}."
             )
             self.world.invariants.add_violation(CATCHES_UP, sentence, self.world.time_ns)
 
@@ -427,6 +427,7 @@ class _Simulation:
     def _impair(self, replicas: Collection[str], how: str) -> None:
         """Kill the replicas or cut their links, depending on `how`. The final healing undoes either."""
         if how == "killed":
+            self.world.judge.killed_by_liveness_test.update(replicas)
             for replica in replicas:
                 self.cluster.kill(replica)
             return
