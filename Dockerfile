@@ -1,19 +1,19 @@
-# One image for the replicas and one for the embedded proxies' server, from the same stages:
+# Builds the replica image and the image of the embedded proxy server from shared stages:
 #   docker build -t rashomon-replica .
 #   docker build -t rashomon-toxiproxy --target proxy .
-# Nothing here needs BuildKit. Where no registry can be reached, scripts/build-images gives a base image and a folder
-# wheelhouse/ of packages; elsewhere that folder isn't there, and pip asks its index.
+# BuildKit is not required. If no registry can be reached, scripts/build-images provides a base image and a directory
+# wheelhouse/ with the packages. Without that directory, pip uses its index.
 ARG BASE_IMAGE=python:3.12-slim
 
 FROM ${BASE_IMAGE} AS python
-# The name of the interpreter, the place of packages and what may be installed there differ between base images; those of
-# a virtual environment don't.
+# Base images differ in the name of the interpreter, the location of packages, and whether pip may install there. A virtual
+# environment hides these differences.
 RUN python3 -m venv --without-pip /opt/venv && useradd --uid 10001 --user-group --no-create-home --shell /usr/sbin/nologin rashomon
 ENV PATH=/opt/venv/bin:$PATH PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
 WORKDIR /app
 
 
-# Speaks Toxiproxy's API on Toxiproxy's port, for machines that can't have the real image.
+# Implements Toxiproxy's API on Toxiproxy's port, for machines that cannot pull the real image.
 FROM python AS proxy
 COPY rashomon/__init__.py rashomon/
 COPY rashomon/faults/ rashomon/faults/
@@ -27,14 +27,14 @@ CMD ["--host", "0.0.0.0", "--port", "8474"]
 
 FROM python AS replica
 COPY rashomon/node/requirements.txt wheelhouse* /tmp/packages/
-# pip has an environment of its own, which the image doesn't keep: nothing is installed later.
+# pip runs from a temporary environment, because nothing is installed after the build.
 RUN python3 -m venv /tmp/pip && \
     if ls /tmp/packages/*.whl >/dev/null 2>&1; then index="--no-index --find-links /tmp/packages"; fi && \
     /tmp/pip/bin/pip --python /opt/venv/bin/python install --no-cache-dir $index -r /tmp/packages/requirements.txt && \
     rm -rf /tmp/pip /tmp/packages
 COPY rashomon/__init__.py rashomon/
 COPY rashomon/node/ rashomon/node/
-# The root file system is read-only in the cluster, so what Python would compile at every start is compiled here.
+# The root file system is read-only in the cluster, so compile the bytecode now instead of at every start.
 RUN python -m compileall -q . && mkdir /data && chown rashomon:rashomon /data
 USER rashomon
 VOLUME /data

@@ -4,7 +4,8 @@
 #   rashomon run campaigns/partitioned.yaml --cluster docker
 #   rashomon down
 #
-# docker-compose.yml explains it. Here the replicas have the ports 28001-28009 and 28011-28019. Only one of the two can be up.
+# See docker-compose.yml for details. Here the replicas use ports 28001-28009 and 28011-28019. Only one of the two
+# clusters can run at a time.
 
 x-replica: &replica
   image: rashomon-replica:latest
@@ -14,10 +15,10 @@ x-replica: &replica
     args:
       BASE_IMAGE: ${BASE_IMAGE:-python:3.12-slim}
   environment:
-    # Keeps other programs of this machine from the control ports; the harness reads it back from the containers.
+    # Protects the control ports from other programs on this machine. The harness reads the token from the containers.
     RASHOMON_TOKEN: ${RASHOMON_TOKEN:-on-this-machine-only}
   mem_limit: 1g
-  # A replica has a thread for each client that waits: 300 in all.
+  # A replica uses a thread for each waiting client, up to 300 threads in total.
   pids_limit: 600
   read_only: true
   tmpfs:
@@ -28,9 +29,9 @@ x-replica: &replica
     - ALL
   security_opt:
     - no-new-privileges:true
-  # A replica that dies stays dead: whoever killed it starts it, and a death on its own must be seen.
+  # Docker must not restart replicas: the harness restarts those that it killed, and has to notice crashes.
   restart: "no"
-  # A volume keeps what was synced; there is nothing else to end in good order.
+  # Synced data is in a volume, so a replica needs no graceful shutdown.
   stop_grace_period: 1s
   logging: &logging
     driver: json-file
@@ -43,7 +44,7 @@ x-replica: &replica
       - -I
       - -S
       - -c
-      # A bare socket: importing an HTTP client would cost more than all the rest, on every replica every few seconds.
+      # Uses a raw socket, because importing an HTTP client would dominate the cost of this frequent check.
       - |
         import socket
         with socket.create_connection(("127.0.0.1", 8001), 2) as replica:
@@ -52,7 +53,7 @@ x-replica: &replica
     interval: 5s
     timeout: 4s
     retries: 3
-    start_period: 60s  # a busy machine needs long for the first answer
+    start_period: 60s  # the first response can take long on a busy machine
 
 services:
   toxiproxy:
@@ -73,9 +74,9 @@ services:
       - "127.0.0.1:28009:28009"
     networks:
       default:
-        # The names of the replicas lead here too. When a replica is down its own address is gone, what is left of its
-        # name is this container, where nothing listens on that port, and connecting is refused at once. Without this
-        # the engine would pass the name on to servers elsewhere, and a connection could hang for seconds.
+        # The replicas' names also resolve to this container. While a replica is down, this is the only address for its name.
+        # Nothing listens on the replica's port here, so connections are refused at once. Otherwise Docker would forward the
+        # lookup to external DNS servers, and a connection attempt could hang for seconds.
         aliases: [n1, n2, n3, n4, n5, n6, n7, n8, n9]
     mem_limit: 1g
     pids_limit: 200

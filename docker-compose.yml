@@ -1,19 +1,19 @@
-# The cluster in containers: five replicas, and Toxiproxy in front of every link.
+# A cluster in containers: five replicas and Toxiproxy. During a run, every link goes through Toxiproxy.
 #
-#   docker compose up -d        (or docker-compose up -d)
-#   curl -X PUT localhost:28011/kv/x -d 5          `--serve`: a key-value store by Multi-Paxos, until a run asks for something else
+#   docker compose up -d                      # or docker-compose up -d
+#   curl -X PUT localhost:28011/kv/x -d 5     # until a run reconfigures them, the replicas are a Multi-Paxos key-value store
 #   rashomon run campaigns/quickstart.yaml --cluster docker
 #   rashomon down
 #
-# Everything is published on 127.0.0.1 only:
-#   28474         Toxiproxy's own HTTP API, while a run needs it: Toxiproxy listens only inside its container, and the harness
-#                 creates a proxy for that port. Otherwise any web page could use it, and open ports of the container.
-#   28001-28005   the replicas for clients, each through the proxy of its link client->n1 ... client->n5
-#   28011-28015   the replicas' control ports, for the harness and for requests by hand; never behind a proxy
-# The links between replicas go through Toxiproxy inside the cluster's own network.
+# All ports are published on 127.0.0.1 only:
+#   28474         Toxiproxy's HTTP API, only while a run needs it. Toxiproxy listens only inside its container, and the harness
+#                 creates a proxy for this port. Otherwise any web page could use the API to open ports of the container.
+#   28001-28005   the replicas' client ports, through the proxies of the links client->n1 ... client->n5
+#   28011-28015   the replicas' control ports, for the harness and for manual requests; never behind a proxy
+# The links between replicas go through Toxiproxy inside the cluster's network.
 #
-# TOXIPROXY_IMAGE names another image that speaks Toxiproxy's API, BASE_IMAGE the one that replicas are built from;
-# scripts/build-images puts both into the file .env where no registry can be reached.
+# TOXIPROXY_IMAGE selects another image that implements Toxiproxy's API, and BASE_IMAGE the base image of the replicas.
+# scripts/build-images writes both to the file .env if no registry can be reached.
 
 x-replica: &replica
   image: rashomon-replica:latest
@@ -23,10 +23,10 @@ x-replica: &replica
     args:
       BASE_IMAGE: ${BASE_IMAGE:-python:3.12-slim}
   environment:
-    # Keeps other programs of this machine from the control ports; the harness reads it back from the containers.
+    # Protects the control ports from other programs on this machine. The harness reads the token from the containers.
     RASHOMON_TOKEN: ${RASHOMON_TOKEN:-on-this-machine-only}
   mem_limit: 1g
-  # A replica has a thread for each client that waits: 300 in all.
+  # A replica uses a thread for each waiting client, up to 300 threads in total.
   pids_limit: 600
   read_only: true
   tmpfs:
@@ -37,9 +37,9 @@ x-replica: &replica
     - ALL
   security_opt:
     - no-new-privileges:true
-  # A replica that dies stays dead: whoever killed it starts it, and a death on its own must be seen.
+  # Docker must not restart replicas: the harness restarts those that it killed, and has to notice crashes.
   restart: "no"
-  # A volume keeps what was synced; there is nothing else to end in good order.
+  # Synced data is in a volume, so a replica needs no graceful shutdown.
   stop_grace_period: 1s
   logging: &logging
     driver: json-file
@@ -52,7 +52,7 @@ x-replica: &replica
       - -I
       - -S
       - -c
-      # A bare socket: importing an HTTP client would cost more than all the rest, on every replica every few seconds.
+      # Uses a raw socket, because importing an HTTP client would dominate the cost of this frequent check.
       - |
         import socket
         with socket.create_connection(("127.0.0.1", 8001), 2) as replica:
@@ -61,7 +61,7 @@ x-replica: &replica
     interval: 5s
     timeout: 4s
     retries: 3
-    start_period: 60s  # a busy machine needs long for the first answer
+    start_period: 60s  # the first response can take long on a busy machine
 
 services:
   toxiproxy:
@@ -78,9 +78,9 @@ services:
       - "127.0.0.1:28005:28005"
     networks:
       default:
-        # The names of the replicas lead here too. When a replica is down its own address is gone, what is left of its
-        # name is this container, where nothing listens on that port, and connecting is refused at once. Without this
-        # the engine would pass the name on to servers elsewhere, and a connection could hang for seconds.
+        # The replicas' names also resolve to this container. While a replica is down, this is the only address for its name.
+        # Nothing listens on the replica's port here, so connections are refused at once. Otherwise Docker would forward the
+        # lookup to external DNS servers, and a connection attempt could hang for seconds.
         aliases: [n1, n2, n3, n4, n5]
     mem_limit: 1g
     pids_limit: 200
