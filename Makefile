@@ -4,12 +4,12 @@ VENV := .venv
 BIN := $(VENV)/bin
 FAST_TIER := -q -n auto --maxprocesses 4 --dist worksteal -m "not slow and not long and not docker"
 
-.PHONY: demo test-fast test test-long coverage update-snapshots test-soundness test-fuzz test-false-alarms test-systems lint bench images clean help
+.PHONY: demo test-fast test test-long coverage update-snapshots test-soundness test-fuzz test-false-alarms test-systems lint docs reference bench images clean help
 
-help:  ## this list
+help:  ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 18
 
-# Two stamps: the base install is enough to run campaigns; the developers' one adds tests, linters and the docker SDK.
+# Two stamps: the base install is enough to run campaigns; the development install adds tests, linters and the docker SDK.
 $(VENV)/.base: pyproject.toml scripts/setup
 	@PYTHON="$(PYTHON)" scripts/setup $(VENV) .
 	@touch $@
@@ -18,13 +18,13 @@ $(VENV)/.dev: pyproject.toml scripts/setup
 	@PYTHON="$(PYTHON)" scripts/setup $(VENV) '.[dev]'
 	@touch $@ $(VENV)/.base
 
-demo: $(VENV)/.base  ## a write is lost, and kept: first as a story, then on real processes
+demo: $(VENV)/.base  ## show how a write is lost or kept: first in the simulator, then on real processes
 	@$(BIN)/rashomon demo
 
 test-fast: $(VENV)/.dev  ## unit tests: 90 seconds on two cores
 	@$(BIN)/pytest $(FAST_TIER) --durations 10
 
-test: $(VENV)/.dev  ## those, and tests with real processes, a browser and containers: 10 minutes
+test: $(VENV)/.dev  ## unit tests, and tests with real processes, a browser and containers: 10 minutes
 	@scripts/test -m "not long"
 
 test-long: $(VENV)/.dev  ## all other tests: long randomized and end-to-end tests, every protocol in containers: 30 minutes
@@ -41,27 +41,34 @@ test-soundness: $(VENV)/.dev  ## the checkers against brute force, at length
 		$(patsubst %,tests/checkers/test_%.py,linearizable_soundness linearizable_fast linearizable_linearization \
 		linearizable_hypothesis linearizable_duplicates explain models single_pass every_order isolation_soundness isolation_scale)
 
-test-fuzz: $(VENV)/.dev  ## damaged campaigns, histories, folders and command lines: thousands of each
+test-fuzz: $(VENV)/.dev  ## damaged campaigns, histories, directories and command lines: thousands of each
 	@RASHOMON_FUZZ=$${RASHOMON_FUZZ:-2000} $(BIN)/pytest -q -s tests/test_fuzz.py
 
 test-false-alarms: $(VENV)/.dev  ## 1,000 runs of each correct protocol with each workload: hours
 	@RASHOMON_FALSE_ALARM_RUNS=$${RASHOMON_FALSE_ALARM_RUNS:-1000} $(BIN)/pytest -q -n auto -rP tests/explore/test_false_alarms.py
 
-test-systems: $(VENV)/.dev  ## all systems under test that come with Rashomon, as root on Debian or Ubuntu: ten minutes
+test-systems: $(VENV)/.dev  ## all built-in system descriptions, as root on Debian or Ubuntu: ten minutes
 	@scripts/install-systems
 	@RASHOMON_ALL_SYSTEMS=1 $(BIN)/pytest -q tests/end_to_end/test_described_systems.py -k "shipped or known"
 
-lint: $(VENV)/.dev  ## ruff, mypy, and the layers of packages
+lint: $(VENV)/.dev docs  ## ruff, mypy, the layers of packages, and the build of the manual
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports --no-logo --no-cache
 
-bench: $(VENV)/.dev  ## speed, always beside something to compare with
+docs: $(VENV)/.dev  ## build the manual as a searchable site in site/; a broken link is an error
+	@NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict --quiet
+
+reference: $(VENV)/.dev  ## regenerate the pages in docs/reference/ from the code
+	@$(BIN)/python -m docs.tools.reference
+	@$(BIN)/python -m docs.tools.gallery
+
+bench: $(VENV)/.dev  ## run the benchmarks, each compared with a peer or baseline
 	@for file in bench/*.py; do echo "== $$file"; $(BIN)/python $$file || exit 1; done
 
-images: $(VENV)/.dev  ## the container images, from a registry if one can be reached, else without
+images: $(VENV)/.dev  ## build the container images; works without access to a registry
 	@scripts/build-images
 
-clean:  ## remove the virtual environment and caches; results stay
-	rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .hypothesis .coverage htmlcov build *.egg-info
+clean:  ## remove the virtual environment and caches; keeps results/
+	rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .hypothesis .coverage htmlcov site build *.egg-info

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import re
-import subprocess
-import sys
 import tomllib
 from collections.abc import Iterator
 from importlib import import_module
@@ -15,20 +12,19 @@ import pytest
 from click import Command
 from inline_snapshot import snapshot
 
+from docs.tools.examples import Step, activated_environment, execute, steps_of
 from rashomon.harness.cli.main import COMMANDS
 from tests.support import ROOT
-from tests.support.manual import code_blocks
-from tests.support.snapshots import matches, wording
+from tests.support.manual import DOCS, example
+from tests.support.snapshots import wording
 
-PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").glob("*.md"))]
-SOURCES = [file for folder in ("rashomon", "harness", "node", "faults") for file in (ROOT / folder).rglob("*.py")]
-
-WITH_OUTPUT = ["README.md", "docs/checking.md", "docs/one-bug.md", "docs/wide-area.md"]
-"""Pages with commands whose output is compared. Those on real replicas are in `tests/end_to_end/`."""
+MANUAL = sorted(page for page in DOCS.rglob("*.md") if not page.is_relative_to(DOCS / "tools"))
+PAGES = [*sorted(ROOT.glob("*.md")), *MANUAL]
+SOURCES = sorted((ROOT / "rashomon").rglob("*.py"))
 
 
 def each_page(pages: list[Path] = PAGES) -> pytest.MarkDecorator:
-    return pytest.mark.parametrize("page", pages, ids=lambda page: page.name)
+    return pytest.mark.parametrize("page", pages, ids=lambda page: str(page.relative_to(ROOT)))
 
 
 def anchors(page: Path) -> set[str]:
@@ -48,9 +44,18 @@ def test_links_lead_somewhere(page: Path) -> None:
         assert not anchor or anchor in anchors(target), link
 
 
+def test_the_table_of_contents_has_every_page() -> None:
+    listed = {
+        index.parent / link
+        for index in DOCS.rglob("README.md")
+        for link in re.findall(r"\]\(([^)#]+)", index.read_text("utf-8"))
+    }
+    assert set(MANUAL) - listed == {DOCS / "README.md"}
+
+
 def test_pages_exist_that_programs_name() -> None:
     for source in SOURCES:
-        for name, anchor in re.findall(r"\b(docs/[\w-]+\.md)(?:#([\w-]+))?", source.read_text("utf-8")):
+        for name, anchor in re.findall(r"\b(docs/[\w/-]+\.md)(?:#([\w-]+))?", source.read_text("utf-8")):
             assert (ROOT / name).exists(), f"{source}: {name}"
             assert not anchor or anchor in anchors(ROOT / name), f"{source}: {name}#{anchor}"
 
@@ -68,9 +73,11 @@ def named_options(text: str) -> Iterator[tuple[str, str]]:
     """Each option with its command: those of a line `rashomon COMMAND ...`, and of the tables below it."""
     command = ""
     for line in text.splitlines():
+        if line.startswith("## "):
+            command = ""
         for command, arguments in re.findall(r"(?<![\w/.-])rashomon ([a-z][\w-]*)(.*?)(?=`|  |$)", line):
             yield from ((command, option) for option in re.findall(r"(?<!\S)--[\w-]+", arguments))
-        if line.startswith("| `--"):
+        if command and line.startswith("| `--"):
             yield from ((command, option) for option in re.findall(r"`(--[\w-]+)", line.split(" | ")[0]))
 
 
@@ -86,7 +93,7 @@ def test_options_are_found_in_lines_and_tables() -> None:
     ]
 
 
-@each_page()
+@each_page([page for page in PAGES if page.name != "commands.md"])  # that page is generated from the commands
 def test_commands_and_their_options_exist(page: Path) -> None:
     text = page.read_text("utf-8")
     for command in re.findall(r"^(?:\$ )?(?:python -m )?rashomon ([\w-]+)", text, re.MULTILINE):
@@ -119,56 +126,34 @@ def test_nothing_suggests_a_package_of_this_name() -> None:
 # ---- examples
 
 
-def rashomon(arguments: str, folder: Path) -> str:
-    """What the command prints in this folder, with single blanks, and without the times in the names of folders."""
-    done = subprocess.run(
-        [sys.executable, "-m", "rashomon", *arguments.split()],
-        cwd=folder,
-        env={**os.environ, "COLUMNS": "100"},
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-        timeout=300,
-        check=False,
-    )
-    return " ".join(done.stdout.split())
+def has_examples(page: Path) -> bool:
+    return bool(re.search(r"^```(sh|console)$", page.read_text("utf-8"), re.MULTILINE))
 
 
-@pytest.mark.slow
-@each_page([ROOT / name for name in WITH_OUTPUT])
+# tests/end_to_end/ runs the tutorial, and the examples of the pages that need Docker or start real clusters.
+NOT_RUN_HERE = ("tutorial/*", "use-docker.md", "test-a-*.md", "write-a-client.md")
+EXAMPLE_PAGES = [page for page in MANUAL if has_examples(page) and not any(map(page.match, NOT_RUN_HERE))]
+
+
+@pytest.mark.long
+@each_page(EXAMPLE_PAGES)
 def test_commands_print_what_the_page_shows(page: Path, tmp_path: Path) -> None:
-    """`...` in the page stands for any output. A table of operations above a command is the file that it checks."""
-    shown, table = 0, ""
-    for language, block in re.findall(r"^```(\w*)\n(.*?)^```", page.read_text("utf-8"), re.DOTALL | re.MULTILINE):
-        if re.match(r"\w+,.*call,return\n", block):
-            table = block
-        elif not language and (command := re.match(r"\$ rashomon (.*)\n", block)):
-            for name in re.findall(r"[\w-]+\.csv", command[1]):
-                (tmp_path / name).write_text(table, "utf-8")
-            expected = " ".join(block[command.end() :].split())
-            printed = rashomon(command[1], tmp_path)
-            pattern = re.escape(expected).replace(re.escape("..."), ".*")
-            assert re.fullmatch(pattern, printed), f"{command[1]}\n{expected}\n{printed}"
-            shown += 1
-    assert shown
+    results = execute(steps_of(page.read_text("utf-8")), tmp_path, activated_environment())
+    problems = [result.problem for result in results if result.problem]
+    assert results and not problems, "\n\n".join(problems)
 
 
 @pytest.mark.slow
-def test_a_protocol_in_forty_lines_is_broken_and_mended(tmp_path: Path) -> None:
-    code, campaign = code_blocks("api.md", "python")[0], code_blocks("api.md", "yaml")[0]
-    assert len([line for line in code.splitlines() if line.strip()]) < 45
-    folder = tmp_path / "mine"  # commands find the module there, whatever the current folder is
-    folder.mkdir()
-    (folder / "copies.py").write_text(code, "utf-8")
-    (folder / "copies.yaml").write_text(campaign, "utf-8")
-    assert snapshot("violation (expected: valid)") in wording(rashomon("run mine/copies.yaml", tmp_path))
-    assert matches(snapshot("n[23] answers p1's read .*: ok, null"), rashomon("shrink results/latest", tmp_path))
-
-    first, second = 'if request.operation["f"] in self.machine.queries:', 'elif self.io.id != "n1":'
-    answer, refuse = "self.io.reply(request, Outcome.ok(result))", 'self.io.reply(request, Outcome.fail("n1 takes'
-    mended = code.replace(f"{first}\n            {answer}\n        {second}\n", "@")
-    assert mended.count("@") == 1
-    refusal = next(line for line in code.splitlines() if refuse in line)
-    mended = mended.replace(f"@{refusal}\n", f"{second[2:]}\n{refusal}\n        el{first}\n            {answer}\n")
-    (folder / "copies.py").write_text(mended, "utf-8")
-    assert snapshot("no finding in 20 runs") in wording(rashomon("explore mine/copies.yaml --runs 20", tmp_path))
+def test_the_example_protocol_is_correct_after_the_described_fix(tmp_path: Path) -> None:
+    page = "how-to/write-a-protocol.md"
+    lines = example(page, "copies.py").splitlines(keepends=True)
+    first = next(index for index, line in enumerate(lines) if "self.machine.queries" in line)
+    if_query, reply, elif_not_n1, reject = lines[first : first + 4]
+    lines[first : first + 4] = elif_not_n1.replace("elif", "if", 1), reject, if_query.replace("if", "elif", 1), reply
+    directory = tmp_path / "mine"  # the module is found next to the campaign, not in the current directory
+    directory.mkdir()
+    (directory / "copies.py").write_text("".join(lines), "utf-8")
+    (directory / "copies.yaml").write_text(example(page, "copies.yaml"), "utf-8")
+    (result,) = execute([Step("rashomon explore mine/copies.yaml --runs 20")], tmp_path, activated_environment())
+    assert result.problem is None
+    assert snapshot("no finding in 20 runs") in wording(" ".join(result.output.split()))

@@ -1,4 +1,7 @@
-"""`python -m rashomon.node` runs one replica as a separate process. `docs/http.md` lists its arguments and exit codes."""
+"""`python -m rashomon.node` runs one replica as a separate process.
+
+`docs/reference/http.md` lists its arguments and exit codes.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The replica's two HTTP services, as described in `docs/http.md`: one for clients and peers, one for the harness."""
+"""The replica's two HTTP services, as described in `docs/reference/http.md`: one for clients and peers, one for the harness."""
 
 from __future__ import annotations
 

@@ -257,7 +257,7 @@ def _seconds_left(deadline: float) -> float:
 
 
 class PingResult(TypedDict):
-    """The result of one ping, as described in `docs/http.md`."""
+    """The result of one ping, as described in `docs/reference/http.md`."""
 
     outcome: Literal["ok", "timeout", "refused", "closed"]
     seconds: float

@@ -1,4 +1,4 @@
-"""docs/gallery.md is true: operations cost what it says, and the runs of the last self-test have the same findings again."""
+"""docs/reference/gallery.md is true: operations cost what it says, and the runs of the last self-test have the same findings again."""
 
 from __future__ import annotations
 

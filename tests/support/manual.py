@@ -9,11 +9,6 @@ from tests.support import ROOT
 DOCS = ROOT / "docs"
 
 
-def code_blocks(page: str, language: str) -> list[str]:
-    """The code of this language on a page."""
-    return re.findall(rf"^```{language}\n(.*?)^```", (DOCS / page).read_text("utf-8"), re.DOTALL | re.MULTILINE)
-
-
 def example(page: str, title: str) -> str:
     """Return the code block with this title, such as `store.py`, from a page below `docs/`."""
     pattern = rf'^```\w+ title="{re.escape(title)}"\n(.*?)^```'

@@ -1,7 +1,7 @@
 """The names of the anomalies that findings report.
 
-All checkers of client histories use these names, so that each kind of violation has a single name. docs/verdicts.md
-defines them. The `invariants` checker uses the names of the protocol's invariants instead.
+All checkers of client histories use these names, so that each kind of violation has a single name.
+docs/concepts/anomalies.md defines them. The `invariants` checker uses the names of the protocol's invariants instead.
 """
 
 from __future__ import annotations

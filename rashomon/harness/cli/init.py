@@ -143,7 +143,7 @@ def init_command(
             requests["write"] = _ask("Request that writes a value (sent as the body)", None, "PUT /kv/{key}")
     except click.Abort as error:
         raise KeyboardInterrupt("before anything was written") from error
-    texts = {f"{name}.yaml": '# All keys: "Test your own system" in the manual.\n' + _as_yaml(start.keys)}
+    texts = {f"{name}.yaml": '# All keys: see "System description keys" in the manual.\n' + _as_yaml(start.keys)}
     keys, code = _describe_client(name, client, port, requests, start)
     texts[f"{name}.yaml"] += keys
     if code:

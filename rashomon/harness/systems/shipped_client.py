@@ -37,7 +37,7 @@ detected too.
 
 
 class HttpClient(Client):
-    """Sends operations as `POST /op` (docs/http.md), over a connection that is kept alive."""
+    """Sends operations as `POST /op` (docs/reference/http.md), over a connection that is kept alive."""
 
     def __init__(self, run: str, connect: Connect = socket.create_connection) -> None:
         self.run = run

@@ -1,7 +1,7 @@
 """The `System` for the built-in replicas (`rashomon.node`), which can run any protocol with any state machine.
 
 The harness manages each replica through its control port, which it reaches directly and never through a proxy.
-docs/http.md describes the requests.
+docs/reference/http.md describes the requests.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Counts all acknowledged operations that the final reads show to be lost, whereas a finding shows only a few.
 
-The section "What is gone" in `docs/verdicts.md` defines when an operation counts as lost. Apart from sorting, counting
+`docs/concepts/anomalies.md` defines when an operation counts as lost. Apart from sorting, counting
 takes time linear in the number of operations.
 """
 

@@ -1,0 +1,46 @@
+"""Generates the reference pages of the manual from the code.
+
+    python -m docs.tools.reference
+
+Each Jinja template in docs/tools/templates/ becomes the page of the same name in docs/reference/. A template holds the
+hand-written text of its page. Keys, options, defaults and descriptions come from the code, and a test fails if a page is
+out of date.
+"""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from pkgutil import resolve_name
+
+import jinja2
+
+from docs.tools import commands, markdown, parts, python_api
+from rashomon.harness.files import write_atomically
+
+TEMPLATES = Path(__file__).with_name("templates")
+REFERENCE = TEMPLATES.parents[1] / "reference"
+
+_NOTICE = "<!-- Generated from the code and docs/tools/templates/{name}. Run `make reference` after changing them. -->"
+
+
+def pages() -> dict[Path, str]:
+    """Return the text of each generated page, by its path."""
+    environment = jinja2.Environment(loader=jinja2.FileSystemLoader(TEMPLATES), undefined=jinja2.StrictUndefined)
+    environment.globals.update(
+        commands=commands,
+        markdown=markdown,
+        parts=parts,
+        python_api=python_api,
+        code=lambda path: resolve_name(f"rashomon.{path}"),
+    )
+    texts = {}
+    for name in environment.list_templates(["md"]):
+        text = re.sub(r"\n{3,}", "\n\n", environment.get_template(name).render()).strip()
+        texts[REFERENCE / name] = f"{_NOTICE.format(name=name)}\n\n{text}\n"
+    return texts
+
+
+if __name__ == "__main__":
+    for path, page in pages().items():
+        write_atomically(path, page)

@@ -1,0 +1,88 @@
+site_name: Rashomon
+site_description: A fault-injection testbed for replicated systems
+
+exclude_docs: |
+  tools/
+
+validation:
+  omitted_files: warn
+  unrecognized_links: warn
+  anchors: warn
+
+theme:
+  name: material
+  font: false  # the site works offline
+  features: [content.code.copy, navigation.footer, navigation.indexes, navigation.tabs, search.highlight]
+  palette:
+    - {media: "(prefers-color-scheme: light)", scheme: default, primary: blue grey}
+    - {media: "(prefers-color-scheme: dark)", scheme: slate, primary: blue grey}
+
+# Plain .html files, so that the site can also be browsed without a server.
+use_directory_urls: false
+
+markdown_extensions:
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - tables
+  - toc: {permalink: true, toc_depth: 3}
+
+nav:
+  - Home: README.md
+  - Tutorial:
+      - tutorial/first-run.md
+      - tutorial/read-a-report.md
+      - tutorial/test-your-service.md
+      - tutorial/find-and-shrink.md
+      - tutorial/run-in-ci.md
+  - How-to guides:
+      - how-to/write-a-campaign.md
+      - how-to/inject-faults.md
+      - how-to/write-a-scenario.md
+      - how-to/debug-a-failed-run.md
+      - how-to/measure-failover.md
+      - how-to/use-docker.md
+      - how-to/use-with-pytest.md
+      - how-to/test-a-service.md
+      - how-to/write-a-client.md
+      - how-to/test-a-database.md
+      - how-to/test-a-compose-project.md
+      - how-to/test-a-running-cluster.md
+      - how-to/test-crash-recovery.md
+      - how-to/check-a-history.md
+      - how-to/check-transactions.md
+      - how-to/explore.md
+      - how-to/explore-a-real-system.md
+      - how-to/shrink-and-replay.md
+      - how-to/run-the-self-test.md
+      - how-to/write-a-protocol.md
+      - how-to/extend.md
+  - Replication course:
+      - course/README.md
+  - Concepts:
+      - concepts/verdicts.md
+      - concepts/anomalies.md
+      - concepts/consistency-models.md
+      - concepts/fault-evidence.md
+      - concepts/clusters.md
+      - concepts/simulation.md
+      - concepts/linearizability-checker.md
+      - concepts/isolation-checker.md
+      - concepts/known-bugs.md
+      - concepts/glossary.md
+  - Reference:
+      - reference/commands.md
+      - reference/campaigns.md
+      - reference/system-descriptions.md
+      - reference/faults.md
+      - reference/workloads.md
+      - reference/protocols.md
+      - reference/gallery.md
+      - reference/state-machines.md
+      - reference/bugs.md
+      - reference/models.md
+      - reference/checkers.md
+      - reference/files.md
+      - reference/history-formats.md
+      - reference/http.md
+      - reference/python-api.md
+  - Benchmarks: benchmarks.md

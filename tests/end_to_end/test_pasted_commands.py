@@ -1,0 +1,69 @@
+"""Every command in the README and the tutorial works when it is pasted into a shell, in order, in a fresh clone."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import sysconfig
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from docs.tools.examples import execute, steps_of
+from tests.support import ROOT
+from tests.support.manual import DOCS
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+
+CHAPTERS = sorted((DOCS / "tutorial").glob("*.md"), key=lambda page: page.read_text("utf-8"))  # the titles are numbered
+
+
+@pytest.fixture
+def clone(tmp_path: Path) -> Path:
+    """A copy of the tracked files. Its virtual environment sees the tests' dependencies, so pip needs no network."""
+    clone = tmp_path / "rashomon"
+    for name in subprocess.check_output(["git", "ls-files"], cwd=ROOT, text=True).splitlines():
+        if (ROOT / name).exists():
+            (clone / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy2(ROOT / name, clone / name, follow_symlinks=False)
+    subprocess.run([sys.executable, "-m", "venv", clone / ".venv"], check=True)
+    packages = Path(sysconfig.get_path("purelib", vars={"base": clone / ".venv"}))
+    # An old setuptools that comes with a new environment would hide the version that the build needs.
+    subprocess.run([clone / ".venv/bin/pip", "uninstall", "--quiet", "--yes", "setuptools"], check=True)
+    (packages / "dependencies.pth").write_text("\n".join(path for path in sys.path if path.endswith("-packages")))
+    return clone
+
+
+@pytest.fixture
+def new_shell(tmp_path: Path) -> dict[str, str]:
+    """The environment of a shell that has `python3`, but no activated virtual environment."""
+    programs = tmp_path / "bin"
+    programs.mkdir()
+    (programs / "python3").symlink_to(Path(sys.executable).resolve())
+    path = [entry for entry in os.environ["PATH"].split(os.pathsep) if not Path(entry, "rashomon").exists()]
+    inherited = {name: value for name, value in os.environ.items() if not re.match("MAKE|PYTHONPATH|VIRTUAL_ENV", name)}
+    offline = {
+        "PIP_NO_INDEX": "1",
+        "PIP_NO_BUILD_ISOLATION": "0",
+        "PIP_DISABLE_PIP_VERSION_CHECK": "1",
+    }  # 0 turns it off
+    return {**inherited, **offline, "PATH": os.pathsep.join([str(programs), *path])}
+
+
+@pytest.mark.parametrize("pages", [[ROOT / "README.md"], CHAPTERS], ids=["README", "tutorial"])
+def test_the_commands_work_and_print_what_the_pages_show(
+    pages: list[Path], clone: Path, new_shell: dict[str, str]
+) -> None:
+    text = "\n".join(page.read_text("utf-8") for page in pages)
+    assert "" not in re.findall(r"^```(\w*).*?^```$", text, re.DOTALL | re.MULTILINE), "a block needs a language"
+    # CI itself runs `make test` in a clean checkout. Here it is only expanded, since it would run the test suite again.
+    steps = [
+        replace(step, commands=step.commands.replace("make test", "make --dry-run test")) for step in steps_of(text)
+    ]
+    assert len(steps) >= 5
+    problems = [result.problem for result in execute(steps, clone, new_shell) if result.problem]
+    assert not problems, "\n\n".join(problems)

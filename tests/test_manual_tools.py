@@ -1,0 +1,121 @@
+"""The tools in docs/tools/: the reference is current, docstrings become valid Markdown, and examples are really checked."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Literal
+
+import pytest
+from inline_snapshot import snapshot
+from pydantic import BaseModel, Field
+
+from docs.tools import reference
+from docs.tools.examples import Step, activated_environment, execute, matches, steps_of
+from docs.tools.markdown import from_docstring, options_table, table
+
+
+@pytest.mark.slow
+def test_the_reference_is_current() -> None:
+    outdated = [path.name for path, text in reference.pages().items() if path.read_text("utf-8") != text]
+    assert outdated == [], "run `make reference`"
+
+
+def test_options_are_listed_with_type_default_and_description() -> None:
+    class Options(BaseModel):
+        mode: Literal["sync", "async"] = Field(default="sync", description="when to reply")
+        share: float | None = Field(default=None, gt=0, le=1, description="`null` means all")
+        keys: list[str] = Field(description="the keys")
+
+    assert options_table(Options).splitlines() == snapshot(
+        [
+            "| Option | Type | Default | Description |",
+            "| --- | --- | --- | --- |",
+            "| `mode` | `sync`, `async` | `sync` | When to reply. |",
+            "| `share` | number or null (> 0, ≤ 1) | `null` | `null` means all. |",
+            "| `keys` | list | required | The keys. |",
+        ]
+    )
+
+
+def test_an_option_without_a_description_is_an_error() -> None:
+    class Options(BaseModel):
+        undocumented: int = 1
+
+    with pytest.raises(ValueError, match=r"Options\.undocumented"):
+        options_table(Options)
+
+
+def test_a_bar_does_not_end_a_table_cell() -> None:
+    assert table(["a"], [["`int | None`, n1 | n2"]]).splitlines()[-1].count("|") == 2
+
+
+def test_a_docstring_becomes_markdown() -> None:
+    docstring = """Summary of <name>::
+
+        code
+
+    A title
+        Prose below the title,
+        in two lines.
+
+    Messages
+        vote   term
+        voted  granted
+
+    A list:
+    - first
+    - second
+    """
+    assert from_docstring(docstring) == snapshot("""\
+Summary of &lt;name>:
+
+```text
+code
+```
+
+**A title**
+
+Prose below the title,
+in two lines.
+
+**Messages**
+
+```text
+vote   term
+voted  granted
+```
+
+A list:
+
+- first
+- second\
+""")
+
+
+@pytest.mark.parametrize(
+    ("expected", "output", "is_match"),
+    [
+        ("a b", "a\n  b\n", True),
+        ("a", "a b", False),
+        ("b", "a b", False),
+        ("...\nb ... d\n...", "a b c d e", True),
+        ("... d ... b ...", "a b c d e", False),
+        ("a ... a", "a", False),
+    ],
+)
+def test_expected_output_may_omit_text(expected: str, output: str, is_match: bool) -> None:
+    assert matches(expected, output) == is_match
+
+
+def test_the_steps_of_a_page_share_a_shell_and_its_files(tmp_path: Path) -> None:
+    page = (
+        '```sh\nmkdir a\ncd a\n```\n\n```yaml title="b.yaml"\nit\'s: $HOME\n```\n\n```yaml\nnot: saved\n```\n\n'
+        "```sh\ncat b.yaml\n```\n\n```text\nit's: $HOME\n```\n\n```console\n$ ls ..\na\n$ echo x; false\ny\n```\n"
+    )
+    results = execute(steps_of(page), tmp_path, activated_environment())
+    assert [result.problem is None for result in results] == [True, True, True, True, False]
+
+
+def test_a_failed_command_is_noticed_in_the_middle_of_a_block(tmp_path: Path) -> None:
+    (result,) = execute([Step("no-such-command\ntrue")], tmp_path, activated_environment())
+    assert result.exit_code == 127 and result.problem is not None
