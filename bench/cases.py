@@ -21,7 +21,7 @@ from rich.table import Table
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters import detached
 from rashomon.harness.errors import RashomonError
-from rashomon.harness.runs.directories import make_run_folder
+from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec import ClientsSpec, Named, RunSpec, SystemSpec
 
@@ -48,7 +48,7 @@ def measure(kind: Kind, repetitions: int) -> tuple[float, float]:
     with tempfile.TemporaryDirectory() as results:
         for _ in range(repetitions):
             spec = case(kind)
-            seconds = run(spec, make_run_folder(Path(results), spec), NoProgress(), threading.Event()).seconds
+            seconds = run(spec, make_run_directory(Path(results), spec), NoProgress(), threading.Event()).seconds
             first.append(seconds.first_operation)
             last.append(seconds.after_last_operation)
     return statistics.median(first), statistics.median(last)

@@ -23,8 +23,8 @@ import time
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from rashomon.harness.explore.coverage import Coverage, count_circumstances, count_events
-from rashomon.harness.explore.draw_run import draw_run
+from rashomon.harness.explore.coverage import Coverage, count_configuration, count_events
+from rashomon.harness.explore.generate_run import generate_run
 from rashomon.harness.explore.selftest.cases import cases, focus_faults
 from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.simulator.run import simulate
@@ -52,8 +52,8 @@ def measure(group: str, seed: int) -> Measured:
     case = focus_faults(specs(group)[seed % len(specs(group))], seed)
     gc.enable()
     began = time.process_time()
-    spec, coverage = draw_run(case, seed), Coverage()
-    count_circumstances(coverage, spec)
+    spec, coverage = generate_run(case, seed), Coverage()
+    count_configuration(coverage, spec)
     simulated = simulate(spec)
     count_events(coverage, simulated)
     findings, undecided = check_run(spec, simulated)

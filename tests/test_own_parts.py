@@ -13,7 +13,7 @@ import pytest
 
 from rashomon.faults.cluster import CLEAR, Mode, all_links
 from rashomon.faults.context import FaultContext
-from rashomon.harness.clusters.cluster import RealCluster, names
+from rashomon.harness.clusters.cluster import RealCluster, replica_names
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.networks.network import ClusterNetwork
 from rashomon.harness.clusters.process_ids import is_stopped
@@ -94,7 +94,7 @@ class Relays(ClusterNetwork):
 
 @pytest.mark.slow
 def test_faults_are_injected_verified_and_healed():
-    with RealCluster(Programs(), Relays(names(3)), Dictionary(), 3) as cluster:
+    with RealCluster(Programs(), Relays(replica_names(3)), Dictionary(), 3) as cluster:
         context = FaultContext.for_cluster(cluster)
         for number, name in enumerate(["partition", "latency", "kill", "pause"]):
             fault = make_fault(name, {})

@@ -16,7 +16,7 @@ from rashomon.harness.checkers.checker import CheckOptions, run_checker
 from rashomon.harness.checkers.error_counts import count_errors
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.report.parse_results import parse_results
-from rashomon.harness.report.run_folder import read_results
+from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import LogWarning, RunResult, SurvivingWrite
 from rashomon.harness.runs.run import NoProgress, run
 

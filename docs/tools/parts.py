@@ -10,7 +10,7 @@ from typing import Any
 from docs.tools.markdown import from_docstring, options_table, sentence, table
 from rashomon.harness.checkers.isolation.models import describe_models
 from rashomon.harness.explore.selftest.cases import tolerated_faults
-from rashomon.harness.systems.described import SHIPPED_SYSTEMS, described_system
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, load_external_system
 from rashomon.node.bugs import all_bugs
 from rashomon.node.registry import Registry
 
@@ -52,8 +52,8 @@ def isolation_levels() -> str:
 def system_sections() -> str:
     """Format a section for each built-in system description, with the defaults of its options."""
     blocks = []
-    for path in sorted(SHIPPED_SYSTEMS.glob("*.yaml")):
-        description = described_system(str(path)).description
+    for path in sorted(BUILTIN_SYSTEMS_DIRECTORY.glob("*.yaml")):
+        description = load_external_system(str(path)).description
         blocks += [f"### `{path.stem}`", sentence(description.description)]
         options = ", ".join(f"`{name}: {json.dumps(default)}`" for name, default in description.options.items())
         source = f"`rashomon/systems/{path.name}`"

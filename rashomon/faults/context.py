@@ -77,13 +77,13 @@ class FaultContext:
 
         return cls(
             cluster,
-            links=Claims(combine_conditions, ChangesOnly(cluster.network.apply, CLEAR).apply),
+            links=Claims(combine_conditions, ChangeFilter(cluster.network.apply, CLEAR).apply),
             packets=Claims(
                 lambda faults: combine_by_maximum(faults, NO_PACKET_FAULTS),
-                ChangesOnly(cluster.set_packet_faults, NO_PACKET_FAULTS).apply,
+                ChangeFilter(cluster.set_packet_faults, NO_PACKET_FAULTS).apply,
             ),
             disks=Claims(
-                lambda disks: combine_by_maximum(disks, HEALTHY_DISK), ChangesOnly(set_disks, HEALTHY_DISK).apply
+                lambda disks: combine_by_maximum(disks, HEALTHY_DISK), ChangeFilter(set_disks, HEALTHY_DISK).apply
             ),
             replicas=Claims(combine_replica_claims, ReplicaController(cluster, on_start=skew_again).apply),
             clocks=clocks,
@@ -150,7 +150,7 @@ class Reservations:
             self._closed = True
 
 
-class ChangesOnly(Generic[Target, State]):
+class ChangeFilter(Generic[Target, State]):
     """Wraps the function `change` so that it receives only the targets whose state has changed, in a single call.
 
     If `change` fails, the next call of `apply` retries those targets.

@@ -82,12 +82,12 @@ class DiskFault(Fault):
         def measure(replica: str) -> tuple[dict[str, Any], bool]:
             probe = context.cluster.probe_disk(replica)
             measurement = {"outcome": probe.outcome, "milliseconds": round(probe.seconds * 1000, 3)}
-            return measurement, self._is_shown(probe, injection.details["before_seconds"][replica]) == faulty
+            return measurement, self._shows_fault(probe, injection.details["before_seconds"][replica]) == faulty
 
         return measure_replicas(context, injection.targets, obstacle, measure)
 
     @abstractmethod
-    def _is_shown(self, probe: DiskProbe, before_seconds: float) -> bool:
+    def _shows_fault(self, probe: DiskProbe, before_seconds: float) -> bool:
         """Return whether the probe shows the fault. `before_seconds` is how long a probe took before the injection."""
 
 
@@ -134,7 +134,7 @@ class DiskSlow(DiskFault):
     def _severity(self) -> str:
         return f"{self.options.slow_ms} ms "
 
-    def _is_shown(self, probe: DiskProbe, before_seconds: float) -> bool:
+    def _shows_fault(self, probe: DiskProbe, before_seconds: float) -> bool:
         return probe.outcome == "ok" and probe.seconds > before_seconds + self.options.slow_ms / 2000
 
 
@@ -165,7 +165,7 @@ class FatalDiskFault(DiskFault):
         context.replicas.claim(number, dict.fromkeys(replicas, ReplicaClaim.MAY_CRASH))
         super()._claim(context, number, replicas)
 
-    def _is_shown(self, probe: DiskProbe, before_seconds: float) -> bool:
+    def _shows_fault(self, probe: DiskProbe, before_seconds: float) -> bool:
         return probe.outcome == self.outcome
 
 

@@ -20,8 +20,8 @@ from rashomon.faults.cluster import CLIENT, Condition, Link, Mode, Ping, all_lin
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
 from rashomon.faults.probing import (
-    PATIENCE_SECONDS,
     PING_BYTES,
+    PING_TIMEOUT_SECONDS,
     ExpectedPing,
     expect_failure,
     expect_ok,
@@ -39,7 +39,7 @@ MEASURABLE_SECONDS = 0.02
 BUSY_PING_SECONDS = 0.25
 """How long a ping may take on a clear link while the machine is busy with the replicas."""
 
-LONGEST_WAIT_SECONDS = 3.0
+MAX_PING_WAIT_SECONDS = 3.0
 """The maximum time to wait for a delayed ping. For longer delays, a timeout counts as evidence of the fault."""
 
 EXPLORED_LINKS = ("replicas", "replicas", "both", "clients")
@@ -297,8 +297,8 @@ def _expect_longer(seconds: float) -> ExpectedPing:
     A short delay is measured three times, because a busy machine can also delay a ping occasionally. For a very long
     delay, a timeout is sufficient evidence.
     """
-    if seconds >= LONGEST_WAIT_SECONDS:
-        return expect_failure("timeout", LONGEST_WAIT_SECONDS)
+    if seconds >= MAX_PING_WAIT_SECONDS:
+        return expect_failure("timeout", MAX_PING_WAIT_SECONDS)
     min_seconds = seconds * 0.95  # another process's timer may fire slightly early by this clock
 
     def late(ping: Ping) -> bool:
@@ -308,7 +308,7 @@ def _expect_longer(seconds: float) -> ExpectedPing:
     def busy(ping: Ping) -> bool:
         return ping.outcome == "timeout"  # a timeout does not show that the link is too fast
 
-    attempts = 3 if seconds <= LONGEST_WAIT_SECONDS / 10 else 1
+    attempts = 3 if seconds <= MAX_PING_WAIT_SECONDS / 10 else 1
     return ExpectedPing(f"at least {seconds * 1000:.0f} ms", late, seconds + 1.5, attempts, every=True, undecided=busy)
 
 
@@ -326,4 +326,4 @@ def _expect_shorter(seconds: float) -> ExpectedPing:
     def busy(ping: Ping) -> bool:
         return limit < BUSY_PING_SECONDS and ping.outcome in ("ok", "timeout")
 
-    return ExpectedPing(f"less than {limit * 1000:.0f} ms", prompt, PATIENCE_SECONDS, attempts=5, undecided=busy)
+    return ExpectedPing(f"less than {limit * 1000:.0f} ms", prompt, PING_TIMEOUT_SECONDS, attempts=5, undecided=busy)

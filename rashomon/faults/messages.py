@@ -22,13 +22,13 @@ from rashomon.faults.probing import Measurements
 from rashomon.faults.targets import TARGET_DESCRIPTION, choose_targets, target_problem
 from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
 
-MOST_MEASURED_LINKS = 4
+MAX_MEASURED_LINKS = 4
 """The maximum number of links that are measured. If a fault affects more links, a random sample is measured."""
 
-MOST_TEST_MESSAGES = 2_000
+MAX_TEST_MESSAGES = 2_000
 """The maximum number of test messages to send over each link."""
 
-LEAST_TEST_MESSAGES = 10
+MIN_TEST_MESSAGES = 10
 
 SIGMAS = 5.0
 """The required margin, in standard deviations, between an expected rate and the decision threshold. With it, fewer than
@@ -114,23 +114,23 @@ class MessageFault(Fault):
         faulty = 1 - (1 - usual) * (1 - self.options.share)
         limit = (usual + faulty) / 2 if usual else 0.0
         messages = messages_to_distinguish(usual, faulty)
-        if messages > MOST_TEST_MESSAGES:
-            measurements.left_out.append(f"{faulty * 100:.3g}% is too close to the usual {usual * 100:.3g}% to measure")
+        if messages > MAX_TEST_MESSAGES:
+            measurements.skipped.append(f"{faulty * 100:.3g}% is too close to the usual {usual * 100:.3g}% to measure")
             return measurements
         rng = random.Random(injection.number)
-        for link in sorted(rng.sample(injection.links, min(MOST_MEASURED_LINKS, len(injection.links)))):
+        for link in sorted(rng.sample(injection.links, min(MAX_MEASURED_LINKS, len(injection.links)))):
             before = context.packets.activity(link)
             claims = context.packets.claims_on(link)
             if any(getattr(faults, self.kind) for number, faults in claims.items() if number != injection.number):
-                measurements.left_out.append(f"another fault also causes {self.noun} to be {self.effect} on {link}")
+                measurements.skipped.append(f"another fault also causes {self.noun} to be {self.effect} on {link}")
                 continue
             stats = context.cluster.probe_delivery(link, messages)
             if before.changing or context.packets.activity(link) != before:
-                measurements.left_out.append(f"another fault changed {link} during the measurement")
+                measurements.skipped.append(f"another fault changed {link} during the measurement")
                 continue
             share = self._share(stats)
             if share is None:
-                measurements.left_out.append(f"no test message arrived over {link}")
+                measurements.skipped.append(f"no test message arrived over {link}")
                 continue
             measurement = {"link": str(link), "messages": messages, self.kind: round(share, 3)}
             measurements.add({**measurement, "limit": round(limit, 3)}, as_expected(share, limit))
@@ -260,4 +260,4 @@ def messages_to_distinguish(usual: float, faulty: float) -> int:
         needed = (SIGMAS * spread / ((faulty - usual) / 2)) ** 2
     else:
         needed = math.log(1e-6) / math.log(1 - faulty) if faulty < 1 else 1.0
-    return max(LEAST_TEST_MESSAGES, math.ceil(needed))
+    return max(MIN_TEST_MESSAGES, math.ceil(needed))

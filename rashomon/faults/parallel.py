@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import TypeVar
 
-MOST_THREADS = 16
+MAX_THREADS = 16
 
 Item = TypeVar("Item")
 Result = TypeVar("Result")
@@ -38,7 +38,7 @@ def in_parallel(function: Callable[[Item], Result], items: Sequence[Item]) -> li
         return [function(item) for item in items]
     if _sequential.get():
         return _run_sequentially(function, items)
-    with ThreadPoolExecutor(min(len(items), MOST_THREADS), thread_name_prefix="in-parallel") as pool:
+    with ThreadPoolExecutor(min(len(items), MAX_THREADS), thread_name_prefix="in-parallel") as pool:
         futures = [pool.submit(function, item) for item in items]
     return [future.result() for future in futures]
 

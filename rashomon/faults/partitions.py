@@ -48,7 +48,7 @@ def split_around_bridge(order: Sequence[str]) -> tuple[list[str], list[str], lis
     return list(order[1 : (len(order) + 1) // 2]), [order[0]], list(order[(len(order) + 1) // 2 :])
 
 
-def ring_neighbours(order: Sequence[str]) -> dict[str, set[str]]:
+def ring_neighbors(order: Sequence[str]) -> dict[str, set[str]]:
     """Map each replica to the replicas that it can reach in a ring partition, including itself. Each set is a different
     majority.
 
@@ -245,7 +245,7 @@ class Partition(Fault):
         return None
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
-        cut = self._draw_cut(context, random)
+        cut = self._choose_cut(context, random)
         targets = with_roles(context.cluster, cut.targets)
         links = tuple(sorted(cut.links))
         context.links.claim(number, dict.fromkeys(links, Condition(Mode(self.options.block))))
@@ -281,7 +281,7 @@ class Partition(Fault):
         measurements = measure_links(context, injection.links, injection.number, lambda link: expect_ok(), faulty=False)
         return measurements.evidence("{} links that were cut let pings through again")
 
-    def _draw_cut(self, context: FaultContext, rng: random.Random) -> Cut:
+    def _choose_cut(self, context: FaultContext, rng: random.Random) -> Cut:
         replicas, shape = context.cluster.replicas, self.options.shape
         members = context.cluster.members()
         order = [replica for replica in rng.sample(replicas, len(replicas)) if replica in members]
@@ -296,7 +296,7 @@ class Partition(Fault):
             rest = [replica for replica in replicas if replica not in chosen.replicas]
             return self._cut_between([*alone, rest], chosen.replicas, replicas)._replace(note=chosen.note)
         if shape == "ring":
-            reached = ring_neighbours(order)
+            reached = ring_neighbors(order)
             links = links_between([[replica] for replica in members])
             cut = {link for link in links if link.target not in reached[link.source]}
             return Cut(cut, members, f"around {' '.join(order)}")

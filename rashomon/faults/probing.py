@@ -23,10 +23,10 @@ from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence
 from rashomon.faults.parallel import in_parallel
 
-MOST_PINGS = 8
+MAX_PINGED_LINKS = 8
 """The maximum number of links to ping. Larger sets are sampled, so that verification is fast and adds little load."""
 
-PATIENCE_SECONDS = 1.0
+PING_TIMEOUT_SECONDS = 1.0
 """The timeout for a ping on a link that should work. On a busy machine, a ping can take a few hundred milliseconds."""
 
 BLOCKED_SECONDS = 0.5
@@ -35,7 +35,7 @@ BLOCKED_SECONDS = 0.5
 PING_BYTES = 120
 """The minimum combined size of a ping's request and response, in bytes."""
 
-MOST_PING_BYTES = 500
+MAX_PING_BYTES = 500
 """The maximum combined size of a ping's request and response, in bytes."""
 
 BUSY_SECONDS = 0.1
@@ -47,7 +47,7 @@ class Measurements:
     """The results of applying the same check to several links or replicas."""
 
     measured: list[dict[str, Any]] = field(default_factory=list)
-    left_out: list[str] = field(default_factory=list)
+    skipped: list[str] = field(default_factory=list)
     """One sentence for each link or replica that was skipped, which gives the reason."""
 
     def add(self, measurement: dict[str, Any], as_expected: bool) -> None:
@@ -68,9 +68,9 @@ class Measurements:
         as `3 of 4`.
         """
         if not self.measured:
-            reason = self.left_out[0] if self.left_out else "there is nothing to measure"
+            reason = self.skipped[0] if self.skipped else "there is nothing to measure"
             return Evidence(None, f"not measured: {reason}")
-        skipped = f" ({len(self.left_out)} skipped: {self.left_out[0]})" if self.left_out else ""
+        skipped = f" ({len(self.skipped)} skipped: {self.skipped[0]})" if self.skipped else ""
         return Evidence(self.effective, sentence.format(self.ratio) + skipped, self.measured)
 
 
@@ -78,7 +78,7 @@ class Measurements:
 class ExpectedPing:
     """The expected result of pinging a link, and how many attempts to make."""
 
-    words: str
+    description: str
     """The expectation as it appears in the evidence, such as `timeout` or `at least 120 ms`."""
     meets: Callable[[Ping], bool]
     timeout_seconds: float
@@ -92,14 +92,14 @@ class ExpectedPing:
 
 def expect_ok(attempts: int = 3) -> ExpectedPing:
     """Return the expectation that a ping succeeds within the given number of attempts."""
-    return ExpectedPing("ok", lambda ping: ping.outcome == "ok", PATIENCE_SECONDS, attempts)
+    return ExpectedPing("ok", lambda ping: ping.outcome == "ok", PING_TIMEOUT_SECONDS, attempts)
 
 
 def expect_failure(outcome: str, timeout_seconds: float | None = None) -> ExpectedPing:
     """Return the expectation that a ping fails with the given outcome, such as `timeout` or `refused`."""
     # A busy machine may also be slow to refuse or reset a connection, so only an expected timeout uses the shorter
     # wait.
-    default_seconds = BLOCKED_SECONDS if outcome == "timeout" else PATIENCE_SECONDS
+    default_seconds = BLOCKED_SECONDS if outcome == "timeout" else PING_TIMEOUT_SECONDS
     return ExpectedPing(outcome, lambda ping: ping.outcome == outcome, timeout_seconds or default_seconds)
 
 
@@ -117,7 +117,7 @@ def predict_ping(link: Link, condition: Condition, timeout_seconds: float, busy:
         return Ping(link, outcomes[condition.mode], 0.0)
     seconds = condition.latency_ms / 1000 * (2 if condition.streams == "both" else 1)
     if condition.mode is Mode.SLOW:
-        seconds = (MOST_PING_BYTES if busy else PING_BYTES) / condition.rate_bytes_per_second
+        seconds = (MAX_PING_BYTES if busy else PING_BYTES) / condition.rate_bytes_per_second
     if busy and seconds:
         seconds += BUSY_SECONDS
     return Ping(link, "ok" if seconds < timeout_seconds else "timeout", seconds)
@@ -144,8 +144,8 @@ def measure_links(
         if reason is None:
             measurable.append(link)
         else:
-            measurements.left_out.append(reason)
-    sample = sorted(random.Random(injection).sample(measurable, min(MOST_PINGS, len(measurable))))
+            measurements.skipped.append(reason)
+    sample = sorted(random.Random(injection).sample(measurable, min(MAX_PINGED_LINKS, len(measurable))))
     activity_before = {link: _activity(context, link) for link in sample}
     pings = in_parallel(lambda link: _ping(context, link, expected[link]), sample)
     reasons = obstacles.find(sample)
@@ -161,7 +161,7 @@ def measure_links(
         if reason is None:
             measurements.add(_measurement(ping, expectation), expectation.meets(ping))
         else:
-            measurements.left_out.append(reason)
+            measurements.skipped.append(reason)
     return measurements
 
 
@@ -233,13 +233,13 @@ def measure_replicas(
     for replica in replicas:
         reason = obstacle(replica)
         if reason:
-            measurements.left_out.append(reason)
+            measurements.skipped.append(reason)
         else:
             measurable.append((replica, context.replicas.activity(replica)))
     results = in_parallel(lambda item: measure(item[0]), measurable)
     for (replica, before), (measurement, as_expected) in zip(measurable, results, strict=True):
         if obstacle(replica) or context.replicas.activity(replica) != before:
-            measurements.left_out.append(f"another fault changed {replica} during the measurement")
+            measurements.skipped.append(f"another fault changed {replica} during the measurement")
         else:
             measurements.add({"replica": replica, **measurement}, as_expected)
     return measurements
@@ -270,5 +270,5 @@ def _measurement(ping: Ping, expected: ExpectedPing) -> dict[str, Any]:
         "link": str(ping.link),
         "outcome": ping.outcome,
         "milliseconds": round(ping.seconds * 1000, 1),
-        "expected": expected.words,
+        "expected": expected.description,
     }

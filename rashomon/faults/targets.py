@@ -97,7 +97,7 @@ def target_problem(target: str, run: RunContext) -> str | None:
         return None
     word, part = _split(target)
     roles = run.roles or ()  # a user's protocol may have set them to None
-    words = known_words(run.leader_role, *roles)
+    words = known_keywords(run.leader_role, *roles)
     if word not in words or (part and part not in parts):
         names = replicas[0] if len(replicas) == 1 else f"{replicas[0]} to {replicas[-1]}"
         known = f"use one of {', '.join([*words, *sorted(parts)])} or the name of a replica"
@@ -116,7 +116,7 @@ def target_problem(target: str, run: RunContext) -> str | None:
     return None
 
 
-def known_words(*roles: str | None) -> tuple[str, ...]:
+def known_keywords(*roles: str | None) -> tuple[str, ...]:
     """Return the target keywords in `TARGETS`, followed by the system's own role names."""
     return tuple(dict.fromkeys([*TARGETS, *filter(None, roles)]))
 

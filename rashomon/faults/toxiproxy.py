@@ -143,7 +143,7 @@ toxiproxy.api.requests = _ClientTransport()
 class _Health(NamedTuple):
     problem: str | None
     """A description of the proxy server's problem, or None if the server is healthy."""
-    answers: bool
+    responds: bool
 
 
 class ToxiproxyNetwork:
@@ -346,15 +346,15 @@ class ToxiproxyNetwork:
         try:
             lost = len(self._proxies) - len(self._read_proxies(self._watched_server))
         except NetworkError as error:
-            return _Health(str(error), answers=False)
+            return _Health(str(error), responds=False)
         problem = f"the proxy server at {self._server.address} has lost {lost} proxies" if lost else None
-        return _Health(problem, answers=True)
+        return _Health(problem, responds=True)
 
     def _restore(self, health: _Health, reason: str) -> None:
         """Restart the proxy server if it does not respond, and restore all proxies. `reason` describes the failure."""
         if health.problem is not None:
             self._tainted = f"{reason}; all links were created again, and until then were not in their requested state"
-            if not health.answers:
+            if not health.responds:
                 if self._restart is None:
                     raise Unreachable(f"{health.problem}, and nothing here can restart it")
                 self._call_restart(self._restart)

@@ -33,7 +33,7 @@ def atomic_file(path: Path) -> Iterator[TextIO]:
         unfinished.unlink(missing_ok=True)
 
 
-LEAST_FREE_BYTES = 1_000_000
+MIN_FREE_BYTES = 1_000_000
 """A disk with less free space than this is considered full."""
 
 
@@ -47,7 +47,7 @@ def write_atomically(path: Path, text: str) -> Path:
     return path
 
 
-def refuse_links(directory: Path) -> None:
+def reject_links(directory: Path) -> None:
     """Raise `BadInput` if a run directory contains a symbolic link, a device or a pipe. Rashomon never creates these
     there.
 

@@ -1,7 +1,7 @@
 """The result of a run, as `rashomon.harness.runs.run.run` returns it and `results.json` stores it.
 
 The file is one JSON object: `"format": 1`, followed by the fields of `RunResult` in their order. `RunResult.as_json`
-produces it, and `rashomon.harness.report.run_folder.read_results` reads it.
+produces it, and `rashomon.harness.report.run_directory.read_results` reads it.
 """
 
 from __future__ import annotations

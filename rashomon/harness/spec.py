@@ -167,7 +167,7 @@ class Trigger(Spec):
     )
 
     @property
-    def is_of_real_replicas(self) -> bool:
+    def watches_real_replicas(self) -> bool:
         return bool(self.log or self.file)
 
     @model_validator(mode="after")
@@ -177,7 +177,7 @@ class Trigger(Spec):
             problem = "a trigger cannot have both `log` and `file`: keep one, or write two faults"
         elif self.is_ and not self.file:
             problem = '`is` describes a change to a file: name the file, as in `file: "*.dump"`'
-        elif not self.is_of_real_replicas:
+        elif not self.watches_real_replicas:
             problem = "the trigger has no event: set `log` to part of a log line, or `file` to a file name" * bool(
                 given & _REAL_TRIGGER_KEYS
             )
@@ -196,11 +196,11 @@ class Trigger(Spec):
         return self
 
     @model_serializer(mode="wrap")
-    def _leave_out_unused(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
+    def _omit_unused_keys(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
         """Serialize only the keys that apply to this kind of trigger. Stored simulated runs lack the keys of real
         triggers.
         """
-        unused = {"event", "kind"} if self.is_of_real_replicas else _REAL_TRIGGER_KEYS
+        unused = {"event", "kind"} if self.watches_real_replicas else _REAL_TRIGGER_KEYS
         return {key.rstrip("_"): value for key, value in serialize(self).items() if key not in unused}
 
 
@@ -254,7 +254,7 @@ class NemesisSpec(Spec):
     )
 
 
-class GrownSpec(Spec):
+class ExtensibleSpec(Spec):
     """Base class for parts of a spec that gained fields after the current file format was introduced.
 
     The fields listed in `added` are omitted from `run.yaml` while they have their default values. An older `run.yaml`
@@ -264,7 +264,7 @@ class GrownSpec(Spec):
     added: ClassVar[tuple[str, ...]]
 
     @model_serializer(mode="wrap")
-    def _leave_out_added(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
+    def _omit_added_defaults(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
         fields: dict[str, Any] = serialize(self)
         for name in self.added:
             if getattr(self, name) == type(self).model_fields[name].get_default(call_default_factory=True):
@@ -272,7 +272,7 @@ class GrownSpec(Spec):
         return fields
 
 
-class ClientsSpec(GrownSpec):
+class ClientsSpec(ExtensibleSpec):
     """The number of clients, and how they send operations."""
 
     added = ("bursts_at",)
@@ -327,16 +327,16 @@ class ClientsSpec(GrownSpec):
         return None if self.mode in ("leader", "pinned") else self.mode
 
     @property
-    def least_replicas(self) -> int:
+    def min_replicas(self) -> int:
         """The smallest cluster size that includes the replica named in `mode`. It is 1 if `mode` names no replica."""
         return 1 if self.replica is None else int(self.replica[1:])
 
-    def use_all(self, replicas: int) -> bool:
+    def reach_all_replicas(self, replicas: int) -> bool:
         """Return whether the clients eventually try every replica of a cluster of this size while operations keep failing."""
         return self.mode == "leader" or (self.mode == "pinned" and self.concurrency >= replicas)
 
 
-class ChecksSpec(GrownSpec):
+class ChecksSpec(ExtensibleSpec):
     """The checkers that verify a run, with their options and resource limits."""
 
     added = ("options",)
@@ -369,10 +369,10 @@ class ChecksSpec(GrownSpec):
     )
 
 
-OCEAN_MS = 40.0  # the one-way delay across the Atlantic
+TRANSATLANTIC_DELAY_MS = 40.0  # the one-way delay across the Atlantic
 
 
-class SimulationSpec(GrownSpec):
+class SimulationSpec(ExtensibleSpec):
     """The behavior of a simulated cluster's network, disks and clocks while no fault is active.
 
     The defaults describe a fast and reliable local network.
@@ -479,7 +479,7 @@ class SimulationSpec(GrownSpec):
         "boston: [n3]}`. Every replica must be at exactly one site. A client is at the same site as the replica that it uses.",
     )
     between_places_ms: float | dict[str, float] = Field(
-        default=OCEAN_MS,
+        default=TRANSATLANTIC_DELAY_MS,
         description="The additional one-way latency between two sites of `places`, in milliseconds. Give one number for all "
         "pairs of sites, or one number per pair, such as `{paris-boston: 40}`. Each number applies to both directions.",
     )
@@ -505,11 +505,11 @@ class SimulationSpec(GrownSpec):
             return 0.0
         between = self.between_places_ms
         if isinstance(between, dict):
-            return between.get(f"{here}-{there}", between.get(f"{there}-{here}", OCEAN_MS))
+            return between.get(f"{here}-{there}", between.get(f"{there}-{here}", TRANSATLANTIC_DELAY_MS))
         return between
 
 
-class ExploreSpec(GrownSpec):
+class ExploreSpec(ExtensibleSpec):
     """Restricts what `rashomon explore` randomizes in the runs of a case. Other commands ignore these settings."""
 
     added = ("bursts",)
@@ -668,7 +668,7 @@ class CodeFile(Spec):
     )
 
 
-class RunSpec(GrownSpec):
+class RunSpec(ExtensibleSpec):
     """The complete specification of a run, with everything that is needed to repeat it. It is stored as `run.yaml`."""
 
     added = ("parts", "patient_final_reads", "expected_anomalies", "tolerated_anomalies")
@@ -795,20 +795,20 @@ class RunSpec(GrownSpec):
         return tuple(f"n{number}" for number in range(1, self.replicas + 1))
 
     @property
-    def part_of(self) -> dict[str, str]:
+    def part_by_replica(self) -> dict[str, str]:
         """Maps each replica's name to its part of the cluster, such as `server` or `spare`."""
         parts = [part for part, count in self.parts.items() for _ in range(count)]
         return dict(zip(self.replica_names, [*parts, *[SERVER] * self.replicas], strict=False))
 
     @property
-    def first_members(self) -> tuple[str, ...]:
+    def initial_members(self) -> tuple[str, ...]:
         """The replicas that are members of the cluster when it starts, which excludes spare replicas."""
-        return tuple(replica for replica, part in self.part_of.items() if part != SPARE)
+        return tuple(replica for replica, part in self.part_by_replica.items() if part != SPARE)
 
     def differs_only_by_seed(self, other: RunSpec) -> bool:
         return self.model_copy(update={"seed": other.seed, "case": other.case}) == other
 
-    def code_of_others(self) -> Iterator[str]:
+    def external_code_names(self) -> Iterator[str]:
         """Yield each name in this spec that refers to external code: a `package.module:Class`, or a system
         description's path.
         """
@@ -827,7 +827,7 @@ class RunSpec(GrownSpec):
 
         `runs.replay.read_spec` reads the file back.
         """
-        sources = {name: source_of(name).find() for name in self.code_of_others()}
+        sources = {name: source_of(name).find() for name in self.external_code_names()}
         code = {
             name: CodeFile(path=str(source[0]), sha256=source[1])
             for name, source in sources.items()

@@ -48,14 +48,14 @@ class DocumentError(BadInput):
 
 class _Loader(yaml.SafeLoader):
     path: Path
-    most_items: int | None
+    max_items: int | None
 
     def compose_node(self, parent: yaml.Node | None, index: Any) -> yaml.Node:
         is_item = type(index) is int and self.check_event(yaml.ScalarEvent)
-        if is_item and self.most_items is not None and index >= self.most_items:
+        if is_item and self.max_items is not None and index >= self.max_items:
             line = self.peek_event().start_mark.line + 1  # type: ignore[no-untyped-call]
             raise DocumentError(
-                self.path, line, f"the list is too long: it can't have more than {self.most_items:,} values"
+                self.path, line, f"the list is too long: it can't have more than {self.max_items:,} values"
             )
         return super().compose_node(parent, index)
 
@@ -63,7 +63,7 @@ class _Loader(yaml.SafeLoader):
 class Document:
     """A parsed YAML file: `data`, and the line of every value in it."""
 
-    def __init__(self, path: Path, text: str, number_keys: Sequence[str] = (), most_items: int | None = None) -> None:
+    def __init__(self, path: Path, text: str, number_keys: Sequence[str] = (), max_items: int | None = None) -> None:
         """Parse `text`.
 
         `number_keys` names the mappings that may have integer keys. `max_items` limits the number of scalars in a list.
@@ -73,7 +73,7 @@ class Document:
         self.words_in_braces: dict[KeyPath, str] = {}
         """Each occurrence of `{word}`, by key path. YAML parses it as a mapping, but the user may have meant a string."""
         self._number_keys = number_keys
-        self._most_items = most_items
+        self._max_items = max_items
         self._lines: dict[KeyPath, int] = {(): 1}
         # Without aliases, each value takes at least one character of the text.
         self._values_left = len(text) + _MAX_REPEATED_VALUES
@@ -97,7 +97,7 @@ class Document:
 
     def _parse(self, text: str) -> Any:
         loader = _Loader(text)
-        loader.path, loader.most_items = self.path, self._most_items
+        loader.path, loader.max_items = self.path, self._max_items
         try:
             node = loader.get_single_node()
             return None if node is None else self._read(node, (), loader)
@@ -179,7 +179,7 @@ class Document:
         return DocumentError(self.path, self.line(place), problem)
 
 
-def read_document(path: Path, number_keys: Sequence[str] = (), most_items: int | None = None) -> Document:
+def read_document(path: Path, number_keys: Sequence[str] = (), max_items: int | None = None) -> Document:
     """Read and parse a YAML file. The parameters are those of `Document`. Raises `BadInput` if the file is unreadable
     or invalid.
     """
@@ -190,7 +190,7 @@ def read_document(path: Path, number_keys: Sequence[str] = (), most_items: int |
             raise BadInput(
                 f"{path}: is larger than {MAX_FILE_BYTES // 2**20} MB, the limit for a YAML file: is it the right file?"
             )
-        return Document(path, re.sub(r"\r\n?", "\n", data.decode("utf-8")), number_keys, most_items)
+        return Document(path, re.sub(r"\r\n?", "\n", data.decode("utf-8")), number_keys, max_items)
     except FileNotFoundError as error:
         raise BadInput(f"{path}: there is no such file") from error
     except IsADirectoryError as error:

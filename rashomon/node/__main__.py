@@ -44,7 +44,7 @@ def _run(options: argparse.Namespace, stop: threading.Event) -> int:
     from rashomon.node.app import control_app, public_app
     from rashomon.node.journal import JournalCorrupt, is_damaged
     from rashomon.node.replica import BadProvision, Provision, ProvisionCorrupt, Replica
-    from rashomon.node.runtime import EXIT_BAD_INPUT, EXIT_CORRUPT, EXIT_DAMAGED_ITSELF
+    from rashomon.node.runtime import EXIT_BAD_INPUT, EXIT_CORRUPT, EXIT_SELF_CORRUPTED
     from rashomon.node.server import CannotListen, Server, listen
     from rashomon.node.synced import content_as_synced, record_syncs
 
@@ -73,7 +73,7 @@ def _run(options: argparse.Namespace, stop: threading.Event) -> int:
             log.error("%s", error)
             return EXIT_CORRUPT
         log.error("%s; the replica itself synced the journal in this damaged state", error)
-        return EXIT_DAMAGED_ITSELF
+        return EXIT_SELF_CORRUPTED
     except ProvisionCorrupt as error:
         log.error("%s", error)
         return EXIT_CORRUPT

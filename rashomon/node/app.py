@@ -18,7 +18,7 @@ from rashomon.node.links import TOKEN_HEADER
 from rashomon.node.machine import Operation
 from rashomon.node.replica import BadProvision, Provision, Replica, ReplicaName, first_problem
 from rashomon.node.runtime import Busy, encode
-from rashomon.node.server import refuse_web_pages
+from rashomon.node.server import reject_browser_requests
 
 BODY_LIMIT_BYTES = 64 * 1024 * 1024
 NESTING_LIMIT = 100
@@ -37,7 +37,7 @@ class ClockSetting(BaseModel):
     rate: float = Field(default=1.0, gt=0, le=1000)
 
 
-class PingOrder(BaseModel):
+class PingRequest(BaseModel):
     """The body of `POST /control/ping`."""
 
     model_config = ConfigDict(extra="forbid", allow_inf_nan=False)
@@ -46,7 +46,7 @@ class PingOrder(BaseModel):
     timeout_seconds: float = Field(gt=0, le=10)
 
 
-class MemberOrder(BaseModel):
+class MembershipRequest(BaseModel):
     """The body of `POST /control/members`."""
 
     model_config = ConfigDict(extra="forbid", allow_inf_nan=False)
@@ -56,7 +56,7 @@ class MemberOrder(BaseModel):
     timeout_seconds: float = Field(gt=0, le=30)
 
 
-class Refused(Exception):
+class RequestRejected(Exception):
     """Raised to reject an HTTP request with a status code and an error message."""
 
     def __init__(self, status: int, message: str) -> None:
@@ -76,7 +76,7 @@ def public_app(replica: Replica) -> Flask:
             if "id" in body:
                 echoed_id = b'"id":%d,' % _field(body, "id", int)
             outcome = _perform(replica, body)
-        except Refused as rejection:
+        except RequestRejected as rejection:
             # The protocol has never seen the request, so it certainly has no effect.
             status, outcome = rejection.status, encode({"type": "fail", "error": str(rejection), "leader": None})
         return _json(status, b"{" + echoed_id + outcome[1:])
@@ -106,9 +106,9 @@ def control_app(replica: Replica, shut_down: Callable[[], None]) -> Flask:
         try:
             replica.provision(Provision.model_validate(_body_object()))
         except BadProvision as error:
-            raise Refused(400, str(error)) from error
+            raise RequestRejected(400, str(error)) from error
         except OSError as error:
-            raise Refused(500, f"cannot write to the replica's directory: {error}") from error
+            raise RequestRejected(500, f"cannot write to the replica's directory: {error}") from error
         return Response(status=204)
 
     @app.post("/control/clock")
@@ -119,19 +119,19 @@ def control_app(replica: Replica, shut_down: Callable[[], None]) -> Flask:
 
     @app.post("/control/ping")
     def ping_peer() -> Response:
-        body = PingOrder.model_validate(_body_object())
+        body = PingRequest.model_validate(_body_object())
         if not pings.acquire(blocking=False):
-            raise Refused(503, f"{PINGS_LIMIT} pings are already in progress")
+            raise RequestRejected(503, f"{PINGS_LIMIT} pings are already in progress")
         try:
             return _json(200, encode(replica.ping(body.peer, body.timeout_seconds)))
         except KeyError as error:
-            raise Refused(400, f"{replica.id} has no peer {body.peer!r}") from error
+            raise RequestRejected(400, f"{replica.id} has no peer {body.peer!r}") from error
         finally:
             pings.release()
 
     @app.post("/control/members")
     def members() -> Response:
-        body = MemberOrder.model_validate(_body_object())
+        body = MembershipRequest.model_validate(_body_object())
         return _json(200, _change_members(replica, body))
 
     @app.post("/control/shutdown")
@@ -146,7 +146,7 @@ def _app(replica: Replica) -> Flask:
     """Create a Flask app with the routes and error handlers that the public and control services share."""
     app = Flask("node", static_folder=None)
     app.config["MAX_CONTENT_LENGTH"] = BODY_LIMIT_BYTES
-    refuse_web_pages(app)
+    reject_browser_requests(app)
     add_kv_service(app, replica)
 
     @app.get("/ping")
@@ -158,10 +158,10 @@ def _app(replica: Replica) -> Flask:
         try:
             return _json(200, encode(replica.status()))
         except Busy as busy:
-            raise Refused(503, str(busy)) from busy
+            raise RequestRejected(503, str(busy)) from busy
 
-    @app.errorhandler(Refused)
-    def rejected(error: Refused) -> Response:
+    @app.errorhandler(RequestRejected)
+    def rejected(error: RequestRejected) -> Response:
         return _json(error.status, encode({"error": str(error)}))
 
     @app.errorhandler(ValidationError)
@@ -178,7 +178,7 @@ def _app(replica: Replica) -> Flask:
 def _check_token(replica: Replica) -> None:
     presented = request.headers.get(TOKEN_HEADER, "")
     if not hmac.compare_digest(presented.encode(), replica.token.encode()):
-        raise Refused(403, f"{request.path} requires the cluster's token in the header {TOKEN_HEADER}")
+        raise RequestRejected(403, f"{request.path} requires the cluster's token in the header {TOKEN_HEADER}")
 
 
 def _perform(replica: Replica, body: dict[str, Any]) -> bytes:
@@ -187,56 +187,58 @@ def _perform(replica: Replica, body: dict[str, Any]) -> bytes:
     client, sequence = _field(body, "client", str), _field(body, "sequence", int)
     timeout_seconds = body.get("timeout_seconds")
     if isinstance(timeout_seconds, bool) or not isinstance(timeout_seconds, (int, float)) or timeout_seconds <= 0:
-        raise Refused(400, "timeout_seconds must be a number above 0")
+        raise RequestRejected(400, "timeout_seconds must be a number above 0")
     if _too_deep(operation["value"], NESTING_LIMIT):
-        raise Refused(400, f"the operation's value is nested more than {NESTING_LIMIT} deep")
+        raise RequestRejected(400, f"the operation's value is nested more than {NESTING_LIMIT} deep")
     running = replica.running
     if running is None:
-        raise Refused(503, f"{replica.id} is not provisioned")
+        raise RequestRejected(503, f"{replica.id} is not provisioned")
     if _field(body, "run", str) != running.provision.run:
-        raise Refused(409, f"{replica.id} serves another run")
+        raise RequestRejected(409, f"{replica.id} serves another run")
     problem = running.machine.problem(operation)
     if problem is not None:
-        raise Refused(400, problem)
+        raise RequestRejected(400, problem)
     try:
         return running.runtime.perform(client, sequence, operation, timeout_seconds)
     except Busy as busy:
-        raise Refused(503, f"{replica.id} is too busy: {busy}") from busy
+        raise RequestRejected(503, f"{replica.id} is too busy: {busy}") from busy
 
 
-def _change_members(replica: Replica, change: MemberOrder) -> bytes:
+def _change_members(replica: Replica, change: MembershipRequest) -> bytes:
     """Ask the protocol to add or remove a replica. Returns the encoded outcome."""
     running = replica.running
     if running is None:
-        raise Refused(503, f"{replica.id} is not provisioned")
+        raise RequestRejected(503, f"{replica.id} is not provisioned")
     if not running.runtime.protocol.changes_members:
-        raise Refused(400, f"the members of {running.provision.protocol} can't change")
+        raise RequestRejected(400, f"the members of {running.provision.protocol} can't change")
     if change.replica not in running.provision.replicas:
-        raise Refused(400, f"{change.replica} is not among the replicas {', '.join(running.provision.replicas)}")
+        raise RequestRejected(
+            400, f"{change.replica} is not among the replicas {', '.join(running.provision.replicas)}"
+        )
     try:
         operation = Operation(f=change.f, key=change.replica, value=None)
         return running.runtime.change_members(operation, change.timeout_seconds)
     except Busy as busy:
-        raise Refused(503, f"{replica.id} is too busy: {busy}") from busy
+        raise RequestRejected(503, f"{replica.id} is too busy: {busy}") from busy
 
 
 def _deliver(replica: Replica, body: dict[str, Any]) -> None:
     """Put the messages in the body of `POST /messages` into the mailbox."""
     messages = _field(body, "messages", list)
     if not all(isinstance(message, dict) for message in messages):
-        raise Refused(400, "every message must be a JSON object")
+        raise RequestRejected(400, "every message must be a JSON object")
     sender, receiver = _field(body, "from", str), _field(body, "to", str)
     running = replica.running
     if running is None:
-        raise Refused(503, f"{replica.id} is not provisioned")
+        raise RequestRejected(503, f"{replica.id} is not provisioned")
     if _field(body, "run", str) != running.provision.run:
-        raise Refused(409, f"{replica.id} serves another run")
+        raise RequestRejected(409, f"{replica.id} serves another run")
     if receiver != replica.id or sender not in running.provision.peers:
-        raise Refused(409, f"{replica.id} does not accept messages from {sender!r} to {receiver!r}")
+        raise RequestRejected(409, f"{replica.id} does not accept messages from {sender!r} to {receiver!r}")
     try:
         running.runtime.deliver(sender, messages)
     except Busy as busy:
-        raise Refused(503, f"{replica.id} is too busy: {busy}") from busy
+        raise RequestRejected(503, f"{replica.id} is too busy: {busy}") from busy
 
 
 def _body_object() -> dict[str, Any]:
@@ -244,9 +246,9 @@ def _body_object() -> dict[str, Any]:
     try:
         body = json.loads(request.get_data(cache=False), parse_constant=_no_constant, parse_float=_finite)
     except (ValueError, RecursionError) as error:
-        raise Refused(400, f"the body is not JSON: {error}") from error
+        raise RequestRejected(400, f"the body is not JSON: {error}") from error
     if not isinstance(body, dict):
-        raise Refused(400, "the body must be a JSON object")
+        raise RequestRejected(400, "the body must be a JSON object")
     return body
 
 
@@ -264,7 +266,7 @@ def _finite(text: str) -> float:
 def _field(body: dict[str, Any], name: str, kind: type[Any]) -> Any:
     value = body.get(name)
     if not isinstance(value, kind) or isinstance(value, bool):
-        raise Refused(400, f"the body needs {name!r}, {_KINDS[kind]}")
+        raise RequestRejected(400, f"the body needs {name!r}, {_KINDS[kind]}")
     return value
 
 
@@ -273,7 +275,7 @@ _KINDS = {str: "a string", int: "an integer", list: "a list", dict: "an object"}
 
 def _operation(given: dict[str, Any]) -> Operation:
     if set(given) != {"f", "key", "value"} or not isinstance(given["f"], str) or not isinstance(given["key"], str):
-        raise Refused(400, "an operation has the strings 'f' and 'key', a 'value', and nothing else")
+        raise RequestRejected(400, "an operation has the strings 'f' and 'key', a 'value', and nothing else")
     return Operation(f=given["f"], key=given["key"], value=given["value"])
 
 

@@ -38,14 +38,14 @@ class SkewableClock:
     def now(self) -> float:
         """Return the skewed time in seconds. The value never decreases."""
         with self._lock:
-            return self._show()
+            return self._advance()
 
     def set(self, offset_seconds: float, rate: float) -> None:
         """Skew the clock from now on. Raises `ValueError` for a rate that isn't above 0."""
         if rate <= 0:
             raise ValueError(f"the rate of a clock must be above 0, not {rate}")
         with self._lock:
-            self._show()  # update `_latest`, so that the clock cannot fall below the time it has reached
+            self._advance()  # update `_latest`, so that the clock cannot fall below the time it has reached
             self._offset_seconds = offset_seconds
             self._rate = rate
             self._set_at = self._source()
@@ -53,14 +53,14 @@ class SkewableClock:
     def true_seconds_until(self, shown: float) -> float:
         """Return the true seconds until `now()` reaches `shown` at the current skew, or 0 if it already has."""
         with self._lock:
-            if self._show() >= shown:
+            if self._advance() >= shown:
                 return 0.0
             return max(0.0, (shown - self._skewed()) / self._rate)
 
     def _skewed(self) -> float:
         return self._set_at + self._offset_seconds + (self._source() - self._set_at) * self._rate
 
-    def _show(self) -> float:
+    def _advance(self) -> float:
         self._latest = max(self._latest, self._skewed())
         return self._latest
 
@@ -81,14 +81,14 @@ class Timers:
         self._armed[name] = number
         heapq.heappush(self._heap, (self._clock.now() + max(0.0, seconds), number, name))
         if len(self._heap) > 2 * len(self._armed) + 64:
-            self._drop_void()
+            self._drop_stale()
 
     def cancel(self, name: str) -> None:
         self._armed.pop(name, None)
 
     def pop_due(self) -> str | None:
         """Remove the timer that expired first, and return its name; None if none has expired."""
-        self._settle_top()
+        self._pop_stale()
         if not self._heap or self._heap[0][0] > self._clock.now():
             return None
         name = heapq.heappop(self._heap)[2]
@@ -97,16 +97,16 @@ class Timers:
 
     def true_seconds_until_due(self) -> float | None:
         """Return the true (unskewed) seconds until the next timer expires, or None if no timer is set."""
-        self._settle_top()
+        self._pop_stale()
         return self._clock.true_seconds_until(self._heap[0][0]) if self._heap else None
 
-    def _settle_top(self) -> None:
-        while self._heap and self._void(self._heap[0]):
+    def _pop_stale(self) -> None:
+        while self._heap and self._is_stale(self._heap[0]):
             heapq.heappop(self._heap)
 
-    def _drop_void(self) -> None:
-        self._heap = [entry for entry in self._heap if not self._void(entry)]
+    def _drop_stale(self) -> None:
+        self._heap = [entry for entry in self._heap if not self._is_stale(entry)]
         heapq.heapify(self._heap)
 
-    def _void(self, entry: tuple[float, int, str]) -> bool:
+    def _is_stale(self, entry: tuple[float, int, str]) -> bool:
         return self._armed.get(entry[2]) != entry[1]

@@ -21,7 +21,7 @@ def sync_data(descriptor: int) -> None:
     getattr(os, "fdatasync", os.fsync)(descriptor)
 
 
-def sync_folder(directory: Path) -> None:
+def sync_directory(directory: Path) -> None:
     """Sync a directory, so that the creation, renaming and removal of its files are durable."""
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
@@ -40,10 +40,10 @@ def replace_file(path: Path, data: bytes) -> None:
     finally:
         os.close(descriptor)
     new.replace(path)
-    sync_folder(path.parent)
+    sync_directory(path.parent)
 
 
 def remove_file(path: Path) -> None:
     """Remove the file durably, if it exists."""
     path.unlink(missing_ok=True)
-    sync_folder(path.parent)
+    sync_directory(path.parent)

@@ -22,7 +22,7 @@ from rashomon.node.machine import Operation
 from rashomon.node.replica import Replica
 from rashomon.node.runtime import Busy, encode
 
-LONGEST_SECONDS = 10.0
+MAX_REQUEST_SECONDS = 10.0
 """The time limit for a `/kv/KEY` request, including the wait for a leader and for the leader's response."""
 _RETRY_SECONDS = 0.1
 _FORWARDED_HEADER = "X-Rashomon-Passed-On"
@@ -72,7 +72,7 @@ def add_kv_service(app: Flask, replica: Replica) -> None:
     def kv(key: str) -> Response:
         value = _value(request.get_data()) if request.method == "PUT" else None
         operation = Operation(f="read" if request.method == "GET" else "write", key=key, value=value)
-        deadline = time.monotonic() + LONGEST_SECONDS
+        deadline = time.monotonic() + MAX_REQUEST_SECONDS
         while (remaining := deadline - time.monotonic()) > 0:
             outcome = perform(operation, remaining)
             if outcome["type"] == "ok":

@@ -29,7 +29,7 @@ TOKEN_HEADER = "X-Rashomon-Token"
 """The HTTP header for the secret token that the harness and the cluster's replicas share."""
 TIMEOUT_SECONDS = 1.0
 BACKOFF_SECONDS = 0.075
-GATHER_SECONDS = 0.001
+BATCH_DELAY_SECONDS = 0.001
 """How long a message waits for more messages to batch with. A batch of ten costs little more CPU time than a single
 message.
 """
@@ -128,7 +128,7 @@ class Sender:
         with self._changed:
             while True:
                 self._changed.wait_for(lambda: self._queue or self._closing)
-                self._changed.wait_for(lambda: self._closing, GATHER_SECONDS)
+                self._changed.wait_for(lambda: self._closing, BATCH_DELAY_SECONDS)
                 if self._closing:
                     return []
                 self._drop_old()

@@ -21,7 +21,7 @@ from typing import Annotated, Any, NamedTuple
 
 from pydantic import BaseModel, ConfigDict, Field, StringConstraints, ValidationError
 
-from rashomon.node.acts import ActLog
+from rashomon.node.action_log import ActionLog
 from rashomon.node.bugs import with_bugs
 from rashomon.node.clock import SkewableClock
 from rashomon.node.durable import remove_file, replace_file
@@ -111,7 +111,7 @@ class RunningParts(NamedTuple):
 class Replica:
     """A real replica, which starts, stops and resumes its protocol. Thread-safe."""
 
-    def __init__(self, id: str, folder: Path, token: str, crash: Crash = crash) -> None:
+    def __init__(self, id: str, directory: Path, token: str, crash: Crash = crash) -> None:
         """`token` is the secret that the harness and the cluster's replicas share."""
         self.id = id
         self.token = token
@@ -123,9 +123,9 @@ class Replica:
         """Held while the replica acts as a client on behalf of a `/kv/KEY` request. See `rashomon.node.kv_service`."""
         self._clock = SkewableClock()
         self._crash = crash
-        self._provision_file = folder / "provision.json"
-        self._journal_file = folder / "journal"
-        self._acts_file = folder / "acts.jsonl"
+        self._provision_file = directory / "provision.json"
+        self._journal_file = directory / "journal"
+        self._action_log_file = directory / "acts.jsonl"
         self._began = time.monotonic()
         self._changing = threading.Lock()
 
@@ -161,9 +161,9 @@ class Replica:
             before = self.running
             self._stop()
             if before is None or before.provision.run != provision.run:
-                self._acts_file.unlink(missing_ok=True)
+                self._action_log_file.unlink(missing_ok=True)
             elif provision.acts:
-                action_log = ActLog(self._acts_file)
+                action_log = ActionLog(self._action_log_file)
                 action_log.note("newcomer" if provision.newcomer else "wiped", True)
                 action_log.close()
             remove_file(self._provision_file)
@@ -177,8 +177,8 @@ class Replica:
         with self._changing:
             self._clock.set(offset_seconds, rate)
             if self.running is not None:
-                if self.running.runtime.acts is not None:
-                    self.running.runtime.acts.note("clock", [bool(offset_seconds), rate])
+                if self.running.runtime.action_log is not None:
+                    self.running.runtime.action_log.note("clock", [bool(offset_seconds), rate])
                 self.running.runtime.wake()
 
     def ping(self, peer: str, timeout_seconds: float) -> PingResult:
@@ -234,7 +234,7 @@ class Replica:
             links=links,
             clock=self._clock,
             rng=rng_for_incarnation(provision.seed, self.id, incarnation),
-            acts=ActLog(self._acts_file) if provision.acts else None,
+            acts=ActionLog(self._action_log_file) if provision.acts else None,
             crash=self._crash,
             parts=provision.parts,
             is_newcomer=provision.newcomer,

@@ -24,7 +24,7 @@ from itertools import count
 from typing import Any, NoReturn, TypedDict
 from typing import Protocol as Interface
 
-from rashomon.node.acts import ActLog
+from rashomon.node.action_log import ActionLog
 from rashomon.node.clock import SkewableClock, Timers
 from rashomon.node.event_queue import Event, EventQueue, Received
 from rashomon.node.journal import Journal, JournalFailed
@@ -48,15 +48,15 @@ EXIT_BAD_INPUT = 3
 EXIT_CORRUPT = 4
 EXIT_HANDLER_RAISED = 5
 EXIT_JOURNAL_FAILED = 6
-EXIT_DAMAGED_ITSELF = 7
+EXIT_SELF_CORRUPTED = 7
 """The exit code for a corrupt journal that the replica itself synced in that state, so no other program damaged it."""
 
 MAILBOX_LIMIT = 20_000
 TURN_LIMIT = 256
 """The maximum number of events that one iteration of the event loop handles."""
-OPEN_REQUESTS_LIMIT = 224
+PENDING_REQUESTS_LIMIT = 224
 """The maximum number of pending client requests. It is below the server's thread count, so peers always get a thread."""
-LONGEST_WAIT_SECONDS = 30.0
+MAX_WAIT_SECONDS = 30.0
 STOP_SECONDS = 5.0
 FIRST_STATUS_SECONDS = 5.0
 IDLE_SECONDS = 60.0
@@ -71,9 +71,9 @@ Crash = Callable[[int, str], None]
 """The type of a function that ends the process immediately. It takes the exit code and a message for the log."""
 
 
-def crash(code: int, sentence: str) -> None:
+def crash(code: int, message: str) -> None:
     """Log the message and end the process immediately, without sending or writing anything that is still in memory."""
-    log.critical("%s", sentence)
+    log.critical("%s", message)
     logging.shutdown()
     os._exit(code)
 
@@ -114,8 +114,8 @@ class _PendingRequest:
     """A client request that is waiting for the protocol's reply."""
 
     def __init__(self) -> None:
-        self.answered = threading.Event()
-        self.answer: bytes | None = None
+        self.replied = threading.Event()
+        self.reply: bytes | None = None
 
 
 class _RuntimeIo(Io):
@@ -148,24 +148,27 @@ class _RuntimeIo(Io):
             raise TypeError("a message must be a dict")
         runtime, text = self._runtime, encode(message)
         runtime.outgoing.append((peer, text))
-        if runtime.acts is not None and (kind := str(message.get("type"))) not in runtime.protocol.background_messages:
-            runtime.acts.send(peer, kind, text)
+        if (
+            runtime.action_log is not None
+            and (kind := str(message.get("type"))) not in runtime.protocol.background_messages
+        ):
+            runtime.action_log.send(peer, kind, text)
 
     def append(self, record: Record) -> None:
         self._runtime.journal.append(record)
-        if self._runtime.acts is not None:
-            self._runtime.acts.append(record)
+        if self._runtime.action_log is not None:
+            self._runtime.action_log.append(record)
 
     def compact(self, records: Sequence[Record]) -> None:
         self._runtime.journal.compact(records)
-        if self._runtime.acts is not None:
-            self._runtime.acts.compact(records)
+        if self._runtime.action_log is not None:
+            self._runtime.action_log.compact(records)
 
     def reply(self, request: Request, outcome: Outcome) -> None:
         runtime = self._runtime
-        runtime.answers.append((request.token, encode_outcome(outcome)))
-        if runtime.acts is not None and not is_change(request):
-            runtime.acts.reply(request, outcome, runtime.protocol.position())
+        runtime.replies.append((request.token, encode_outcome(outcome)))
+        if runtime.action_log is not None and not is_change(request):
+            runtime.action_log.reply(request, outcome, runtime.protocol.position())
 
     def set_timer(self, name: str, seconds: float) -> None:
         self._runtime.timers.set(name, seconds)
@@ -196,10 +199,10 @@ class Runtime:
         links: Mapping[str, Outbound],
         clock: SkewableClock,
         rng: random.Random,
-        acts: ActLog | None = None,
+        acts: ActionLog | None = None,
         crash: Crash = crash,
         mailbox_limit: int = MAILBOX_LIMIT,
-        open_requests_limit: int = OPEN_REQUESTS_LIMIT,
+        open_requests_limit: int = PENDING_REQUESTS_LIMIT,
         parts: Mapping[str, str] | None = None,
         is_newcomer: bool = False,
     ) -> None:
@@ -210,11 +213,11 @@ class Runtime:
         self.clock = clock
         self.timers = Timers(clock)
         self.machine = machine
-        self.acts = acts
+        self.action_log = acts
         """The log of the replica's actions, or None if this run does not check invariants."""
         self.outgoing: list[tuple[str, bytes]] = []
         """The messages to send after the next sync, as (peer, encoded message) pairs."""
-        self.answers: list[tuple[int, bytes]] = []
+        self.replies: list[tuple[int, bytes]] = []
         """The replies to release after the next sync, as (request token, encoded outcome) pairs."""
         self.has_logged = False
         """Whether the protocol wrote a log line in this iteration of the event loop, which hints that its role may have
@@ -266,12 +269,12 @@ class Runtime:
             waiting = list(self._clients)
         unknown = encode_outcome(Outcome.info("the replica stopped before it had an answer"))
         for token in waiting:
-            self._answer(token, unknown)
+            self._complete_request(token, unknown)
         for link in self._links.values():
             link.close()
         self.journal.close()
-        if self.acts is not None:
-            self.acts.close()
+        if self.action_log is not None:
+            self.action_log.close()
 
     def perform(self, client: str, sequence: int, operation: Operation, timeout_seconds: float) -> bytes:
         """Submit a validated operation to the protocol and wait for the reply. Returns the encoded outcome.
@@ -287,7 +290,7 @@ class Runtime:
 
     def _perform(self, sign: int, client: str, sequence: int, operation: Operation, timeout_seconds: float) -> bytes:
         """Queue a request and wait for its reply. `sign` is the sign of the token: -1 marks a membership change."""
-        timeout_seconds = min(timeout_seconds, LONGEST_WAIT_SECONDS)
+        timeout_seconds = min(timeout_seconds, MAX_WAIT_SECONDS)
         waiting = _PendingRequest()
         with self._clients_lock:
             if self._stopping:
@@ -299,12 +302,12 @@ class Runtime:
         try:
             if not self._mailbox.offer([Request(client, sequence, operation, token)]):
                 raise Busy("the mailbox is full")
-            waiting.answered.wait(timeout_seconds)
+            waiting.replied.wait(timeout_seconds)
         finally:
             with self._clients_lock:
                 self._clients.pop(token, None)
-        if waiting.answer is not None:
-            return waiting.answer
+        if waiting.reply is not None:
+            return waiting.reply
         return encode_outcome(Outcome.info(f"no answer within {timeout_seconds:g} s"))
 
     def deliver(self, sender: str, messages: Sequence[Message]) -> None:
@@ -380,8 +383,8 @@ class Runtime:
         self._crash(EXIT_HANDLER_RAISED, message)
 
     def _recover(self, records: Sequence[Record]) -> None:
-        if self.acts is not None:
-            self.acts.note("start", records)
+        if self.action_log is not None:
+            self.action_log.note("start", records)
         with self._handling:
             self.protocol.recover(records)
         self._finish_turn()
@@ -411,8 +414,8 @@ class Runtime:
         if isinstance(event, Request) and is_change(event):
             self.protocol.on_change(event)
         elif isinstance(event, Request):
-            if self.acts is not None:
-                self.acts.request(event)
+            if self.action_log is not None:
+                self.action_log.request(event)
             self.protocol.on_request(event)
         else:
             self.protocol.on_message(event.sender, event.message)
@@ -426,21 +429,21 @@ class Runtime:
             status = checked_status(self.protocol, _raise_protocol_error)
             if (role := (status["role"], status["leader"], status["term"])) != self._role:
                 self._role, self._role_since = role, time.monotonic()
-        if self.acts is not None:
-            self.acts.end_turn()
+        if self.action_log is not None:
+            self.action_log.flush()
         outgoing, self.outgoing = self.outgoing, []
-        replies, self.answers = self.answers, []
+        replies, self.replies = self.replies, []
         for peer, message in outgoing:
             self._links[peer].send(message)
         for token, outcome in replies:
-            self._answer(token, outcome)
+            self._complete_request(token, outcome)
 
-    def _answer(self, token: int, outcome: bytes) -> None:
+    def _complete_request(self, token: int, outcome: bytes) -> None:
         with self._clients_lock:
             waiting = self._clients.pop(token, None)
         if waiting is not None:
-            waiting.answer = outcome
-            waiting.answered.set()
+            waiting.reply = outcome
+            waiting.replied.set()
 
 
 def _raise_protocol_error(message: str) -> NoReturn:

@@ -47,7 +47,7 @@ def listen(host: str, port: int) -> socket.socket:
     return listener
 
 
-def refuse_web_pages(app: Flask) -> None:
+def reject_browser_requests(app: Flask) -> None:
     """Respond with 403 to requests that a web page sends to this server through a visitor's browser.
 
     Browsers add an `Origin` header to requests that can change state. A page can also make its own domain resolve to

@@ -38,7 +38,7 @@ def record_syncs(directory: Path) -> None:
     """Record every sync of this process from now on. Its files must be in `directory`, and be changed by one thread at
     a time.
     """
-    names, sizes = _records(directory)
+    names, sizes = _record_directories(directory)
     names.mkdir(parents=True, exist_ok=True)
     sizes.mkdir(exist_ok=True)
     for name in ("fsync", "fdatasync"):
@@ -46,24 +46,24 @@ def record_syncs(directory: Path) -> None:
             setattr(os, name, _recording(getattr(os, name), directory))
 
 
-def lose_unsynced(folder: Path) -> int:
+def lose_unsynced(directory: Path) -> int:
     """Revert the unsynced changes that a terminated process made in `directory`. Returns the number of bytes lost.
 
     Raises `FileNotFoundError` if the process did not record its syncs.
     """
-    names, sizes = _records(folder)
+    names, sizes = _record_directories(directory)
     synced, lost_bytes = _inode_by_name(names), 0
-    for name, inode in _inode_by_name(folder).items():
+    for name, inode in _inode_by_name(directory).items():
         if synced.get(name) != inode:
-            lost_bytes += (folder / name).stat().st_size
-            (folder / name).unlink()
+            lost_bytes += (directory / name).stat().st_size
+            (directory / name).unlink()
     for name, inode in synced.items():
-        if not (folder / name).exists():
-            (folder / name).hardlink_to(names / name)
+        if not (directory / name).exists():
+            (directory / name).hardlink_to(names / name)
         record = sizes / str(inode)
         content = (record.read_bytes() if record.exists() else b"") or _RECORD.pack(0, 0)
         synced_bytes, _ = _RECORD.unpack_from(content)
-        with (folder / name).open("r+b") as file:
+        with (directory / name).open("r+b") as file:
             written_bytes = os.fstat(file.fileno()).st_size
             lost_bytes += max(0, written_bytes - synced_bytes)
             file.write(content[_RECORD.size :])
@@ -77,7 +77,7 @@ def content_as_synced(file: Path) -> bytes | None:
     Returns None if there is no record of that sync, or if the synced content has since changed anywhere but in its
     first bytes.
     """
-    names, sizes = _records(file.parent)
+    names, sizes = _record_directories(file.parent)
     try:
         content, record = file.read_bytes(), (sizes / str((names / file.name).stat().st_ino)).read_bytes()
     except OSError:
@@ -90,7 +90,7 @@ def content_as_synced(file: Path) -> bytes | None:
 
 def _recording(sync: Callable[[Any], None], directory: Path) -> Callable[[Any], None]:
     """Wrap the function `sync` so that each call also records which data became durable."""
-    _, sizes = _records(directory)
+    _, sizes = _record_directories(directory)
     checksum_by_inode: dict[int, tuple[int, int]] = {}
     """Maps each inode to the file's size and checksum at its last sync."""
 
@@ -128,7 +128,7 @@ def _recording(sync: Callable[[Any], None], directory: Path) -> Callable[[Any], 
 
 
 def _record_names(directory: Path) -> None:
-    names, sizes = _records(directory)
+    names, sizes = _record_directories(directory)
     files, recorded = _inode_by_name(directory), _inode_by_name(names)
     new = names.with_name("new")
     for name, inode in files.items():
@@ -142,13 +142,13 @@ def _record_names(directory: Path) -> None:
         (sizes / removed_inode).unlink()  # another file may get this inode
 
 
-def _records(folder: Path) -> tuple[Path, Path]:
-    return folder / "synced" / "names", folder / "synced" / "sizes"
+def _record_directories(directory: Path) -> tuple[Path, Path]:
+    return directory / "synced" / "names", directory / "synced" / "sizes"
 
 
-def _inode_by_name(folder: Path) -> dict[str, int]:
+def _inode_by_name(directory: Path) -> dict[str, int]:
     """Map the name of each regular file in the directory to its inode, leaving out the action log."""
-    with os.scandir(folder) as entries:
+    with os.scandir(directory) as entries:
         return {
             entry.name: entry.inode()
             for entry in entries

@@ -244,11 +244,11 @@ def test_replicas_have_parts(tmp_path: Path) -> None:
     (spec,) = load(
         tmp_path, "{systems: tests.support.changing_members:ChangingMembers, replicas: {server: 3, spare: 2}}"
     )
-    assert (spec.replicas, spec.parts, spec.first_members) == (5, {"server": 3, "spare": 2}, ("n1", "n2", "n3"))
-    assert list(spec.part_of.values()) == ["server"] * 3 + ["spare"] * 2
+    assert (spec.replicas, spec.parts, spec.initial_members) == (5, {"server": 3, "spare": 2}, ("n1", "n2", "n3"))
+    assert list(spec.part_by_replica.values()) == ["server"] * 3 + ["spare"] * 2
     for text in ("replicas: 3", "replicas: {server: 3}"):
         (plain,) = load(tmp_path, f"{{systems: raft, {text}}}")
-        assert (plain.replicas, plain.first_members) == (3, ("n1", "n2", "n3"))
+        assert (plain.replicas, plain.initial_members) == (3, ("n1", "n2", "n3"))
         assert "parts" not in plain.as_yaml(), "so older versions can read it"
 
 

@@ -23,7 +23,7 @@ from rich.console import Console
 from rashomon import check
 from rashomon.harness.checkers import check as checking
 from rashomon.harness.checkers.checker import CheckProgress, Limits
-from rashomon.harness.checkers.finding_text import draw_bars
+from rashomon.harness.checkers.finding_text import render_bars
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.checkers.models.user_model import ModelError, guard_model, model_by_name
@@ -438,14 +438,14 @@ def test_the_verdict_alone(tmp_path: Path) -> None:
 def test_bars_of_operations_that_never_came_back_or_took_no_time() -> None:
     never = {"process": "a", "f": "write", "key": "k", "value": "x" * 50, "type": "info", "call": 5, "return": None}
     instant = {"process": 1, "f": "read", "key": "k", "value": None, "result": 1, "type": "ok", "call": 7, "return": 7}
-    first, second = draw_bars([never, instant])
+    first, second = render_bars([never, instant])
     assert re.fullmatch(r'a write k "x+\.\.\.  \|-+  0\.000 - never', first), first
     assert re.fullmatch(r"p1 read k -> 1 +\|\| +0\.000 - 0\.000 s", second), second
-    assert draw_bars([]) == []
-    first, second = draw_bars([{**instant, "return": 20}, {**instant, "call": 9, "return": 12}])
+    assert render_bars([]) == []
+    first, second = render_bars([{**instant, "return": 20}, {**instant, "call": 9, "return": 12}])
     assert first.index("|") < second.index("|") < second.rindex("|") < first.rindex("|")
     many = [{**instant, "call": number, "return": number + 1} for number in range(200)]
-    assert len({len(line) for line in draw_bars(many)}) == 1
+    assert len({len(line) for line in render_bars(many)}) == 1
 
 
 def test_the_command_on_edn_and_with_json(tmp_path: Path) -> None:

@@ -42,7 +42,7 @@ from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs import checked_clients
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.client import Client, Connections, RequestId
-from rashomon.harness.systems.described import SHIPPED_SYSTEMS
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.programs import clients
 from rashomon.harness.systems.programs.clients import Session, arguments, load_class
 from rashomon.node.machine import Operation
@@ -88,8 +88,8 @@ def answer(folder: Path, read: str, not_done: str = "()", timeout: float = 1.0, 
     head = f"import sys; sys.path.insert(0, {str(folder / 'lib')!r})"
     (folder / "client.py").write_text(f"{head}{CLIENT.format(read=read)}\n    not_done = {not_done}\n")
     session = Session(load_class(f"{folder / 'client.py'}:Store"), {})
-    assert json.loads(session.answer({"connect": ["n1", timeout]})) == {"ok": None}
-    found: dict[str, Any] = json.loads(session.answer({"f": "read", "key": "x", **request}))
+    assert json.loads(session.handle({"connect": ["n1", timeout]})) == {"ok": None}
+    found: dict[str, Any] = json.loads(session.handle({"f": "read", "key": "x", **request}))
     return found
 
 
@@ -189,10 +189,10 @@ def test_a_call_that_the_class_does_not_take_and_an_end_of_a_coroutine_are_mista
         snapshot("TypeError (mistake in client.py): Store.write() takes 2 positional arguments")
     )
     session = Session(load_class(f"{tmp_path / 'client.py'}:Store"), {})
-    session.answer({"connect": ["n1", 1.0]})
-    found = json.loads(session.answer({"f": "contains", "key": "x", "value": 5}))
+    session.handle({"connect": ["n1", 1.0]})
+    found = json.loads(session.handle({"f": "contains", "key": "x", "value": 5}))
     assert wording(found["info"]).startswith(snapshot("TypeError (mistake in client.py): "))
-    found = json.loads(session.answer({"f": "contains", "key": "x"}))
+    found = json.loads(session.handle({"f": "contains", "key": "x"}))
     assert found == {"info": snapshot("StopIteration (mistake in client.py:19)")}
     session.close()
 
@@ -231,8 +231,8 @@ def test_a_description_whose_result_is_not_in_the_answer_is_a_mistake_with_that_
         *_, kind, options = make_system(str(tmp_path / "mine.yaml")).client_command  # type: ignore[attr-defined]
         session = Session(load_class(kind), json.loads(options))
         try:
-            assert json.loads(session.answer({"connect": ["127.0.0.1", 5.0]})) == {"ok": None}
-            answer = json.loads(session.answer({"f": "read", "key": "x"}))
+            assert json.loads(session.handle({"connect": ["127.0.0.1", 5.0]})) == {"ok": None}
+            answer = json.loads(session.handle({"f": "read", "key": "x"}))
         finally:
             session.close()
             server.shutdown()
@@ -726,7 +726,7 @@ def test_a_client_that_can_not_carry_out_an_operation_begins_no_run_and_only_its
         return parsed, results
 
     monkeypatch.setattr(check_client, "run_case", run_case)
-    monkeypatch.setattr(checked_clients, "state_folder", lambda: tmp_path)
+    monkeypatch.setattr(checked_clients, "state_directory", lambda: tmp_path)
     (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
     (tmp_path / "campaign.yaml").write_text("systems: mine.yaml\n")
     cases = load_campaign(tmp_path / "campaign.yaml")
@@ -756,7 +756,7 @@ def test_a_mistake_that_a_check_has_found_is_named_at_once_until_the_files_chang
         return len(calls), failed
 
     monkeypatch.setattr(check_client, "run_case", run_case)
-    monkeypatch.setattr(checked_clients, "state_folder", lambda: tmp_path)
+    monkeypatch.setattr(checked_clients, "state_directory", lambda: tmp_path)
     mine = tmp_path / "mine.yaml"
     mine.write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
     assert check_client.check_client(console(), str(mine), tmp_path, threading.Event()) == 1
@@ -792,7 +792,7 @@ def test_who_checks_a_client_learns_that_its_replica_is_alone(
 ) -> None:
     outcome = result if isinstance(result, RunFailed) else parse_results(tmp_path, result)
     monkeypatch.setattr(check_client, "run_case", lambda *_, **more: (outcome, tmp_path))
-    monkeypatch.setattr(checked_clients, "state_folder", lambda: tmp_path)
+    monkeypatch.setattr(checked_clients, "state_directory", lambda: tmp_path)
     (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
     check_client.check_client(console(), str(tmp_path / "mine.yaml"), tmp_path, threading.Event())
     assert ("starts a single replica, with $COUNT = 1" in " ".join(capsys.readouterr().out.split())) == is_told
@@ -836,7 +836,8 @@ def test_valid_proves_nothing_if_the_client_has_failed_its_check(
 
 
 @pytest.mark.parametrize(
-    ("system", "asks"), [("/home/me/mine.yaml", True), (str(SHIPPED_SYSTEMS / "etcd.yaml"), False), ("raft", False)]
+    ("system", "asks"),
+    [("/home/me/mine.yaml", True), (str(BUILTIN_SYSTEMS_DIRECTORY / "etcd.yaml"), False), ("raft", False)],
 )
 def test_a_violation_ends_with_a_question_about_the_users_own_client(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], system: str, asks: bool
@@ -886,7 +887,7 @@ def test_a_check_without_a_single_success_stops_the_run(
         return parsed, results
 
     monkeypatch.setattr(check_client, "run_case", run_case)
-    monkeypatch.setattr(checked_clients, "state_folder", lambda: tmp_path)
+    monkeypatch.setattr(checked_clients, "state_directory", lambda: tmp_path)
     (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
     (tmp_path / "campaign.yaml").write_text("systems: mine.yaml\n")
     assert campaign_command.run_campaign(load_campaign(tmp_path / "campaign.yaml"), tmp_path, threading.Event()) == 3
@@ -939,9 +940,9 @@ def test_the_summary_has_the_text_of_errors(capsys: pytest.CaptureFixture[str], 
 
 def test_a_system_that_ignores_the_expected_value_does_not_fail_the_check_of_its_client() -> None:
     result = found("linearizable", "value from nowhere", f="cas", type="ok")
-    assert check_client.mistake(parse_results(Path(), result))
+    assert check_client.describe_client_bug(parse_results(Path(), result))
     result["checks"][0]["findings"][0]["sentence"] = f"nobody ever wrote 9: {IGNORED_ON_MISSING_KEY}"
-    assert check_client.mistake(parse_results(Path(), result)) is None
+    assert check_client.describe_client_bug(parse_results(Path(), result)) is None
 
 
 def test_a_lost_transaction_raises_no_question_about_the_isolation_level() -> None:

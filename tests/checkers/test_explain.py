@@ -19,7 +19,7 @@ from rashomon.harness.checkers.linearizable.explain import counterexample
 from rashomon.harness.checkers.linearizable.explain.core import is_contradiction
 from rashomon.harness.checkers.linearizable.explain.counterexample import find_counterexamples
 from rashomon.harness.checkers.linearizable.explain.explainer import explainer_of
-from rashomon.harness.checkers.linearizable.explain.findings import EXTRA_TIME_SHARE, MOST_EXTRA_SECONDS
+from rashomon.harness.checkers.linearizable.explain.findings import EXTRA_TIME_SHARE, MAX_EXTRA_SECONDS
 from rashomon.harness.checkers.models.counter import Counter
 from rashomon.harness.checkers.models.kv import KeyValue
 from rashomon.harness.checkers.models.lock import Lock
@@ -645,7 +645,7 @@ def test_what_is_proved_has_no_order_whatever_else_happened(
 ) -> None:
     """`in_parts`: these histories are searched like long ones."""
     if in_parts:
-        monkeypatch.setattr(counterexample, "_MAX_SHORT", 0)
+        monkeypatch.setattr(counterexample, "_MAX_UNSPLIT_OPERATIONS", 0)
     seed, wanted, found = 61, history_count(30), 0
     chance, model = random.Random(seed), MAKERS[name].model
     for number in range(wanted):
@@ -722,7 +722,7 @@ def test_what_is_not_verified_is_marked() -> None:
 
 def test_findings_end_soon_after_the_limit() -> None:
     """What they may take more is told in the documentation: a tenth of the limit, and 5 seconds at most."""
-    assert (EXTRA_TIME_SHARE, MOST_EXTRA_SECONDS) == (0.1, 5.0)
+    assert (EXTRA_TIME_SHARE, MAX_EXTRA_SECONDS) == (0.1, 5.0)
 
 
 def test_a_logs_places() -> None:

@@ -12,7 +12,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.linearizable import Linearizable
-from rashomon.harness.checkers.linearizable.explain.gone import find_gone
+from rashomon.harness.checkers.linearizable.explain.lost_operations import find_lost_operations
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.history.events import FINAL_READS, HARNESS, Event
 from rashomon.harness.history.operations import HistoryOperation, precedes, set_positions_by_time
@@ -108,9 +108,9 @@ def test_an_operation_is_gone_exactly_if_no_order_with_it_explains_the_last_read
             for change in order
         }
         expected = {change for change in changes if change.type == "ok" and change not in explained}
-        found = find_gone("x", history, MODELS[name](), reads[0].began - 1)
+        found = find_lost_operations("x", history, MODELS[name](), reads[0].began - 1)
         assert set(found.candidates if found else ()) == expected, f"seed {seed}: {history}"
-        assert (found.number if found else 0) == len(expected)
+        assert (found.lost_count if found else 0) == len(expected)
         gone_in_all += len(expected)
     assert gone_in_all > HISTORIES / 40
 
@@ -130,8 +130,10 @@ def test_no_more_additions_are_gone_than_must_be_for_the_sum() -> None:
             for part in parts
             if sum(change.value for change in part) == total
         )
-        found = find_gone("x", set_positions_by_time([*changes, *reads]), MODELS["counter"](), reads[0].began - 1)
-        count = found.number if found else 0
+        found = find_lost_operations(
+            "x", set_positions_by_time([*changes, *reads]), MODELS["counter"](), reads[0].began - 1
+        )
+        count = found.lost_count if found else 0
         assert count == fewest if largest == 1 and all(change.value for change in changes) else count <= fewest
         gone_in_all += count
     assert gone_in_all > HISTORIES / 10
@@ -167,9 +169,11 @@ def test_no_more_values_are_gone_than_must_be_for_a_queue_that_is_empty() -> Non
         for take, result in zip([take for take in takes if take.type == "ok"], returned, strict=True):
             take.result = result
         last = [operation("dequeue", None, None, 200 + place, 300) for place in range(2)]
-        found = find_gone("x", set_positions_by_time([*changes, *last]), MODELS["queue"](), last[0].began - 1)
-        assert (found.number if found else 0) <= fewest, f"seed {seed}: {changes}"
-        gone_in_all += found.number if found else 0
+        found = find_lost_operations(
+            "x", set_positions_by_time([*changes, *last]), MODELS["queue"](), last[0].began - 1
+        )
+        assert (found.lost_count if found else 0) <= fewest, f"seed {seed}: {changes}"
+        gone_in_all += found.lost_count if found else 0
     assert gone_in_all > HISTORIES / 10
 
 
@@ -183,7 +187,10 @@ def test_what_may_only_have_been_overwritten_is_not_counted(reads: list[int]) ->
     stale = [operation("read", None, 1, 40 + place, 50) for place in range(3)]
     last = [operation("read", None, value, 100 + place, 110) for place, value in enumerate(reads)]
     history = set_positions_by_time([*writes, *stale, *last])
-    assert find_gone("x", history, MODELS["register"](), final_reads=max(one.ended or 0 for one in stale)) is None
+    assert (
+        find_lost_operations("x", history, MODELS["register"](), final_reads=max(one.ended or 0 for one in stale))
+        is None
+    )
 
 
 def test_a_result_says_how_many_operations_are_gone_and_when_they_were_acknowledged() -> None:

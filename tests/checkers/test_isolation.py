@@ -207,7 +207,7 @@ def test_no_level_is_named_if_no_transaction_succeeded(tmp_path: Path, text: str
 
 
 def test_too_many_choices_are_undecided_and_the_remedy_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("rashomon.harness.checkers.isolation.arrows._MAX_CHOICE_EDGES", 1)
+    monkeypatch.setattr("rashomon.harness.checkers.isolation.edges._MAX_CHOICE_EDGES", 1)
     result = check(events("x:1 | x:2 | x:3 | x~2"))
     assert result.verdict == "valid", "only read committed was demanded"
     assert result.statistics["strongest"] == ["strong-causal"]

@@ -8,7 +8,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon import check
-from rashomon.harness.checkers.isolation import judge, search
+from rashomon.harness.checkers.isolation import level_checker, search
 from rashomon.harness.checkers.result import Finding
 from tests.checkers.test_isolation import events
 from tests.support.register_transactions import register_history
@@ -105,7 +105,7 @@ def test_a_cycle_that_assumes_an_order_of_writes_says_so(monkeypatch: pytest.Mon
 
 
 def test_a_proof_that_could_not_be_verified_is_not_minimal(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(judge, "_MAX_PROOF_SECONDS", -1)
+    monkeypatch.setattr(level_checker, "_MAX_PROOF_SECONDS", -1)
     assert not only_finding(events("x= +y1 | y= +x1"), "serializable").minimal
 
 

@@ -11,7 +11,7 @@ from inline_snapshot import snapshot
 
 from rashomon import check
 from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.checkers.isolation.judge import LevelChecker, judge_all
+from rashomon.harness.checkers.isolation.level_checker import LevelChecker, check_all_models
 from rashomon.harness.checkers.isolation.models import MODEL_OF
 from rashomon.harness.checkers.isolation.reading import read_list
 from rashomon.harness.checkers.isolation.versions import VersionOrders
@@ -84,16 +84,16 @@ def test_too_many_unordered_writes_stop_the_check_before_the_memory_is_used(seri
                 snapshot("pairs of writes have no known order, too many for the memory limit of 100 MB")
             ),
         ):
-            judge.fits(MODEL_OF["serializable"])
+            judge.satisfies(MODEL_OF["serializable"])
         assert tracemalloc.get_traced_memory()[1] < 100 * 2**20
     finally:
         tracemalloc.stop()
-    assert judge.fits(MODEL_OF["strong-session-read-committed"])
+    assert judge.satisfies(MODEL_OF["strong-session-read-committed"])
 
 
 @pytest.mark.slow
 def test_read_committed_is_decided_after_the_time_is_up(serial: History) -> None:
-    verdicts = judge_all(LevelChecker(read_list(serial), Budget(Limits(time_seconds=1e-9))))
+    verdicts = check_all_models(LevelChecker(read_list(serial), Budget(Limits(time_seconds=1e-9))))
     assert verdicts[MODEL_OF["strong-read-committed"]] is True
     assert verdicts[MODEL_OF["serializable"]] is None
 
@@ -120,10 +120,10 @@ def test_pruning_by_time_changes_no_verdict(monkeypatch: pytest.MonkeyPatch) -> 
         events = register_history(rng.choice(databases), 80, keys, seed=rng.getrandbits(32), clients=clients)
         history = read_list(with_stale_read(events, rng.randint(20, 40)) if rng.random() < 0.5 else events)
         thresholds = randomize_thresholds(monkeypatch, rng, 8)
-        verdicts = judge_all(LevelChecker(history, Budget(Limits())))
+        verdicts = check_all_models(LevelChecker(history, Budget(Limits())))
         monkeypatch.undo()
         monkeypatch.setattr(VersionOrders, "choices", lambda orders, times: all_choices(orders, None))
-        complete = judge_all(LevelChecker(history, Budget(Limits()), uses_heuristics=False))
+        complete = check_all_models(LevelChecker(history, Budget(Limits()), uses_heuristics=False))
         assert verdicts == complete, f"seed {seed}, history {number}, {thresholds}"
         fitting += verdicts[MODEL_OF["serializable"]] is True
     assert 0 < fitting < wanted

@@ -13,7 +13,7 @@ import pytest
 from rashomon import check
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.isolation.findings import finding_from_proof
-from rashomon.harness.checkers.isolation.judge import LevelChecker, judge_all
+from rashomon.harness.checkers.isolation.level_checker import LevelChecker, check_all_models
 from rashomon.harness.checkers.isolation.models import (
     CAUSAL,
     LEVELS,
@@ -176,12 +176,12 @@ def test_transactions_are_judged_as_by_trying_out_everything(
             history = read_list(case.events())
             history.set_initial(case.initial)
             judge = LevelChecker(history, Budget(Limits()))
-            assert judge_all(judge) == expected
+            assert check_all_models(judge) == expected
             for model in weakest(broken):
                 check_proof(case, judge, model)
             # A model that is demanded by name is decided without the help of the others.
             model, judge = rng.choice(MODELS), LevelChecker(history, Budget(Limits()))
-            assert judge.fits(model) is expected[model], model.name
+            assert judge.satisfies(model) is expected[model], model.name
             if model in broken:
                 check_proof(case, judge, model)
             proofs += len(weakest(broken)) + (model in broken)

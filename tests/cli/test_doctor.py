@@ -28,7 +28,7 @@ def everything_works(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(resource, "getrlimit", lambda kind: (4096, 8192))
     monkeypatch.setattr(doctor, "_ports", lambda: "enough")
     monkeypatch.setattr(doctor, "_docker", lambda: "the engine answers")
-    monkeypatch.setattr(wire_process, "why_no_networks", lambda: None)
+    monkeypatch.setattr(wire_process, "why_no_namespaces", lambda: None)
     monkeypatch.setattr("rashomon.harness.clusters.power.why_no_tracing", lambda: None)
 
 
@@ -71,7 +71,7 @@ def test_each_lack_has_a_remedy(monkeypatch: pytest.MonkeyPatch, name: str, valu
 
 def test_few_open_files_and_forbidden_networks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(resource, "getrlimit", lambda kind: (256, 8192))
-    monkeypatch.setattr(wire_process, "why_no_networks", lambda: "cannot make a namespace: Operation not permitted")
+    monkeypatch.setattr(wire_process, "why_no_namespaces", lambda: "cannot make a namespace: Operation not permitted")
     done = run()
     assert done.exit_code == 4 and "ulimit -n 1024" in done.output
     assert snapshot("Operation not permitted") in wording(done.output) and snapshot("see open files") in wording(

@@ -20,7 +20,7 @@ from rashomon.harness.cli.main import main
 from rashomon.harness.errors import EXIT_BAD_INPUT, EXIT_INTERRUPTED
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.described import DescribedSystem
+from rashomon.harness.systems.external import ExternalSystem
 from tests.support.snapshots import wording
 
 COMPOSE = """
@@ -52,11 +52,11 @@ def init(*arguments: str) -> Result:
     return CliRunner().invoke(main, ["init", *arguments])
 
 
-def written(name: str) -> tuple[RunSpec, DescribedSystem]:
+def written(name: str) -> tuple[RunSpec, ExternalSystem]:
     """The only case of the campaign that was written, and its system."""
     (case,) = load_campaign(Path(f"break-{name}.yaml"))
     system = make_system(case.system.name)
-    assert isinstance(system, DescribedSystem)
+    assert isinstance(system, ExternalSystem)
     return case, system
 
 

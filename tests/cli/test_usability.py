@@ -16,7 +16,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from rashomon.harness.cli.case import RunProgress
-from rashomon.harness.cli.catalog import CATALOGUES
+from rashomon.harness.cli.catalog import ENTRIES_BY_TOPIC
 from rashomon.harness.cli.main import COMMAND_GROUPS, COMMANDS, main
 from rashomon.harness.cli.terminal import console
 
@@ -79,7 +79,7 @@ def test_list_without_an_argument_describes_the_topics() -> None:
     result = rashomon("list")
     assert result.exit_code == 0
     rows = [line.split() for line in result.output.partition("\n\n")[0].splitlines()]
-    assert [row[0] for row in rows] == list(CATALOGUES)
+    assert [row[0] for row in rows] == list(ENTRIES_BY_TOPIC)
     assert all(len(row) > 5 for row in rows)
 
 

@@ -19,7 +19,7 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters import cleanup
 from rashomon.harness.clusters.cleanup import clean_up
 from rashomon.harness.clusters.process_ids import ProcessId, _info_from_ps, identify, is_alive, is_stopped, kill
-from rashomon.harness.clusters.records import ClusterRecord, find_detached, records, state_folder, try_lock
+from rashomon.harness.clusters.records import ClusterRecord, find_detached, records, state_directory, try_lock
 from tests.support.snapshots import message_contains, wording
 from tests.support.waiting import wait_for
 
@@ -141,9 +141,9 @@ def test_a_cluster_left_running_on_purpose_stays_until_all_of_it_is_gone(sleeper
 
 
 def test_a_record_that_cannot_be_read_is_told_and_removed() -> None:
-    (state_folder() / "records").mkdir()
-    (state_folder() / "records" / "local-1-ab.json").write_text("{half")
-    (state_folder() / "records" / "local-2-ab.json").write_text(json.dumps({"kind": "local"}))
+    (state_directory() / "records").mkdir()
+    (state_directory() / "records" / "local-1-ab.json").write_text("{half")
+    (state_directory() / "records" / "local-2-ab.json").write_text(json.dumps({"kind": "local"}))
     sentences = clean_up()
     assert len(sentences) == 2
     assert all(snapshot("removed the unreadable cluster record") in wording(sentence) for sentence in sentences)
@@ -169,17 +169,17 @@ def test_containers_that_cannot_be_repaired_now_keep_their_record(monkeypatch: p
 
 
 def test_the_folder_is_this_users_alone(tmp_path: Path) -> None:
-    assert state_folder().stat().st_mode & 0o777 == 0o700
-    state_folder().chmod(0o755)
+    assert state_directory().stat().st_mode & 0o777 == 0o700
+    state_directory().chmod(0o755)
     with pytest.raises(ClusterError, check=message_contains(snapshot("not private to this user"))):
-        state_folder()
+        state_directory()
 
 
 def test_a_folder_that_is_a_link_to_somewhere_is_refused(tmp_path: Path) -> None:
     (tmp_path / "elsewhere").mkdir(mode=0o700)
     (tmp_path / f"rashomon-{os.getuid()}").symlink_to(tmp_path / "elsewhere")
     with pytest.raises(ClusterError, check=message_contains(snapshot("not private to this user"))):
-        state_folder()
+        state_directory()
 
 
 def test_a_lock_is_held_by_one_and_falls_when_its_holder_is_killed(tmp_path: Path) -> None:

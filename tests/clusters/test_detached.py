@@ -29,7 +29,7 @@ Start = Callable[[str], ClusterRecord]
 def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
     """Goes to a folder of this name, and starts a cluster there: a process that does nothing, with a log."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
-    monkeypatch.setattr(detached_kinds, "_folders_of_containers", list)
+    monkeypatch.setattr(detached_kinds, "_directories_of_containers", list)
     processes = []
 
     def start_in(folder: str) -> ClusterRecord:
@@ -170,7 +170,7 @@ def test_containers_of_another_compose_file_are_named_and_left_alone(
     monkeypatch.setattr(
         detached_kinds, "_find_containers", lambda: [DetachedReplica(place, "http://127.0.0.1:1", "down")]
     )
-    monkeypatch.setattr(detached_kinds, "_folders_of_containers", lambda: [str(folder)])
+    monkeypatch.setattr(detached_kinds, "_directories_of_containers", lambda: [str(folder)])
     monkeypatch.setattr(containers, "remove_containers", lambda: removed.append("n1") or "removed")
     for command in ("status", "down"):
         told = rashomon(command)

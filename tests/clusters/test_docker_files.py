@@ -16,7 +16,7 @@ from inline_snapshot import snapshot
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.kinds import containers
-from rashomon.harness.systems.shipped_replicas import ShippedReplicas
+from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 from tests.support import ROOT
 from tests.support.snapshots import message_contains, wording
 
@@ -38,7 +38,7 @@ def test_an_engine_that_is_not_there_is_one_sentence_and_nothing_is_kept(monkeyp
         with pytest.raises(
             ClusterError, check=message_contains(snapshot("Docker engine does not respond; start it"))
         ) as caught:
-            containers(3, ShippedReplicas("primary-backup")).__enter__()
+            containers(3, BuiltinReplicas("primary-backup")).__enter__()
         assert "\n" not in str(caught.value)
     del caught
     gc.collect()  # the SDK leaves its sockets to the garbage collector, whose warnings are to be this test's own affair
@@ -46,7 +46,7 @@ def test_an_engine_that_is_not_there_is_one_sentence_and_nothing_is_kept(monkeyp
 
 def test_more_replicas_than_the_file_has_are_refused() -> None:
     with pytest.raises(ClusterError, check=message_contains(snapshot("has 9 replicas, not 10"))):
-        containers(10, ShippedReplicas("primary-backup"))
+        containers(10, BuiltinReplicas("primary-backup"))
 
 
 def test_the_compose_file_is_found_in_the_checkout_wherever_one_stands(

@@ -65,7 +65,7 @@ def test_an_error_is_explained_by_the_log_of_the_replica_that_it_blames() -> Non
 
 
 def test_the_middle_of_a_long_log_is_left_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(failed_starts, "_MOST_BYTES", 100)
+    monkeypatch.setattr(failed_starts, "_MAX_LOG_BYTES", 100)
     start = keep("store.yaml", lambda folder: (folder / "n1.log").write_text("".join(f"line {n}\n" for n in range(99))))
     assert start
     log = (start.path / "n1.log").read_text()
@@ -75,7 +75,7 @@ def test_the_middle_of_a_long_log_is_left_out(monkeypatch: pytest.MonkeyPatch) -
 
 
 def test_logs_that_a_program_keeps_itself_are_kept_too(here: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(failed_starts, "_MOST_FILE_BYTES", 20)
+    monkeypatch.setattr(failed_starts, "_MAX_PROGRAM_LOG_BYTES", 20)
     (here / "n1").mkdir()
     for name, text in {
         "a.log": "no\ndisk at /x\n",

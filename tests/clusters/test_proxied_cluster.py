@@ -10,12 +10,12 @@ from inline_snapshot import snapshot
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.health import wait_until_healthy
 from rashomon.harness.clusters.kinds import processes_behind_proxies
-from rashomon.harness.systems.shipped_replicas import ShippedReplicas
+from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 from rashomon.harness.systems.system import Place
 from tests.support.snapshots import message_matches
 
 
-class Answers503(ShippedReplicas):
+class Answers503(BuiltinReplicas):
     def is_ready(self, place: Place) -> bool:
         self.last_error = "RuntimeError (client.py:9): status 503" if place.replica == "n2" else "TimeoutError"
         return place.replica == "n1"
@@ -24,7 +24,7 @@ class Answers503(ShippedReplicas):
         return {"role": "leader"}
 
 
-class NeverLed(ShippedReplicas):
+class NeverLed(BuiltinReplicas):
     def is_ready(self, place: Place) -> bool:
         return True
 

@@ -9,13 +9,13 @@ import pytest
 
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.campaign.defaults import workload_options
-from rashomon.harness.clusters.abilities import has_networks
+from rashomon.harness.clusters.capabilities import uses_network_namespaces
 from rashomon.harness.clusters.detached_kinds import DETACHED_KINDS
 from rashomon.harness.clusters.networks import wire_process
 from rashomon.harness.spec import Named, RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.client import Client
-from rashomon.harness.systems.described import SHIPPED_SYSTEMS
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.system import Place, System
 
 
@@ -37,21 +37,21 @@ def test_every_real_kind_can_be_left_running() -> None:
 
 @pytest.mark.parametrize("machine_allows", [True, False])
 def test_namespaces_follow_the_trait_of_the_system(monkeypatch: pytest.MonkeyPatch, machine_allows: bool) -> None:
-    monkeypatch.setattr(wire_process, "why_no_networks", lambda: None if machine_allows else "not permitted")
-    assert not has_networks("local", MinimalSystem())
-    assert has_networks("local", make_system(str(SHIPPED_SYSTEMS / "etcd.yaml")))
-    assert has_networks("local", make_system("raft")) == machine_allows
-    assert not has_networks("docker", make_system("raft"))
-    assert not has_networks("simulated", make_system("raft"))
+    monkeypatch.setattr(wire_process, "why_no_namespaces", lambda: None if machine_allows else "not permitted")
+    assert not uses_network_namespaces("local", MinimalSystem())
+    assert uses_network_namespaces("local", make_system(str(BUILTIN_SYSTEMS_DIRECTORY / "etcd.yaml")))
+    assert uses_network_namespaces("local", make_system("raft")) == machine_allows
+    assert not uses_network_namespaces("docker", make_system("raft"))
+    assert not uses_network_namespaces("simulated", make_system("raft"))
 
 
 def test_only_a_system_with_a_client_interface_changes_the_workload() -> None:
     register = Named(name="register")
     assert not workload_options(MinimalSystem(), register)["shared_keys"]
-    assert workload_options(make_system(str(SHIPPED_SYSTEMS / "etcd.yaml")), register)["shared_keys"]
+    assert workload_options(make_system(str(BUILTIN_SYSTEMS_DIRECTORY / "etcd.yaml")), register)["shared_keys"]
 
 
 def test_the_system_chooses_the_cluster_that_is_left_running() -> None:
     assert MinimalSystem().detached_cluster(None, None) == ("docker", 5)
     assert MinimalSystem().detached_cluster("local", 2) == ("local", 2)
-    assert make_system(str(SHIPPED_SYSTEMS / "etcd.yaml")).detached_cluster("docker", None) == ("local", 3)
+    assert make_system(str(BUILTIN_SYSTEMS_DIRECTORY / "etcd.yaml")).detached_cluster("docker", None) == ("local", 3)

@@ -32,7 +32,7 @@ from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.runs.checked_clients import PASSED
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.sources import source_of
-from rashomon.harness.systems.described import SHIPPED_SYSTEMS
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.system import System
 from tests.support.dictionary import SERVER
 from tests.support.manual import example
@@ -625,7 +625,7 @@ def can_write(address: str) -> bool:
 
 @pytest.mark.long
 def test_a_cluster_that_runs_already_is_judged_and_left_as_it_was(trial: Trial) -> None:
-    shutil.copy(SHIPPED_SYSTEMS / "etcd_client.py", trial.folder)
+    shutil.copy(BUILTIN_SYSTEMS_DIRECTORY / "etcd_client.py", trial.folder)
     with three_etcds(trial.folder) as addresses:
         wait_for(lambda: all(can_write(address) for address in addresses))
         system = f"client: etcd_client.py:Etcd\nleader_role: leader\naddresses: {json.dumps(addresses)}\n"
@@ -769,7 +769,7 @@ SURVIVE_POWER_LOSS = {  # the number of replicas for each system
 @pytest.mark.parametrize("system", SURVIVE_POWER_LOSS if ALL_SYSTEMS else ["postgresql-plain"])
 def test_a_shipped_system_that_syncs_is_set_up_to_survive_a_power_loss(trial: Trial, system: str) -> None:
     require_strace()
-    skip_client_check(trial, str(SHIPPED_SYSTEMS / f"{system.partition(':')[0]}.yaml"))
+    skip_client_check(trial, str(BUILTIN_SYSTEMS_DIRECTORY / f"{system.partition(':')[0]}.yaml"))
     campaign = f"""
         systems: [{system}]
         replicas: {SURVIVE_POWER_LOSS[system]}
@@ -786,7 +786,7 @@ def test_a_shipped_system_that_syncs_is_set_up_to_survive_a_power_loss(trial: Tr
 @pytest.mark.long
 @pytest.mark.parametrize("system", ["etcd", "redis"])
 def test_known_bugs_are_found(trial: Trial, system: str) -> None:
-    skip_client_check(trial, str(SHIPPED_SYSTEMS / f"{system}.yaml"))
+    skip_client_check(trial, str(BUILTIN_SYSTEMS_DIRECTORY / f"{system}.yaml"))
     only = {"etcd": "serializable", "redis": "redis, register, the primary"}[system]
     output = run_shipped_system(trial, find_campaign(Path("known-bugs")).read_text("utf-8"), "--only", only)
     assert snapshot("the proof was complete after") in wording(output)
@@ -809,10 +809,10 @@ def test_the_snapshots_of_pysyncobj_have_the_data(trial: Trial) -> None:
     """They once had none: so a replica that got one, or restarted from one, had forgotten everything."""
     python = "/opt/rashomon/pysyncobj-0.3.17/bin/python"
     require_program(python)
-    description = (SHIPPED_SYSTEMS / "pysyncobj.yaml").read_text("utf-8")
+    description = (BUILTIN_SYSTEMS_DIRECTORY / "pysyncobj.yaml").read_text("utf-8")
     assert "snapshot_entries: 5000" in description
     (trial.folder / "quick.yaml").write_text(description.replace("snapshot_entries: 5000", "snapshot_entries: 10"))
-    shutil.copy(SHIPPED_SYSTEMS / "pysyncobj_service.py", trial.folder)
+    shutil.copy(BUILTIN_SYSTEMS_DIRECTORY / "pysyncobj_service.py", trial.folder)
     try:
         code, output = trial.run("up", str(trial.folder / "quick.yaml"), "--replicas", "1")
         assert code == 0, output
@@ -824,7 +824,7 @@ def test_the_snapshots_of_pysyncobj_have_the_data(trial: Trial) -> None:
 
 
 def test_a_missing_program_of_a_shipped_system_is_named_with_the_command_that_installs_it(trial: Trial) -> None:
-    skip_client_check(trial, str(SHIPPED_SYSTEMS / "pysyncobj.yaml"))
+    skip_client_check(trial, str(BUILTIN_SYSTEMS_DIRECTORY / "pysyncobj.yaml"))
     with ended(trial.start("systems: {pysyncobj: {version: 0.0.0}}\nreplicas: 1")) as process:
         output, _ = process.communicate(timeout=100)
     assert process.returncode == 4, output

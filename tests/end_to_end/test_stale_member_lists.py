@@ -14,7 +14,7 @@ import pytest
 
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.described import SHIPPED_SYSTEMS
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.node.protocol import SERVER, SPARE
 from tests.support.ports import free_port
 from tests.support.waiting import wait_for
@@ -24,7 +24,7 @@ pytestmark = pytest.mark.slow
 
 
 def etcd_client(port: int, timeout: float) -> Any:
-    client = runpy.run_path(str(SHIPPED_SYSTEMS / "etcd_client.py"))["Etcd"]()
+    client = runpy.run_path(str(BUILTIN_SYSTEMS_DIRECTORY / "etcd_client.py"))["Etcd"]()
     client.http = HTTPConnection("127.0.0.1", port, timeout=timeout)
     return closing(client)
 

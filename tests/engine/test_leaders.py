@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from rashomon.harness.engine.monitor import Leaders, leaders_at_once, monitor_replicas
+from rashomon.harness.engine.monitor import Leaders, monitor_replicas, simultaneous_leaders
 from tests.support.fake_cluster import FakeCluster
 
 
@@ -29,10 +29,10 @@ def test_leaders_are_known_before_the_first_sample_and_followed_on_a_full_disk()
     next(monitoring)
     cluster.roles.update(n1="leader", n2="follower")
     monitoring.send(False)
-    assert (leaders(), leaders.may_be_missed()) == (["n1"], None)
+    assert (leaders(), leaders.possible_hidden_leader()) == (["n1"], None)
     cluster.kill("n1")
     monitoring.send(False)
-    assert (leaders(), leaders.may_be_missed()) == ([], "n1")
+    assert (leaders(), leaders.possible_hidden_leader()) == ([], "n1")
 
 
 @pytest.mark.parametrize(
@@ -69,4 +69,4 @@ def test_several_leaders_are_noted_unless_one_replaces_the_other(
         for leading in rounds
         for replica in ("n1", "n2", "n3")
     ]
-    assert leaders_at_once(samples) == leaders
+    assert simultaneous_leaders(samples) == leaders

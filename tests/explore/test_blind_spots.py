@@ -9,9 +9,9 @@ import pytest
 from inline_snapshot import snapshot
 from pydantic import Field, model_validator
 
-from rashomon.harness.explore.draw_run import describe_contradictions, draw_run
 from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
-from rashomon.harness.explore.option_values import describe_undrawn, free_options
+from rashomon.harness.explore.generate_run import describe_contradictions, generate_run
+from rashomon.harness.explore.option_values import describe_unrandomized_options, free_options
 from rashomon.harness.explore.selftest.cases import cases
 from rashomon.harness.explore.simulate_and_check import explore_run
 from rashomon.harness.spec import RunSpec
@@ -230,8 +230,8 @@ def test_options_of_a_class_that_says_nothing_are_not_drawn() -> None:
 
 
 def test_explore_names_the_attribute_that_changes_this() -> None:
-    assert all(describe_undrawn(name) is None for name in PROTOCOLS.paths)
-    sentence = describe_undrawn(f"{__name__}:Eager")
+    assert all(describe_unrandomized_options(name) is None for name in PROTOCOLS.paths)
+    sentence = describe_unrandomized_options(f"{__name__}:Eager")
     assert sentence is not None and snapshot(
         "Eager: eager had the same value in every run; set `promise_depends_on`"
     ) in wording(sentence)
@@ -240,7 +240,7 @@ def test_explore_names_the_attribute_that_changes_this() -> None:
 def test_options_that_contradict_each_other_are_left_out_and_said_once() -> None:
     case = promise_of(Halves)
     problem = "keep must be smaller than size"
-    with_both = [draw_run(case, seed).system.options for seed in range(1, 101)]
+    with_both = [generate_run(case, seed).system.options for seed in range(1, 101)]
     assert all(HalvesOptions.model_validate(options) for options in with_both)
     assert len({options.get("size") for options in with_both}) > 3
     sentence = describe_contradictions(case, range(1, 101))
@@ -253,7 +253,7 @@ def test_drawn_timeouts_fit_those_of_the_campaign() -> None:
     options = {**case.system.options, "heartbeat_seconds": 0.5}
     slow = case.model_copy(update={"system": case.system.model_copy(update={"options": options})})
     for seed in range(1, 51):
-        RaftOptions.model_validate(draw_run(slow, seed).system.options)
+        RaftOptions.model_validate(generate_run(slow, seed).system.options)
     assert snapshot("election_seconds must be larger") in wording(str(describe_contradictions(slow, range(1, 51))))
 
 
@@ -264,7 +264,7 @@ def test_only_sizes_that_the_option_allows_are_drawn() -> None:
 @pytest.mark.slow
 def test_a_size_that_makes_a_run_endless_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     case = promise_of(Endless)
-    seed = next(seed for seed in range(1, 100) if draw_run(case, seed).system.options["most"] == 1000)
+    seed = next(seed for seed in range(1, 100) if generate_run(case, seed).system.options["most"] == 1000)
     monkeypatch.setattr("rashomon.harness.explore.exploration.RUN_TIMEOUT_SECONDS", 2.0)
     exploration = Exploration([case], ExplorationBudget(runs=1), jobs=1, first_seed=seed)
     exploration.run(threading.Event(), lambda case, seed, new: None, lambda: None)
@@ -288,6 +288,6 @@ class FullTable(Raft):
 @pytest.mark.slow
 def test_a_leader_that_is_cut_off_has_many_requests() -> None:
     case = promise_of(FullTable)
-    bursts = [seed for seed in range(1, 200) if draw_run(case, seed).clients.bursts_at]
+    bursts = [seed for seed in range(1, 200) if generate_run(case, seed).clients.bursts_at]
     assert 10 < len(bursts) < 40
     assert any(explore_run(case, seed).findings for seed in bursts)

@@ -14,11 +14,11 @@ from rashomon.faults.links import Reset
 from rashomon.faults.processes import Kill
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.draw_run import draw_run
+from rashomon.harness.explore.generate_run import generate_run
 from rashomon.harness.explore.shrink.scenario_edits import simpler_faults, single_replica_partitions
 from rashomon.harness.explore.targeted_faults import is_long_isolation, possible_triggers
 from rashomon.harness.fault_catalogue import fault_traits, recorded_fault_traits
-from rashomon.harness.runs.rests_on import CRASH, NETWORK, rests_on
+from rashomon.harness.runs.evidence_summary import CRASH, NETWORK, summarize_evidence
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import FaultStream, RunSpec, ScenarioFault
 from rashomon.harness.studies import cost
@@ -85,7 +85,7 @@ def load_case(**keys: Any) -> RunSpec:
 
 def generate_runs(**keys: Any) -> list[RunSpec]:
     case = load_case(**keys)
-    return [draw_run(case, seed) for seed in SEEDS]
+    return [generate_run(case, seed) for seed in SEEDS]
 
 
 def streams_of(runs: Iterable[RunSpec]) -> list[FaultStream]:
@@ -190,7 +190,7 @@ def test_only_an_isolation_counts_as_the_simplest_partition(shape: str, simpler:
     ("kind", "never_tried"), [(DeclaringKill, [NETWORK]), (IsolatingReset, [CRASH]), (PlainKill, [])]
 )
 def test_a_verdict_uses_the_category_of_a_fault(kind: type, never_tried: list[str]) -> None:
-    sentence = rests_on([], fault_events(1, path(kind), {"n1": "leader"}), "leader")
+    sentence = summarize_evidence([], fault_events(1, path(kind), {"n1": "leader"}), "leader")
     assert [category for category in (NETWORK, CRASH) if category in sentence] == never_tried
 
 
@@ -209,6 +209,6 @@ def test_stored_files_do_not_import_a_fault(tmp_path: Path, monkeypatch: pytest.
     monkeypatch.syspath_prepend(tmp_path)
     name = "stored_fault:Crash"
     assert recorded_fault_traits(name) == recorded_fault_traits("no-such-fault") == FaultTraits()
-    rests_on([], fault_events(1, name, {"n1": "leader"}), "leader")
+    summarize_evidence([], fault_events(1, name, {"n1": "leader"}), "leader")
     RunSpec.model_validate({**load_case().model_dump(), "explore": {"triggers": {name: ["send"]}}})
     assert "stored_fault" not in sys.modules

@@ -13,7 +13,7 @@ from rashomon.faults.fault import RunContext
 from rashomon.faults.schedule import max_concurrent, plan_injections
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
-from rashomon.harness.explore.draw_run import draw_run
+from rashomon.harness.explore.generate_run import generate_run
 from rashomon.harness.fault_catalogue import FAULTS, fault_problem, fault_traits
 from rashomon.harness.spec import ExploreSpec, RunSpec, SimulationSpec
 from rashomon.harness.workloads import WORKLOADS
@@ -45,13 +45,13 @@ SEEDS = range(100)
 @pytest.mark.slow
 def test_a_run_depends_on_case_and_seed_alone() -> None:
     case = case_with(*DEFAULT_FAULTS)
-    assert [draw_run(case, seed) for seed in SEEDS] == [draw_run(case, seed) for seed in SEEDS]
-    assert len({draw_run(case, seed).as_yaml() for seed in SEEDS}) == len(SEEDS)
+    assert [generate_run(case, seed) for seed in SEEDS] == [generate_run(case, seed) for seed in SEEDS]
+    assert len({generate_run(case, seed).as_yaml() for seed in SEEDS}) == len(SEEDS)
 
 
 def test_a_drawn_run_is_an_ordinary_run() -> None:
     case = case_with(*DEFAULT_FAULTS, case="multi-paxos, register, everything, seed 1")
-    spec = draw_run(case, 1742)
+    spec = generate_run(case, 1742)
     assert RunSpec.model_validate(spec.model_dump(mode="json")) == spec
     assert spec.case == snapshot("multi-paxos, register, everything, seed 1742")
     assert (spec.seed, spec.cluster, spec.explore) == (1742, "simulated", None)
@@ -61,7 +61,7 @@ def test_every_drawn_fault_is_supported_by_the_cluster() -> None:
     for protocol in ("multi-paxos", "primary-backup"):
         case = case_with(*FAULTS, system={"name": protocol})
         for seed in SEEDS:
-            spec = draw_run(case, seed)
+            spec = generate_run(case, seed)
             kind = PROTOCOLS[protocol]
             context = RunContext(
                 "simulated", spec.replica_names, protocol, kind.leader_role, changes_members=kind.changes_members
@@ -75,7 +75,7 @@ def test_every_drawn_fault_is_supported_by_the_cluster() -> None:
 
 def test_runs_have_subsets_of_the_faults() -> None:
     case = case_with(*DEFAULT_FAULTS)
-    sets = [frozenset(choice.fault for choice in choices_of(draw_run(case, seed))) for seed in SEEDS]
+    sets = [frozenset(choice.fault for choice in choices_of(generate_run(case, seed))) for seed in SEEDS]
     assert len(set(sets)) > 60
     for fault in DEFAULT_FAULTS:
         share = sum(fault in faults for faults in sets) / len(sets)
@@ -85,15 +85,15 @@ def test_runs_have_subsets_of_the_faults() -> None:
 
 def test_only_faults_of_the_case_are_drawn() -> None:
     case = case_with("kill", "pause")
-    assert {choice.fault for seed in SEEDS for choice in choices_of(draw_run(case, seed))} == {"kill", "pause"}
-    assert not any(choices_of(draw_run(case_with(), seed)) for seed in SEEDS)
+    assert {choice.fault for seed in SEEDS for choice in choices_of(generate_run(case, seed))} == {"kill", "pause"}
+    assert not any(choices_of(generate_run(case_with(), seed)) for seed in SEEDS)
 
 
 def test_options_that_the_campaign_sets_stay() -> None:
     case = case_with(("kill", {"target": "minority"}), ("partition", {"shape": "ring"}))
     seen: Counter[str] = Counter()
     for seed in SEEDS:
-        for choice in choices_of(draw_run(case, seed)):
+        for choice in choices_of(generate_run(case, seed)):
             kept = (
                 choice.options["target"] == "minority" if choice.fault == "kill" else choice.options["shape"] == "ring"
             )
@@ -118,7 +118,7 @@ def test_options_that_the_campaign_states_stay_also_if_they_are_the_defaults(tmp
     (case,) = load_campaign(path)
     kept = {"message-loss": ("share", 0.2), "kill": ("target", "one")}
     for seed in SEEDS:
-        spec = draw_run(case, seed)
+        spec = generate_run(case, seed)
         assert (spec.system.options["failure_timeout_seconds"], spec.system.options["window"]) == (0.75, 4)
         assert (spec.workload.options["cas"], spec.clients.mode, spec.clients.attempts) == (2, "leader", 3)
         assert spec.simulation == case.simulation
@@ -130,7 +130,7 @@ def test_options_that_the_campaign_states_stay_also_if_they_are_the_defaults(tmp
 def test_one_more_fault_changes_nothing_else() -> None:
     for seed in SEEDS:
         few, more = (
-            draw_run(case_with(*faults, explore={"triggers": {}}), seed)
+            generate_run(case_with(*faults, explore={"triggers": {}}), seed)
             for faults in (("kill", "pause"), ("kill", "pause", "reset"))
         )
         assert few.clients == more.clients
@@ -144,36 +144,36 @@ def test_one_more_fault_changes_nothing_else() -> None:
 
 
 def test_a_run_has_two_replicas_up_to_the_number_of_the_case() -> None:
-    assert {draw_run(case_with(), seed).replicas for seed in SEEDS} == {2, 3, 4, 5}
-    assert {draw_run(case_with(replicas=3), seed).replicas for seed in SEEDS} == {2, 3}
-    assert {draw_run(case_with(replicas=1), seed).replicas for seed in SEEDS} == {1}
-    assert {draw_run(case_with(explore={"replicas": [2, 7]}), seed).replicas for seed in SEEDS} == {2, 7}
+    assert {generate_run(case_with(), seed).replicas for seed in SEEDS} == {2, 3, 4, 5}
+    assert {generate_run(case_with(replicas=3), seed).replicas for seed in SEEDS} == {2, 3}
+    assert {generate_run(case_with(replicas=1), seed).replicas for seed in SEEDS} == {1}
+    assert {generate_run(case_with(explore={"replicas": [2, 7]}), seed).replicas for seed in SEEDS} == {2, 7}
 
 
 def test_a_run_lasts_five_seconds_up_to_the_duration_of_the_case() -> None:
-    lengths = [draw_run(case_with(), seed).duration_seconds for seed in SEEDS]
+    lengths = [generate_run(case_with(), seed).duration_seconds for seed in SEEDS]
     assert 5 <= min(lengths) < 7 < 13 < max(lengths) <= 15
-    assert {draw_run(case_with(duration_seconds=0.04), seed).duration_seconds for seed in range(10)} == {0.04}
+    assert {generate_run(case_with(duration_seconds=0.04), seed).duration_seconds for seed in range(10)} == {0.04}
 
 
 def test_all_timeouts_are_changed_by_the_same_factor() -> None:
     timeouts = set()
     for seed in SEEDS:
-        options = draw_run(case_with(), seed).system.options
+        options = generate_run(case_with(), seed).system.options
         PROTOCOLS["multi-paxos"].Options.model_validate(options)
         assert options.get("failure_timeout_seconds", 0.75) / options.get("heartbeat_seconds", 0.15) == pytest.approx(
             5.0
         )
         timeouts.add(options.get("failure_timeout_seconds", 0.75))
     assert len(timeouts) > 3
-    unchanged = [draw_run(case_with(explore={"timeouts": False}), seed).system.options for seed in SEEDS]
+    unchanged = [generate_run(case_with(explore={"timeouts": False}), seed).system.options for seed in SEEDS]
     assert not any("failure_timeout_seconds" in options for options in unchanged)
 
 
 def test_options_of_the_protocol_are_drawn_from_the_values_in_the_campaign() -> None:
     protocol = {"name": "multi-paxos", "options": {"window": 3, "snapshot_every": 1000}, "bugs": ["sync-skipped"]}
     case = case_with(system=protocol, explore={"options": {"answer_seconds": [1.0, 2.0]}})
-    drawn = [draw_run(case, seed).system for seed in SEEDS]
+    drawn = [generate_run(case, seed).system for seed in SEEDS]
     assert {one.options["answer_seconds"] for one in drawn} == {1.0, 2.0}
     assert {one.options["window"] for one in drawn} == {3}
     assert {one.options["snapshot_every"] for one in drawn} == {2, 5, 20, 100, 1000}
@@ -181,21 +181,21 @@ def test_options_of_the_protocol_are_drawn_from_the_values_in_the_campaign() -> 
 
 
 def test_the_network_is_drawn_unless_the_campaign_sets_it() -> None:
-    drawn = [draw_run(case_with(), seed).simulation for seed in SEEDS]
+    drawn = [generate_run(case_with(), seed).simulation for seed in SEEDS]
     for field in ("lost", "duplicated", "late", "overtaking", "clock_drift"):
         without_problem = sum(getattr(simulation, field) == 0 for simulation in drawn)
         assert 0.3 * len(SEEDS) < without_problem < 0.8 * len(SEEDS), field
     given = case_with(simulation={"delay_ms": 7.0})
-    assert all(draw_run(given, seed).simulation == given.simulation for seed in SEEDS)
-    without_check = [draw_run(case_with(simulation={"liveness_seconds": 0.0}), seed).simulation for seed in SEEDS]
+    assert all(generate_run(given, seed).simulation == given.simulation for seed in SEEDS)
+    without_check = [generate_run(case_with(simulation={"liveness_seconds": 0.0}), seed).simulation for seed in SEEDS]
     assert without_check == [one.model_copy(update={"liveness_seconds": 0.0}) for one in drawn]
     not_drawn = case_with(explore=ExploreSpec(network=False))
-    assert all(draw_run(not_drawn, seed).simulation == not_drawn.simulation for seed in SEEDS)
+    assert all(generate_run(not_drawn, seed).simulation == not_drawn.simulation for seed in SEEDS)
 
 
 def test_a_minority_is_cut_off_only_as_partitions_of_the_campaign_do() -> None:
     def drawn(*faults: Any) -> set[str]:
-        return {draw_run(case_with(*faults), seed).simulation.minority for seed in SEEDS}
+        return {generate_run(case_with(*faults), seed).simulation.minority for seed in SEEDS}
 
     assert drawn("kill") == {"killed"}
     assert drawn("partition") == {"killed", "isolated", "deaf", "mute"}
@@ -205,50 +205,50 @@ def test_a_minority_is_cut_off_only_as_partitions_of_the_campaign_do() -> None:
 
 def test_clients_are_drawn_within_the_limits_of_the_case() -> None:
     for seed in SEEDS:
-        clients = draw_run(
+        clients = generate_run(
             case_with(clients={"concurrency": 6, "rate_per_second": 40, "timeout_seconds": 1.0}), seed
         ).clients
         assert 2 <= clients.concurrency <= 6
         assert 10 <= clients.rate_per_second <= 40
         assert 0.3 <= clients.timeout_seconds <= 1.0
-        assert clients.mode == "leader" or clients.concurrency >= draw_run(case_with(), seed).replicas
+        assert clients.mode == "leader" or clients.concurrency >= generate_run(case_with(), seed).replicas
     pinned = case_with(clients={"concurrency": 1, "mode": "pinned", "attempts": 7})
-    assert {(draw_run(pinned, seed).clients.mode, draw_run(pinned, seed).clients.attempts) for seed in SEEDS} == {
-        ("pinned", 7)
-    }
-    named = [draw_run(case_with(clients={"concurrency": 3, "mode": "n4"}), seed) for seed in SEEDS]
+    assert {
+        (generate_run(pinned, seed).clients.mode, generate_run(pinned, seed).clients.attempts) for seed in SEEDS
+    } == {("pinned", 7)}
+    named = [generate_run(case_with(clients={"concurrency": 3, "mode": "n4"}), seed) for seed in SEEDS]
     assert {(spec.clients.mode, spec.replicas) for spec in named} == {("n4", 4), ("n4", 5)}
 
 
 @pytest.mark.slow
 def test_clients_wait_longer_than_an_operation_takes_on_the_network() -> None:
-    runs = [draw_run(case_with("partition"), seed) for seed in range(1, 1001)]
+    runs = [generate_run(case_with("partition"), seed) for seed in range(1, 1001)]
     slow = [run for run in runs if run.clients.bursts_at and run.simulation.delay_ms > 20]
     assert slow
     for run in slow:
         assert run.clients.timeout_seconds >= 6 * run.simulation.delay_ms / 1000 - 0.005
     far = case_with("partition").model_copy(update={"simulation": SimulationSpec(delay_ms=2000)})
-    assert {draw_run(far, seed).clients.timeout_seconds for seed in SEEDS} == {far.clients.timeout_seconds}
+    assert {generate_run(far, seed).clients.timeout_seconds for seed in SEEDS} == {far.clients.timeout_seconds}
 
 
 def test_no_equal_values_are_drawn_for_a_checker_that_skips_their_keys() -> None:
     case = case_with("kill")
-    assert any(draw_run(case, seed).workload.options.get("near_values") for seed in SEEDS)
+    assert any(generate_run(case, seed).workload.options.get("near_values") for seed in SEEDS)
     measured = case.model_copy(update={"checks": case.checks.model_copy(update={"checkers": ["staleness"]})})
-    assert not any(draw_run(measured, seed).workload.options.get("near_values") for seed in SEEDS)
+    assert not any(generate_run(measured, seed).workload.options.get("near_values") for seed in SEEDS)
 
 
 def test_timeouts_of_the_protocol_are_not_shortened_on_a_slow_network() -> None:
     def heartbeats(delay_ms: float) -> set[float]:
         case = case_with("kill").model_copy(update={"simulation": SimulationSpec(delay_ms=delay_ms)})
-        return {draw_run(case, seed).system.options.get("heartbeat_seconds", 0.15) for seed in SEEDS}
+        return {generate_run(case, seed).system.options.get("heartbeat_seconds", 0.15) for seed in SEEDS}
 
     assert sorted(heartbeats(110)) == sorted(heartbeats(1))[2:]
 
 
 @pytest.mark.slow
 def test_bursts_begin_when_a_leader_is_cut_off() -> None:
-    drawn = [run for seed in SEEDS if (run := draw_run(case_with("partition"), seed)).clients.bursts_at]
+    drawn = [run for seed in SEEDS if (run := generate_run(case_with("partition"), seed)).clients.bursts_at]
     assert drawn
     for run in drawn:
         cuts = [
@@ -257,19 +257,21 @@ def test_bursts_begin_when_a_leader_is_cut_off() -> None:
         assert all(0 < min(abs(burst - cut) for cut in cuts) < 0.02 for burst in run.clients.bursts_at)
         assert RunSpec.model_validate_json(run.model_dump_json()) == run
     for not_drawn in (case_with("kill"), case_with("partition", explore=ExploreSpec(bursts=False))):
-        assert not any(draw_run(not_drawn, seed).clients.bursts_at for seed in SEEDS)
+        assert not any(generate_run(not_drawn, seed).clients.bursts_at for seed in SEEDS)
     pinned = case_with(
         "partition", clients={"mode": "pinned", "attempts": 2, "concurrency": 150, "timeout_seconds": 0.001}
     )
-    assert all(RunSpec.model_validate_json(draw_run(pinned, seed).model_dump_json()) for seed in SEEDS)
-    assert {(one.mode, one.attempts) for seed in SEEDS if (one := draw_run(pinned, seed).clients)} == {("pinned", 2)}
+    assert all(RunSpec.model_validate_json(generate_run(pinned, seed).model_dump_json()) for seed in SEEDS)
+    assert {(one.mode, one.attempts) for seed in SEEDS if (one := generate_run(pinned, seed).clients)} == {
+        ("pinned", 2)
+    }
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name in WORKLOADS if WORKLOADS[name].machine])
 def test_options_of_every_workload_are_drawn_and_valid(name: str) -> None:
     case = case_with(workload={"name": name})
-    drawn = [WORKLOADS[name].Options.model_validate(draw_run(case, seed).workload.options) for seed in SEEDS]
+    drawn = [WORKLOADS[name].Options.model_validate(generate_run(case, seed).workload.options) for seed in SEEDS]
     options = {**WORKLOADS[name].traits.option_values, **WORKLOADS[name].traits.more_option_values}
     assert options
     for option, values in options.items():

@@ -175,7 +175,7 @@ def test_at_least_one_case_is_needed() -> None:
 
 def test_the_summary_has_the_commands_that_repeat_and_shrink_a_finding() -> None:
     exploration, _ = explore(fake_runs.stale_from_12_on, runs=20)
-    exploration.cases[0].findings[STALE].folder = "results/c/a run"
+    exploration.cases[0].findings[STALE].directory = "results/c/a run"
     summary = as_json(exploration, "c", datetime(2020, 1, 1, tzinfo=UTC))
     assert (summary["runs"], summary["verdict"], summary["as_expected"]) == (12, "violation", False)
     (case,) = summary["cases"]

@@ -17,7 +17,7 @@ import pytest
 from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli.explore import cases_of
+from rashomon.harness.cli.explore import load_simulated_cases
 from rashomon.harness.cli.main import main
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, Exploration
 from rashomon.harness.explore.save import NOT_REPRODUCED, save_run
@@ -169,12 +169,12 @@ def test_mistakes_in_a_campaign_are_reported_with_their_line(tmp_path: Path, lin
 
 
 def test_a_campaign_without_faults_has_the_default_ones_and_its_seeds_are_one_case(tmp_path: Path) -> None:
-    (case,) = cases_of(campaign_in(tmp_path, "systems: multi-paxos\nseeds: [7, 8, 9]\n"))
+    (case,) = load_simulated_cases(campaign_in(tmp_path, "systems: multi-paxos\nseeds: [7, 8, 9]\n"))
     assert (case.seed, case.case) == (7, snapshot("multi-paxos, register, everything"))
     faults = {choice.fault for stream in case.nemesis.streams for choice in stream.choices}
     assert {"kill", "partition", "sync-fails"} <= faults
     assert "wipe" not in faults
-    (calm,) = cases_of(campaign_in(tmp_path, "systems: multi-paxos\nfaults: none\n"))
+    (calm,) = load_simulated_cases(campaign_in(tmp_path, "systems: multi-paxos\nfaults: none\n"))
     assert calm.nemesis.streams == []
 
 
@@ -183,7 +183,7 @@ def test_a_finding_that_is_not_reproduced_is_reported(tmp_path: Path) -> None:
     tally = CaseResult(spec_of(cluster="simulated", duration_seconds=1.0), 1)
     save_run(tally, 1, [found], tmp_path, threading.Event())
     assert found.problem == NOT_REPRODUCED
-    assert found.folder is not None
+    assert found.directory is not None
 
 
 @pytest.mark.slow
@@ -229,11 +229,11 @@ class DerivedProtocol(PrimaryBackup):
 def test_a_file_that_names_only_a_protocol_gets_what_it_promises_to_survive(tmp_path: Path) -> None:
     path = tmp_path / "derived.yaml"
     path.write_text(f"systems: ['{__name__}:DerivedProtocol', raft]\nmachine: queue\n", "utf-8")
-    derived, raft = cases_of(path)
+    derived, raft = load_simulated_cases(path)
     kinds = [{choice.fault for stream in case.nemesis.streams for choice in stream.choices} for case in (derived, raft)]
     assert "partition" not in kinds[0] and "partition" in kinds[1]
     assert derived.explore is not None and not derived.explore.network and raft.explore is None
     assert derived.workload.name == raft.workload.name == "queue"
     path.write_text("systems: primary-backup\nfaults: partition\nexplore: {network: true}\n", "utf-8")
-    (case,) = cases_of(path)
+    (case,) = load_simulated_cases(path)
     assert case.nemesis.name == "partition" and case.explore is not None and case.explore.network

@@ -9,7 +9,7 @@ import os
 
 import pytest
 
-from rashomon.harness.cli.explore import cases_of
+from rashomon.harness.cli.explore import load_simulated_cases
 from rashomon.harness.explore.simulate_and_check import ExploredRun, explore_run
 from rashomon.harness.spec import RunSpec
 from tests.support import ROOT
@@ -28,7 +28,7 @@ ALWAYS = (
 
 
 def _cases_with_bugs() -> list[RunSpec]:
-    return cases_of(CAMPAIGNS / "explore-bugs.yaml")
+    return load_simulated_cases(CAMPAIGNS / "explore-bugs.yaml")
 
 
 def _first_finding(case: RunSpec, runs: int) -> tuple[int, ExploredRun] | None:
@@ -59,7 +59,9 @@ def test_every_seeded_bug_is_found_within_a_thousand_runs(case: RunSpec) -> None
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("case", cases_of(CAMPAIGNS / "explore.yaml"), ids=lambda case: str(case.system.name))
+@pytest.mark.parametrize(
+    "case", load_simulated_cases(CAMPAIGNS / "explore.yaml"), ids=lambda case: str(case.system.name)
+)
 def test_a_correct_protocol_has_no_finding(case: RunSpec) -> None:
     runs = 1000 if THOROUGH else 2
     found = _first_finding(case, runs)

@@ -8,7 +8,7 @@ from pathlib import Path
 from inline_snapshot import snapshot
 from rich.console import Console
 
-from rashomon.harness.cli.explore import describe_coverage, figures, live_view, print_summary
+from rashomon.harness.cli.explore import describe_coverage, format_progress, live_view, print_summary
 from rashomon.harness.cli.terminal import LiveDisplay
 from rashomon.harness.explore.coverage import Coverage
 from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
@@ -47,7 +47,7 @@ def test_the_live_display_counts_runs_and_findings() -> None:
 
 def test_where_there_is_no_terminal_a_line_comes_now_and_then() -> None:
     exploration, out = explored(), shown(100)
-    with LiveDisplay(out, lambda: "", lambda: figures(exploration)) as display:
+    with LiveDisplay(out, lambda: "", lambda: format_progress(exploration)) as display:
         for _ in range(100):
             display.update()
         assert text(out) == ""

@@ -15,12 +15,12 @@ from rashomon.harness.cli.explore import explore_command
 from rashomon.harness.cli.explore_real import _exit_code
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real import subject as subject_module
-from rashomon.harness.explore.real.moments import file_pattern, line_pattern
 from rashomon.harness.explore.real.plan import SHAPES
 from rashomon.harness.explore.real.reduce import smaller_versions
 from rashomon.harness.explore.real.saved import campaign_path, find_state, fingerprint, save_state
 from rashomon.harness.explore.real.search import REPETITIONS, RunOutcome, Search, SearchState
 from rashomon.harness.explore.real.subject import load_entry, subjects_of
+from rashomon.harness.explore.real.trigger_events import file_pattern, line_pattern
 from rashomon.harness.runs.triggers import contains
 from rashomon.harness.systems.redact import _secrets
 from tests.support.snapshots import wording
@@ -91,7 +91,7 @@ def test_every_shape_comes_at_both_paces_and_the_seed_repeats_the_plan(tmp_path)
 def test_without_a_leader_any_replica_is_hit_and_without_strace_no_power_fails(tmp_path, monkeypatch):
     monkeypatch.setattr(subject_module, "why_no_tracing", lambda: "strace is not installed")
     search = search_of(describe(tmp_path, "read write", leader=""))
-    assert search.plans[0].left_out["all lose power"] == snapshot("strace is not installed")
+    assert search.plans[0].reason_by_skipped_shape["all lose power"] == snapshot("strace is not installed")
     assert load_entry(search.shape(0).entry)[0].nemesis.name == snapshot("a replica is isolated")
 
 

@@ -17,8 +17,8 @@ from rashomon.harness.cli.catalog import describe_protocol
 from rashomon.harness.cli.main import main
 from rashomon.harness.cli.selftest import make_rows, selftest_simulated
 from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.explore.draw_run import draw_run
 from rashomon.harness.explore.exploration import DistinctFinding, ExplorationBudget, RunFunction
+from rashomon.harness.explore.generate_run import generate_run
 from rashomon.harness.explore.selftest import attribution as attribution_module
 from rashomon.harness.explore.selftest.attribution import Attribution, _faults_of_scenario, attribute_finding
 from rashomon.harness.explore.selftest.cases import (
@@ -128,7 +128,7 @@ def test_options_that_bring_out_a_bug_are_set_and_its_timeouts_are_not_drawn(mon
     assert case.spec.system.options["election_seconds"] == 0.11
     assert case.spec.explore is not None and not case.spec.explore.timeouts
     for seed in range(30):
-        PROTOCOLS["raft"].Options.model_validate(draw_run(case.spec, seed).system.options)
+        PROTOCOLS["raft"].Options.model_validate(generate_run(case.spec, seed).system.options)
 
 
 def test_a_bug_that_correct_protocols_survive_expects_no_finding() -> None:

@@ -20,7 +20,7 @@ from rich.console import Console
 
 from rashomon.harness.cli import terminal
 from rashomon.harness.cli.main import main
-from rashomon.harness.cli.shrink import story_of
+from rashomon.harness.cli.shrink import narrate_shrunk_run
 from rashomon.harness.cli.verdict import print_verdict
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.explore.shrink import shrink as shrink_module
@@ -367,7 +367,7 @@ def test_a_seeded_bug_shrinks_to_a_few_faults_and_operations(bug: str) -> None:
     assert shrunk.after.seconds < drawn.duration_seconds
     again = check_run(shrunk.spec, simulate(shrunk.spec))[0]
     assert kind in [one.kind for one in again], "what is saved does not show it"
-    told = [line.text for line in story_of(shrunk)]
+    told = [line.text for line in narrate_shrunk_run(shrunk)]
     assert told and not any("heartbeat" in text for text in told)
 
 
@@ -385,7 +385,7 @@ def test_a_run_without_a_finding_is_not_shrunk() -> None:
 
 
 def test_a_run_has_the_size_of_its_scenario() -> None:
-    assert RunSize.of(spec(1).model_copy(update={"scenario": ScenarioSpec()})) == RunSize(0, 0, 0, 3, 6.0)
+    assert RunSize.from_spec(spec(1).model_copy(update={"scenario": ScenarioSpec()})) == RunSize(0, 0, 0, 3, 6.0)
 
 
 # Long runs

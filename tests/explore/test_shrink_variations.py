@@ -23,7 +23,7 @@ from rashomon.harness.explore.shrink.passes import (
 from rashomon.harness.explore.shrink.scenario_edits import keep_replicas, start_at, swap_replicas
 from rashomon.harness.explore.shrink.shrink import NotReproduced, RunSize, ShrinkResult, shrink
 from rashomon.harness.explore.shrink.to_scenario import as_scenario
-from rashomon.harness.explore.shrink.variations import draw_similar_run, perturb
+from rashomon.harness.explore.shrink.variations import generate_similar_run, perturb
 from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, check_run, has_finding
 from rashomon.harness.history.events import FINAL_READS
 from rashomon.harness.simulator.run import simulate
@@ -52,7 +52,7 @@ def test_a_similar_run_is_small_and_has_nothing_new() -> None:
     pool = {(one.fault, str(one.options)) for stream in large.nemesis.streams for one in stream.choices}
     longest = {one.fault: one.for_seconds for stream in large.nemesis.streams for one in stream.choices}
     for number in range(300):
-        small = draw_similar_run(large, number)
+        small = generate_similar_run(large, number)
         RunSpec.model_validate(small.model_dump())
         choices = [one for stream in small.nemesis.streams for one in stream.choices]
         assert {(one.fault, str(one.options)) for one in choices} <= pool, number
@@ -69,24 +69,27 @@ def test_a_similar_run_is_small_and_has_nothing_new() -> None:
 
 def test_a_similar_run_depends_on_the_run_and_a_number_alone() -> None:
     large = spec(7)
-    assert draw_similar_run(large, 3) == draw_similar_run(large, 3) != draw_similar_run(large, 4)
-    assert draw_similar_run(large, 3).seed != draw_similar_run(spec(8), 3).seed
+    assert generate_similar_run(large, 3) == generate_similar_run(large, 3) != generate_similar_run(large, 4)
+    assert generate_similar_run(large, 3).seed != generate_similar_run(spec(8), 3).seed
 
 
 def test_a_similar_run_has_at_least_the_replicas_asked_for() -> None:
-    assert {draw_similar_run(spec(7, replicas=5), number, min_replicas=4).replicas for number in range(50)} == {4, 5}
-    assert {draw_similar_run(spec(7, replicas=2), number).replicas for number in range(50)} == {2}
+    assert {generate_similar_run(spec(7, replicas=5), number, min_replicas=4).replicas for number in range(50)} == {
+        4,
+        5,
+    }
+    assert {generate_similar_run(spec(7, replicas=2), number).replicas for number in range(50)} == {2}
 
 
 def test_a_similar_run_has_the_replica_that_all_clients_use() -> None:
     named = spec(7, replicas=5, clients=ClientsSpec(concurrency=6, mode="n4"))
-    assert {draw_similar_run(named, number).replicas for number in range(50)} == {4, 5}
+    assert {generate_similar_run(named, number).replicas for number in range(50)} == {4, 5}
 
 
 def test_every_replica_has_a_client_if_clients_are_pinned() -> None:
     pinned = spec(7, replicas=5, clients=ClientsSpec(concurrency=6, rate_per_second=50, mode="pinned"))
     for number in range(50):
-        small = draw_similar_run(pinned, number)
+        small = generate_similar_run(pinned, number)
         assert small.clients.concurrency >= small.replicas
 
 

@@ -8,7 +8,7 @@ import pytest
 from pydantic import ValidationError
 
 from rashomon.faults.schedule import PlannedInjection, plan_injections
-from rashomon.harness.explore.draw_run import MIN_SECONDS, draw_run
+from rashomon.harness.explore.generate_run import MIN_SECONDS, generate_run
 from rashomon.harness.explore.selftest.cases import promised_cases
 from rashomon.harness.explore.targeted_faults import possible_triggers
 from rashomon.harness.simulator.run import simulate
@@ -20,13 +20,15 @@ SEEDS = range(150)
 
 
 def triggered_streams(case: RunSpec) -> list[FaultStream]:
-    return [stream for seed in SEEDS for stream in draw_run(case, seed).nemesis.streams if stream.trigger is not None]
+    return [
+        stream for seed in SEEDS for stream in generate_run(case, seed).nemesis.streams if stream.trigger is not None
+    ]
 
 
 @pytest.mark.slow
 def test_some_runs_have_triggered_faults_of_the_campaign() -> None:
     case = case_with(*DEFAULT_FAULTS, system={"name": "raft"})
-    drawn = [draw_run(case, seed) for seed in SEEDS]
+    drawn = [generate_run(case, seed) for seed in SEEDS]
     with_triggers = sum(any(stream.trigger for stream in spec.nemesis.streams) for spec in drawn)
     assert 0.25 * len(SEEDS) < with_triggers < 0.55 * len(SEEDS)
     assert {stream.choices[0].fault for stream in triggered_streams(case)} == {
@@ -47,7 +49,7 @@ def test_some_runs_have_triggered_faults_of_the_campaign() -> None:
 def test_targets_that_the_campaign_sets_stay() -> None:
     faults: list[Any] = [("kill", {"target": "follower"}), ("partition", {"shape": "ring"})]
     for seed in SEEDS:
-        for stream in draw_run(case_with(*faults), seed).nemesis.streams:
+        for stream in generate_run(case_with(*faults), seed).nemesis.streams:
             assert stream.trigger is None
             options = stream.choices[0].options
             assert options.get("shape") == "ring" or options["target"] == "follower"
@@ -67,7 +69,7 @@ def test_a_campaign_may_give_the_triggers_or_none() -> None:
 def test_no_other_partition_overlaps_the_isolation_of_the_leader() -> None:
     found = 0
     for seed in SEEDS:
-        streams = draw_run(case_with("partition", "kill", explore={"triggers": {}}), seed).nemesis.streams
+        streams = generate_run(case_with("partition", "kill", explore={"triggers": {}}), seed).nemesis.streams
         isolations = [stream for stream in streams if is_isolated_leader(stream)]
         for isolation in isolations:
             assert isolations == [stream for stream in streams if stream.choices[0].fault == "partition"]
@@ -79,7 +81,7 @@ def test_no_other_partition_overlaps_the_isolation_of_the_leader() -> None:
 
 def staggered_crashes(*faults: Any) -> list[list[PlannedInjection]]:
     """Of each run that has them: the kills at fixed times."""
-    runs = [draw_run(case_with(*faults), seed) for seed in SEEDS]
+    runs = [generate_run(case_with(*faults), seed) for seed in SEEDS]
     fixed = [[stream for stream in run.nemesis.streams if stream.at_seconds] for run in runs]
     return [plan_injections(streams, MIN_SECONDS, 0) for streams in fixed if streams]
 
@@ -104,7 +106,7 @@ def is_isolated_leader(stream: FaultStream) -> bool:
 def test_a_campaign_may_ask_for_an_isolated_leader() -> None:
     case = case_with("partition", explore={"triggers": {"partition": ["isolate-leader"]}})
     longest = [
-        max((stream.choices[0].for_seconds for stream in draw_run(case, seed).nemesis.streams), default=0)
+        max((stream.choices[0].for_seconds for stream in generate_run(case, seed).nemesis.streams), default=0)
         for seed in SEEDS
     ]
     assert sum(seconds >= 3.0 for seconds in longest) > 0.8 * len(SEEDS)
@@ -125,7 +127,7 @@ def test_any_message_and_record_of_an_unknown_protocol_may_be_a_trigger() -> Non
 def test_all_listed_messages_and_records_exist(protocol: str) -> None:
     sent, written = set(), set()
     for seed in range(12):
-        for step in simulate(draw_run(promised_cases(protocol)[0], seed), trace=True).trace or []:
+        for step in simulate(generate_run(promised_cases(protocol)[0], seed), trace=True).trace or []:
             if step["what"] == "send":
                 sent.add(step["message"].get("type"))
             elif step["what"] == "append":

@@ -15,8 +15,8 @@ from rashomon.faults.claims import ReplicaClaim, Skew
 from rashomon.faults.cluster import CLEAR, Condition, DiskState, Link, Mode, PacketFaults, all_links
 from rashomon.faults.fault import Evidence, Injection, RunContext
 from rashomon.faults.links import links_of
-from rashomon.faults.messages import MOST_TEST_MESSAGES, messages_to_distinguish
-from rashomon.faults.probing import MOST_PINGS
+from rashomon.faults.messages import MAX_TEST_MESSAGES, messages_to_distinguish
+from rashomon.faults.probing import MAX_PINGED_LINKS
 from rashomon.harness.fault_catalogue import FAULTS, fault_problem, make_fault
 from rashomon.harness.history.faults import find_injections
 from rashomon.node.clock import SkewableClock
@@ -432,7 +432,7 @@ def test_of_many_links_a_sample_is_pinged() -> None:
     trial = Trial("latency", replicas=9, latency_ms=500, jitter_ms=0)
     trial.inject()
     assert trial.verify().effective is True
-    assert len(trial.cluster.pings) == MOST_PINGS
+    assert len(trial.cluster.pings) == MAX_PINGED_LINKS
 
 
 def test_descriptions_are_for_people() -> None:
@@ -644,7 +644,7 @@ def test_only_packet_faults_of_the_same_kind_prevent_a_measurement() -> None:
 def test_how_many_test_messages_are_needed() -> None:
     assert messages_to_distinguish(0.0, 1.0) == 10
     assert messages_to_distinguish(0.0, 0.2) == 62
-    assert messages_to_distinguish(0.0, 0.01) <= MOST_TEST_MESSAGES, "every accepted share can be verified"
+    assert messages_to_distinguish(0.0, 0.01) <= MAX_TEST_MESSAGES, "every accepted share can be verified"
     assert (
         messages_to_distinguish(0.1, 0.28) > messages_to_distinguish(0.001, 0.28) > messages_to_distinguish(0.0, 0.28)
     )

@@ -13,7 +13,7 @@ from rashomon.faults.partitions import (
     Partition,
     PartitionOptions,
     links_between,
-    ring_neighbours,
+    ring_neighbors,
     split,
     split_around_bridge,
 )
@@ -103,7 +103,7 @@ def test_a_bridge_connects_two_halves_that_do_not_reach_each_other(count: int) -
 @pytest.mark.parametrize("count", range(3, 26))
 def test_in_a_ring_each_replica_reaches_a_different_majority(count: int) -> None:
     majority = count // 2 + 1
-    seen = ring_neighbours(names(count))
+    seen = ring_neighbors(names(count))
     assert all(name in seen[name] and all(name in seen[other] for other in seen[name]) for name in seen)
     assert len({frozenset(view) for view in seen.values()}) == count
     sizes = sorted(len(view) for view in seen.values())
@@ -117,7 +117,7 @@ def test_the_links_of_a_ring_follow_from_its_description(count: int) -> None:
     for seed in range(10):
         cluster, injection = inject(count, seed, shape="ring")
         order = injection.description.removeprefix("ring: around ").removesuffix(", drop").split()
-        for name, view in ring_neighbours(order).items():
+        for name, view in ring_neighbors(order).items():
             assert {other for other in names(count) if reaches(cluster, name, other)} == view
 
 

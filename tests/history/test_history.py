@@ -12,7 +12,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.history.events import BadHistory, HistoryWriter, read_history
-from rashomon.harness.history.garbage import garbage_collection_paused
+from rashomon.harness.history.gc_pause import garbage_collection_paused
 from tests.support.snapshots import message_matches, wording
 
 

@@ -11,7 +11,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.invariants.monitor import InvariantMonitor
 from rashomon.harness.invariants.observations import InvariantChecker
-from rashomon.harness.invariants.replicated_log import ANSWERS
+from rashomon.harness.invariants.replicated_log import CORRECT_REPLIES
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
 from rashomon.node.machines.kv import KeyValue
@@ -43,15 +43,15 @@ class Cluster:
 
     def append(self, replicas: str, **record: Any) -> Cluster:
         for replica in replicas.split():
-            self.judge.judge(0, replica, [("append", "", json.dumps(record), None)])
+            self.judge.check_actions(0, replica, [("append", "", json.dumps(record), None)])
         return self
 
     def compact(self, replica: str, *records: dict[str, Any]) -> Cluster:
-        self.judge.judge(0, replica, [("compact", "", [json.dumps(record) for record in records], None)])
+        self.judge.check_actions(0, replica, [("compact", "", [json.dumps(record) for record in records], None)])
         return self
 
     def send(self, replica: str, peer: str, type: str, **message: Any) -> Cluster:
-        self.judge.judge(0, replica, [("send", peer, json.dumps({"type": type, **message}), type)])
+        self.judge.check_actions(0, replica, [("send", peer, json.dumps({"type": type, **message}), type)])
         return self
 
     def ask(self, replica: str, token: int, client: str = "c", sequence: int = 1, f: str = "read") -> Request:
@@ -60,7 +60,7 @@ class Cluster:
         return request
 
     def answer(self, replica: str, request: Request, result: Any = None, position: int | None = None) -> Cluster:
-        self.judge.judge(0, replica, [("reply", "", request, (Outcome.ok(result), position))])
+        self.judge.check_actions(0, replica, [("reply", "", request, (Outcome.ok(result), position))])
         return self
 
     @property
@@ -366,7 +366,7 @@ def test_a_lease_is_held_by_one_whatever_two_clocks_say() -> None:
         clocks = dict.fromkeys(("n1", "n2", "n3"), 5.0)
         cluster.judge.clocks.read = clocks.__getitem__
         alive = {"type": "alive", "term": 1, "round": 1}
-        cluster.judge.judge(0, "n2", [("send", "n1", json.dumps(alive), "alive")], 5.0)
+        cluster.judge.check_actions(0, "n2", [("send", "n1", json.dumps(alive), "alive")], 5.0)
         cluster.judge.receive("n1", "n2", alive, 5.0)
         return cluster, clocks
 
@@ -374,14 +374,14 @@ def test_a_lease_is_held_by_one_whatever_two_clocks_say() -> None:
         cluster, clocks = answered_at_5("n1")
         clocks["n1"] += seconds
         read = cluster.ask("n1", 1)
-        cluster.judge.judge(0, "n1", [("reply", "", read, (Outcome.ok(None), 1))], clocks["n1"])
+        cluster.judge.check_actions(0, "n1", [("reply", "", read, (Outcome.ok(None), 1))], clocks["n1"])
         assert ("a read is answered only by a leader that a majority has just answered" in cluster.violated) != is_kept
     prevoted = {"type": "prevoted", "stands": 2, "term": 1, "granted": True}
     prevote = {"type": "prevote", "stands": 2, "term": 1, "last_index": 1, "last_term": 1}
     for message in (prevoted, prevote):
         for seconds, is_kept in ((1.21, False), (1.23, True)):
             cluster, clocks = answered_at_5("n2")
-            cluster.judge.judge(0, "n2", [("send", "n3", json.dumps(message), message["type"])], 5.0 + seconds)
+            cluster.judge.check_actions(0, "n2", [("send", "n3", json.dumps(message), message["type"])], 5.0 + seconds)
             assert bool(cluster.violated) != is_kept
 
 
@@ -549,9 +549,9 @@ n3 had x: 1.\
 def test_the_origin_executes_a_request_once_before_it_is_acknowledged() -> None:
     assert list(origin(("c", 1, None), ("c", 1, None)).violated) == [snapshot("a request is executed once")]
     cluster = origin(("c", 1, None))
-    assert "nothing" in cluster.answer("n1", cluster.ask("n1", 1, f="cas"), result=True).violated[ANSWERS]
+    assert "nothing" in cluster.answer("n1", cluster.ask("n1", 1, f="cas"), result=True).violated[CORRECT_REPLIES]
     cluster = origin()
-    assert "never executed" in cluster.answer("n1", cluster.ask("n1", 1, f="write")).violated[ANSWERS]
+    assert "never executed" in cluster.answer("n1", cluster.ask("n1", 1, f="write")).violated[CORRECT_REPLIES]
 
 
 def test_a_new_journal_of_a_copy_has_all_its_updates() -> None:

@@ -17,7 +17,7 @@ from rashomon.harness.invariants.declaration import InvariantsBug, invariants_of
 from rashomon.harness.invariants.raft import RaftInvariants
 from rashomon.harness.invariants.recorded_actions import check_recorded_actions
 from rashomon.harness.simulator.run import SimulationResult, simulate
-from rashomon.node.acts import ActLog
+from rashomon.node.action_log import ActionLog
 from rashomon.node.protocol import Message, Outcome, Record, Request
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.raft import Raft
@@ -161,10 +161,10 @@ def test_shrinking_does_not_take_a_bug_for_a_run_without_findings(monkeypatch: p
 
 def test_recorded_actions_are_checked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     files = {"n1": tmp_path / "n1"}
-    log = ActLog(files["n1"])
+    log = ActionLog(files["n1"])
     for candidate in ("n2", "n3"):
         log.append({"type": "term", "term": 1, "voted": candidate})
-        log.end_turn()
+        log.flush()
     log.close()
     monkeypatch.setattr(UserRaft, "invariants_class", OneVote)
     (violation,) = check_recorded_actions(SPEC, UserRaft, files, 2**63).violations

@@ -11,7 +11,7 @@ from inline_snapshot import snapshot
 from pydantic import ValidationError
 
 from rashomon.harness.campaign.checks import check_options
-from rashomon.harness.campaign.load import load_campaign, shipped_campaigns
+from rashomon.harness.campaign.load import built_in_campaigns, load_campaign
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.invariants import cached as cached_invariants
 from rashomon.harness.simulator.run import SimulationResult, simulate
@@ -33,7 +33,7 @@ from tests.support.transaction_clients import LIMITS, TransactionClients
 
 @functools.cache
 def scenarios() -> dict[str, RunSpec]:
-    return {case.scenario.name: case for case in load_campaign(shipped_campaigns()["cached"]) if case.scenario}
+    return {case.scenario.name: case for case in load_campaign(built_in_campaigns()["cached"]) if case.scenario}
 
 
 def play(name: str, *bugs: str, **options: Any) -> tuple[str, SimulationResult]:
@@ -124,7 +124,7 @@ def test_a_new_server_that_forgets_what_caches_hold_leaves_an_old_copy(monkeypat
     [
         ("locks in one order", "lock-order-ignored", cached_invariants.NO_DEADLOCK),
         ("a callback without an answer", "commits-before-invalidated", cached_invariants.ONE_WRITER),
-        ("the server is replaced", "serves-during-poll", cached_invariants.ALL_ASKED),
+        ("the server is replaced", "serves-during-poll", cached_invariants.ALL_CACHES_KNOWN),
         ("the server is replaced", "forgets-silent-caches", cached_invariants.LEASES),
         ("the owner dies", "committed-before-copied", cached_invariants.STORED),
     ],
@@ -281,5 +281,5 @@ def test_random_faults(seed: int) -> None:
     assert net.run_until(lambda: clients.outcomes["ok"] >= succeeded + 50, 10.0)
     clients.stop()
     assert net.run_until(lambda: clients.open == 0, 5.0)
-    assert (net.invariants.violations, net.world.judge.unreadable) == ([], 0)
+    assert (net.invariants.violations, net.world.monitor.unreadable) == ([], 0)
     assert clients.check().verdict == "valid"

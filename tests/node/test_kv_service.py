@@ -37,7 +37,7 @@ def test_a_machine_without_keys_refuses(replica):
 
 
 def test_without_a_leader_nothing_happens_and_the_answer_says_so(replica, monkeypatch):
-    monkeypatch.setattr(kv_service, "LONGEST_SECONDS", 0.3)
+    monkeypatch.setattr(kv_service, "MAX_REQUEST_SECONDS", 0.3)
     peers = {"n2": "http://127.0.0.1:9", "n3": "http://127.0.0.1:9"}
     replica.provision(Provision(**{**ALONE, "replicas": ("n1", "n2", "n3"), "peers": peers}))
     answer = public_app(replica).test_client().put("/kv/x", data="5")

@@ -10,7 +10,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.checks import check_options
-from rashomon.harness.campaign.load import load_campaign, shipped_campaigns
+from rashomon.harness.campaign.load import built_in_campaigns, load_campaign
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
@@ -125,7 +125,7 @@ def test_a_transaction_over_groups_happens_as_a_whole(groups: str, coordinator: 
         assert transact(net, ["r", Y, None], ["r", X, None]).result == [["r", Y, written], ["r", X, written]]
     assert net.run_until(lambda: is_settled(net), 2.0)
     assert not net.invariants.violations
-    assert not net.world.judge.unreadable
+    assert not net.world.monitor.unreadable
 
 
 def test_a_transaction_in_one_group_needs_no_second_phase_and_no_other_group() -> None:
@@ -321,7 +321,7 @@ def stress(seed: int, replicas: int = 9, protocol: type[Protocol] = Partitioned,
         raise ProtocolViolation("a transaction is still open")
     if net.invariants.violations:
         raise ProtocolViolation(net.invariants.violations[0].sentence)
-    if net.world.judge.unreadable:
+    if net.world.monitor.unreadable:
         raise ProtocolViolation("the invariants can't read what replicas write")
     result = clients.check()
     if result.verdict != "valid":
@@ -348,7 +348,7 @@ def test_random_faults_find_the_seeded_bugs(bug: str) -> None:
 
 
 def scenarios() -> dict[str, RunSpec]:
-    cases = load_campaign(shipped_campaigns()["partitioned"])
+    cases = load_campaign(built_in_campaigns()["partitioned"])
     return {case.scenario.name: case for case in cases if case.scenario}
 
 

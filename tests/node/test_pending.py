@@ -46,7 +46,7 @@ class Replica:
 
     def apply(self, client: str, sequence: int, result: object) -> None:
         self.clients.record(client, sequence, result)
-        self.pending.answer_applied((client, sequence))
+        self.pending.reply_to_applied((client, sequence))
 
 
 @pytest.fixture
@@ -58,16 +58,16 @@ def test_all_deliveries_of_a_request_get_its_result(replica: Replica) -> None:
     first, again, other = replica.add("a", 1, 7), replica.add("a", 1), replica.add("b", 1, 8)
     assert len(replica.pending) == 2 and ("a", 1) in replica.pending
     replica.apply("a", 1, 5)
-    replica.pending.answer_committed(7, REASON)
+    replica.pending.reply_to_committed(7, REASON)
     assert replica.io.replies == {first: Outcome.ok(5), again: Outcome.ok(5)}
     assert other not in replica.io.replies and list(replica.pending) == [("b", 1)]
 
 
 def test_a_request_fails_if_another_one_is_committed_at_its_index(replica: Replica) -> None:
     beaten, later = replica.add("a", 1, 7), replica.add("b", 1, 8)
-    replica.pending.answer_committed(7, REASON)
+    replica.pending.reply_to_committed(7, REASON)
     assert replica.io.replies == {beaten: Outcome.fail(REASON, leader="n2")}
-    replica.pending.answer_committed(7, REASON)
+    replica.pending.reply_to_committed(7, REASON)
     replica.apply("b", 1, None)
     assert replica.io.replies[later] == Outcome.ok(None)
 
@@ -75,16 +75,16 @@ def test_a_request_fails_if_another_one_is_committed_at_its_index(replica: Repli
 def test_a_request_that_was_put_at_a_later_index_waits_for_that(replica: Replica) -> None:
     token = replica.add("a", 1, 7)
     replica.pending.record_index(9, [("a", 1)])
-    replica.pending.answer_committed(7, REASON)
+    replica.pending.reply_to_committed(7, REASON)
     assert replica.io.replies == {}
-    replica.pending.answer_committed_up_to(9, REASON)
+    replica.pending.reply_to_committed_up_to(9, REASON)
     assert replica.io.replies[token].type == "fail"
 
 
 def test_a_snapshot_answers_all_requests_that_it_covers(replica: Replica) -> None:
     done, lost, open_ = replica.add("a", 1, 3), replica.add("b", 1, 4), replica.add("c", 1, 5)
     replica.clients.restore({"a": [1, "x"]})
-    replica.pending.answer_committed_up_to(4, REASON)
+    replica.pending.reply_to_committed_up_to(4, REASON)
     assert replica.io.replies[done] == Outcome.ok("x")
     assert replica.io.replies[lost].type == "fail"
     assert open_ not in replica.io.replies

@@ -56,7 +56,7 @@ def followers(net: FakeNetwork) -> list[str]:
 
 def keeps_all_invariants(net: FakeNetwork) -> bool:
     assert not net.invariants.violations, net.invariants.violations[0].sentence
-    assert not net.world.judge.unreadable
+    assert not net.world.monitor.unreadable
     return True
 
 

@@ -69,7 +69,7 @@ def test_names_are_as_of_the_last_sync_of_the_folder(folder: Path, monkeypatch: 
     for name in ("replaced", "removed"):
         replace_file(folder / name, b"old")
     with monkeypatch.context() as patch:
-        patch.setattr("rashomon.node.durable.sync_folder", lambda folder: None)
+        patch.setattr("rashomon.node.durable.sync_directory", lambda folder: None)
         replace_file(folder / "replaced", b"newer")
         replace_file(folder / "created", b"new")
         remove_file(folder / "removed")

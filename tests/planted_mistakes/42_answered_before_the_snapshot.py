@@ -11,5 +11,5 @@ from rashomon.node.protocols.raft import ANOTHER_ENTRY, Raft
 
 class AnswersBeforeTheSnapshot(Raft):
     def _on_snapshot(self, sender: str, message: Message) -> None:
-        self.pending.answer_committed_up_to(message["index"], ANOTHER_ENTRY)
+        self.pending.reply_to_committed_up_to(message["index"], ANOTHER_ENTRY)
         super()._on_snapshot(sender, message)

@@ -13,7 +13,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.cli.terminal import console
 from rashomon.harness.cli.verdict import print_verdict
 from rashomon.harness.report import make_report
-from rashomon.harness.report.run_folder import read_results
+from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.runs.results import RunRecord, write_results
 from tests.support.snapshots import wording
 from tests.support.specs import spec_of

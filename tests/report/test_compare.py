@@ -9,7 +9,7 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 
 from rashomon.harness.cli.main import main
-from rashomon.harness.report.compare import ComparedStep, align, find_parting
+from rashomon.harness.report.compare import ComparedStep, align, find_divergence
 from rashomon.harness.report.narration.narrator import Line
 from tests.support.snapshots import wording
 
@@ -34,24 +34,24 @@ def test_what_both_runs_have_stands_in_one_row():
 def test_runs_part_at_the_takeover_before_the_first_answer_that_differs():
     first, second = [KILLED, leads("n2"), answered("null")], [KILLED, leads("n3"), answered(1)]
     rows = align(first, second)
-    assert rows[find_parting(rows)] == ComparedStep(leads("n2"), leads("n3"))
+    assert rows[find_divergence(rows)] == ComparedStep(leads("n2"), leads("n3"))
 
 
 def test_a_takeover_by_another_replica_than_the_one_that_answered_is_not_where_runs_part():
     rows = align([KILLED, leads("n3"), answered("ok")], [KILLED, leads("n3"), answered("not the leader")])
-    assert rows[find_parting(rows)] == ComparedStep(answered("ok"), answered("not the leader"))
+    assert rows[find_divergence(rows)] == ComparedStep(answered("ok"), answered("not the leader"))
 
 
 def test_without_a_takeover_runs_part_at_the_answer():
     rows = align([KILLED, answered("null")], [KILLED, answered(1)])
-    assert rows[find_parting(rows)] == ComparedStep(answered("null"), answered(1))
+    assert rows[find_divergence(rows)] == ComparedStep(answered("null"), answered(1))
 
 
 def test_runs_with_the_same_answers_part_at_the_first_event_that_one_lacks():
     message = Line(2, "message", "n1 -> n2: accept", "n1")
-    assert find_parting(align([ASKED, answered(1)], [ASKED, message, answered(1)])) is None
+    assert find_divergence(align([ASKED, answered(1)], [ASKED, message, answered(1)])) is None
     rows = align([ASKED, answered(1)], [ASKED, KILLED, answered(1)])
-    assert rows[find_parting(rows)] == ComparedStep(None, KILLED)
+    assert rows[find_divergence(rows)] == ComparedStep(None, KILLED)
 
 
 @pytest.mark.slow

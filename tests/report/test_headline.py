@@ -12,7 +12,7 @@ from rashomon.harness.report.fault_timeline import RoleInterval
 from rashomon.harness.report.finding_picture import read_findings
 from rashomon.harness.report.headline import Causes, headline, read_causes
 from rashomon.harness.report.parse_results import parse_results
-from rashomon.harness.report.run_folder import RunFolder
+from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.summary import summarize
 
 
@@ -124,7 +124,7 @@ def test_followers_that_acknowledged_what_is_lost_may_have_refused_it():
 
 def test_one_accident_is_one_group_however_many_keys_it_cost():
     roles = [leads("n1", 0, 4), leads("n2", 5, 10)]
-    groups = Causes(read(finding(), finding("stale read"), finding(key="y")), roles, []).accidents()
+    groups = Causes(read(finding(), finding("stale read"), finding(key="y")), roles, []).group_by_cause()
     assert [[one.key for one in group.findings] for group in groups] == [["x", "y"], ["x"]]
 
 
@@ -142,7 +142,7 @@ def test_a_stale_read_that_missed_a_write_which_is_gone_is_called_a_lost_write(t
         missed = {**events[-2], "type": "ok", "value": None, "result": None, "call": time + 2, "return": time + 3}
         findings.append({"anomaly": "stale read", "key": "x", "sentence": "...", "operations": [write, missed]})
     check = {"checker": "linearizable", "findings": findings, "statistics": {"gone": {"by_key": {"x": 1}}}}
-    run = RunFolder(tmp_path, events=events, results=parse_results(tmp_path, {"checks": [check]}))
+    run = RunDirectory(tmp_path, events=events, results=parse_results(tmp_path, {"checks": [check]}))
     late, lost = read_causes(run).findings
     assert (late.anomaly, late.sentence) == ("stale read", "...")
     assert (lost.anomaly, lost.sentence) == (

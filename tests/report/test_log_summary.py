@@ -9,7 +9,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.report.log_summary import is_warning, line_of_stall, new_warnings, warning_sentences
+from rashomon.harness.report.log_summary import describe_stall_from_logs, is_warning, new_warnings, warning_sentences
 from tests.support.snapshots import wording
 
 SECOND = 1_000_000_000
@@ -86,10 +86,10 @@ def test_the_line_of_a_standstill_is_new_and_common_to_all(tmp_path: Path) -> No
         (6, "WARN stuck at 7"),
     ]
     write_logs(tmp_path, n1=[*common[:4], (5.2, "ERROR only here"), *common[4:]], n2=common)
-    assert line_of_stall(tmp_path, ["n1", "n2"], 4 * SECOND) == (
+    assert describe_stall_from_logs(tmp_path, ["n1", "n2"], 4 * SECOND) == (
         snapshot('the last success was at 4.0 s, and from 6.0 s on all replicas logged "WARN stuck at 7"')
     )
-    assert line_of_stall(tmp_path, ["n1", "n2"], 8 * SECOND) is None
+    assert describe_stall_from_logs(tmp_path, ["n1", "n2"], 8 * SECOND) is None
 
 
 def test_lines_of_a_late_start_do_not_displace_warnings(tmp_path: Path) -> None:

@@ -19,11 +19,11 @@ from inline_snapshot import snapshot
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report import write_report
 from rashomon.harness.report.fault_timeline import read_notes, read_roles
-from rashomon.harness.report.finding_picture import draw_picture, read_findings
+from rashomon.harness.report.finding_picture import read_findings, render_picture
 from rashomon.harness.report.operations import DisplayedOperation, read_operations
 from rashomon.harness.report.page import report_page
 from rashomon.harness.report.page_data import script_json
-from rashomon.harness.report.run_folder import LOG_LINES, read_run_folder
+from rashomon.harness.report.run_directory import LOG_LINES, read_run_directory
 from rashomon.harness.report.summary import read_summary
 from tests.support.sample_run import KINDS, NASTY, SampleRun, some_faults
 from tests.support.snapshots import wording
@@ -163,7 +163,7 @@ def test_script_json_reads_back_as_it_was_and_can_end_no_element() -> None:
 
 
 def test_the_drawn_operations_are_those_of_the_history(violation: Path) -> None:
-    run = read_run_folder(violation)
+    run = read_run_directory(violation)
     operations = read_operations(run.events)
     data = read_page(violation).data
     columns, texts = data["operations"], data["texts"]
@@ -188,8 +188,8 @@ def test_a_finding_points_at_its_operations_in_the_timeline(violation: Path) -> 
 
 
 def test_more_operations_than_a_page_holds_leaves_a_stretch_around_the_finding(violation: Path) -> None:
-    run = read_run_folder(violation)
-    html, summary = report_page(run, most_operations=500)
+    run = read_run_directory(violation)
+    html, summary = report_page(run, max_operations=500)
     data = Page(html).data
     assert 450 < len(data["operations"]["call"]) <= 500
     assert data["total"] == sum(summary.operations.values()) == len(read_operations(run.events))
@@ -201,7 +201,7 @@ def test_more_operations_than_a_page_holds_leaves_a_stretch_around_the_finding(v
 @pytest.mark.slow
 def test_the_size_stays_within_reason(tmp_path: Path) -> None:
     folder = SampleRun(pause_ms=8, faults=some_faults()).write(tmp_path)
-    assert len(read_operations(read_run_folder(folder).events)) > 2_000
+    assert len(read_operations(read_run_directory(folder).events)) > 2_000
     assert write_report(folder).stat().st_size < 600_000
 
 
@@ -300,7 +300,7 @@ def test_in_a_story_a_violated_invariant_comes_after_the_answer_that_broke_it(vi
 def test_only_the_end_of_a_log_is_carried(violation: Path, tmp_path: Path) -> None:
     folder = Path(shutil.copytree(violation, tmp_path / "run"))
     (folder / "logs" / "n1.log").write_text("".join(f"line {number}\n" for number in range(50_000)), "utf-8")
-    log = read_run_folder(folder).logs["n1"].splitlines()
+    log = read_run_directory(folder).logs["n1"].splitlines()
     assert len(log) == LOG_LINES
     assert log[-1] == "line 49999"
 
@@ -383,13 +383,13 @@ def test_a_killed_replica_is_down_from_the_kill_on() -> None:
 
 
 def test_notes_and_the_final_reads(violation: Path) -> None:
-    notes = read_notes(read_run_folder(violation).events)
+    notes = read_notes(read_run_directory(violation).events)
     assert [note.text for note in notes] == [snapshot("the clients' work is over"), snapshot("the final reads begin")]
     assert read_page(violation).data["finalReads"] == 20_300_000
 
 
 def test_a_picture_keeps_labels_apart_and_inside(violation: Path) -> None:
-    run = read_run_folder(violation)
+    run = read_run_directory(violation)
     operations = read_operations(run.events)
     (finding,) = read_findings(run.results.checks, operations, find_injections(run.events), 21_000_000_000)
     assert finding.picture is not None
@@ -411,7 +411,7 @@ def operation(
 
 def test_a_long_pause_between_operations_becomes_a_break() -> None:
     proof = [operation("1", 1000, 5), operation("2", 1020, 8), operation("3", 21_000, 6)]
-    picture = draw_picture(proof, [], [])
+    picture = render_picture(proof, [], [])
     (gap,) = picture.gaps
     assert gap.label == "20 s"
     bars = [bar for lane in picture.lanes for row in lane.rows for bar in row]
@@ -426,26 +426,26 @@ def test_a_fault_within_a_break_is_shown() -> None:
     proof = [operation("1", 1000, 5), operation("3", 21_000, 6)]
     inside = RecordedInjection(1, "kill", 5_000_000_000, healed_at=7_000_000_000, description="kill n1")
     outside = RecordedInjection(2, "pause", 30_000_000_000, healed_at=31_000_000_000)
-    picture = draw_picture(proof, [], [inside, outside])
+    picture = render_picture(proof, [], [inside, outside])
     assert [band.title for band in picture.bands] == ["#1 kill: kill n1"]
     assert picture.gaps[0].left < picture.bands[0].left < picture.gaps[0].left + picture.gaps[0].width
 
 
 def test_operations_close_to_one_another_need_no_break() -> None:
-    picture = draw_picture([operation("1", 1000, 50), operation("2", 1200, 60), operation("1", 1100, 10)], [], [])
+    picture = render_picture([operation("1", 1000, 50), operation("2", 1200, 60), operation("1", 1100, 10)], [], [])
     assert picture.gaps == []
     assert [lane.label for lane in picture.lanes] == ["process 1", "process 2"]
 
 
 @pytest.mark.parametrize("span_ms", [0.02, 1, 37, 600, 900, 4_000, 70_000])
 def test_ticks_of_a_picture_have_different_labels(span_ms: float) -> None:
-    names = [name for _, name in draw_picture([operation("1", 2000, span_ms)], [], []).ticks]
+    names = [name for _, name in render_picture([operation("1", 2000, span_ms)], [], []).ticks]
     assert len(names) > 1
     assert len(set(names)) == len(names), names
 
 
 def test_an_unknown_outcome_stays_open_to_the_end_of_the_picture() -> None:
-    picture = draw_picture(
+    picture = render_picture(
         [operation("1", 1000, 2000, "info"), operation("2", 1500, 5), operation("3", 1510, None, "info")], [], []
     )
     bars = {lane.label: lane.rows[0][0] for lane in picture.lanes}
@@ -459,7 +459,7 @@ def test_arrows_lead_from_a_transaction_to_those_that_come_later() -> None:
         replace(operation("2", 1010, 50), name="T2", before=("T1", "T9")),
         replace(operation("1", 1100, 50), name="T3", before=("T1",)),
     ]
-    first, back, same = draw_picture(proof, [], []).arrows
+    first, back, same = render_picture(proof, [], []).arrows
     assert first.title == snapshot("T1 must come before T2")
     assert first.top < first.bottom and back.top > back.bottom
     assert first.left != back.left
@@ -479,7 +479,7 @@ def test_any_proof_can_be_drawn() -> None:
             )
             for _ in range(random.randint(1, 8))
         ]
-        picture = draw_picture(proof, proof[:2], [])
+        picture = render_picture(proof, proof[:2], [])
         for row in (row for lane in picture.lanes for row in lane.rows):
             assert all(bar.left >= 0 and bar.width >= 0 and bar.left + bar.width <= 100.01 for bar in row), seed
         labels = sum(bool(bar.label) for lane in picture.lanes for row in lane.rows for bar in row)

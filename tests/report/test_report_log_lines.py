@@ -10,10 +10,10 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.clusters.hosts.docker.engine import save_log
-from rashomon.harness.engine.monitor import Sample, append_samples, log_samples, time_logs
+from rashomon.harness.engine.monitor import Sample, append_samples, log_samples, sample_log_sizes
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report import write_report
-from rashomon.harness.report.log_lines import Entry, chronicle, read_log_lines, readable
+from rashomon.harness.report.log_lines import Entry, merge_with_events, read_log_lines, readable
 from rashomon.harness.workloads.client_process import Wait
 from tests.support.snapshots import wording
 
@@ -64,7 +64,7 @@ def test_the_sizes_of_logs_are_recorded_when_they_grow() -> None:
             return self.time
 
     logs, clock, written = Logs(), Clock(), list[Sample]()
-    task = time_logs(logs, clock, written.extend)  # type: ignore[arg-type]
+    task = sample_log_sizes(logs, clock, written.extend)  # type: ignore[arg-type]
     assert isinstance(next(task), Wait)
     clock.time = 1
     task.send(False)
@@ -107,12 +107,14 @@ def test_of_many_lines_those_stay_that_say_something_new_or_follow_a_fault(tmp_p
     telling = [(5.001, "lost leadership in term 4\n"), (20, "snapshot written\n")]
     write_log(tmp_path, "n1", (0, ""), *sorted(noise + telling))
     fault = RecordedInjection(1, "partition", begun_at=5 * SECOND, healed_at=7 * SECOND, description="n1 | n2 n3")
-    found = read_log_lines(tmp_path, [fault], most=20)
+    found = read_log_lines(tmp_path, [fault], limit=20)
     assert (len(found.lines), found.left_out) == (20, 882)
     assert min(found.lines, key=lambda line: line.rank).text == snapshot("lost leadership in term 4")
     assert "snapshot written" in [line.text for line in found.lines]
 
-    entries = chronicle(read_log_lines(tmp_path, [fault]).lines, [Entry("fault", fault.began, "partition begins")])
+    entries = merge_with_events(
+        read_log_lines(tmp_path, [fault]).lines, [Entry("fault", fault.began, "partition begins")]
+    )
     place = [entry.text for entry in entries].index("partition begins")
     assert snapshot("lost leadership in term 4") in wording([entry.text for entry in entries[place : place + 4]])
     assert len(entries) < 100, "the others are folded"

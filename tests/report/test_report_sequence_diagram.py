@@ -9,7 +9,7 @@ from typing import Any
 from inline_snapshot import snapshot
 
 from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.report.sequence_diagram import MOST_ARROWS, Diagram, read_diagram
+from rashomon.harness.report.sequence_diagram import MAX_MESSAGES, Diagram, read_diagram
 
 REPLICAS = ["n1", "n2"]
 
@@ -123,7 +123,7 @@ def test_a_violated_invariant_comes_after_the_answer_that_broke_it(tmp_path: Pat
 
 def test_a_long_diagram_names_its_lanes_at_both_ends(tmp_path: Path) -> None:
     short = drawn(tmp_path, [send(1, "n1->n2 accept 1")])
-    long = drawn(tmp_path, [send(number, f"n1->n2 accept {number}") for number in range(MOST_ARROWS)])
+    long = drawn(tmp_path, [send(number, f"n1->n2 accept {number}") for number in range(MAX_MESSAGES)])
     assert short is not None and long is not None
     assert len(short.names_at) == 1 and short.names_at[0] < short.arrows[0].y1
     assert len(long.names_at) == 2 and max(arrow.y2 for arrow in long.arrows) < long.names_at[1] < long.height
@@ -159,12 +159,12 @@ def test_a_fault_of_links_is_a_line_across_all_lanes_and_a_first_start_is_nothin
 
 def test_of_many_messages_the_last_are_drawn(tmp_path: Path) -> None:
     steps = []
-    for number in range(MOST_ARROWS + 30):
+    for number in range(MAX_MESSAGES + 30):
         key = f"n1->n2 accept {number}"
         steps += [send(number * 10, key), deliver(number * 10 + 1, key)]
     diagram = drawn(tmp_path, steps)
     assert diagram is not None
-    assert len(diagram.arrows) == MOST_ARROWS and diagram.left_out == 30
+    assert len(diagram.arrows) == MAX_MESSAGES and diagram.left_out == 30
 
 
 def test_a_run_without_a_trace_has_no_diagram(tmp_path: Path) -> None:

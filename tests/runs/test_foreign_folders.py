@@ -19,9 +19,9 @@ from inline_snapshot import snapshot
 from rashomon.harness.cli.main import main
 from rashomon.harness.errors import BadInput
 from rashomon.harness.report.server import make_app
-from rashomon.harness.runs.replay import compare_runs, find_code_again, read_spec
+from rashomon.harness.runs.replay import compare_runs, read_spec, verify_custom_code
 from rashomon.harness.spec import FORMAT, CodeFile, NemesisSpec
-from rashomon.harness.systems.described import SHIPPED_SYSTEMS
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from tests.support.sample_run import SampleRun, sample_spec, some_faults
 from tests.support.snapshots import message_contains, wording
 from tests.support.specs import spec_of
@@ -235,10 +235,10 @@ def test_code_is_run_if_it_is_the_same_as_before(tmp_path: Path, monkeypatch: py
     spec = spec.model_copy(update={"workload": spec.workload.model_copy(update={"name": "of_my_own:X"})})
     spec.save(folder / "run.yaml")
     spec = read_spec(folder)
-    find_code_again(spec, folder, spec.code_of_others())
+    verify_custom_code(spec, folder, spec.external_code_names())
     module.write_text(CODE + "# changed\n")
     with pytest.raises(BadInput, check=message_contains(snapshot("is a different file or has changed"))):
-        find_code_again(spec, folder, spec.code_of_others())
+        verify_custom_code(spec, folder, spec.external_code_names())
     assert "of_my_own" not in sys.modules
 
 
@@ -334,19 +334,19 @@ def test_aliases_that_multiply_are_refused(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("is_built_in", [True, False])
 def test_only_a_built_in_description_may_have_changed_since_the_run(tmp_path: Path, is_built_in: bool) -> None:
-    built_in = (SHIPPED_SYSTEMS / "etcd.yaml").resolve()
+    built_in = (BUILTIN_SYSTEMS_DIRECTORY / "etcd.yaml").resolve()
     system = str(built_in if is_built_in else shutil.copy(built_in, tmp_path))
     spec = spec_of().model_copy(update={"code": {system: CodeFile(path=system, sha256="0" * 64)}})
     with nullcontext() if is_built_in else pytest.raises(BadInput, match="--trust"):
-        find_code_again(spec, tmp_path / "run", [system])
+        verify_custom_code(spec, tmp_path / "run", [system])
 
 
 def test_neither_a_module_nor_a_link_counts_as_a_built_in_description(tmp_path: Path) -> None:
     link = tmp_path / "etcd.yaml"
-    link.symlink_to(SHIPPED_SYSTEMS / "etcd.yaml")
+    link.symlink_to(BUILTIN_SYSTEMS_DIRECTORY / "etcd.yaml")
     for name in ("rashomon.systems.etcd_client:Etcd", str(link)):
         with pytest.raises(BadInput, match="--trust"):
-            find_code_again(spec_of(), tmp_path, [name])
+            verify_custom_code(spec_of(), tmp_path, [name])
 
 
 def test_a_run_whose_system_is_not_described_any_more_says_where_copies_are(folder: Path, tmp_path: Path) -> None:

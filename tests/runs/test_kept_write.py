@@ -8,7 +8,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import Overrides, find_campaign, load_campaign
-from rashomon.harness.runs.kept_write import find_kept_write, without_disks
+from rashomon.harness.runs.surviving_write import find_kept_write, without_disks
 from rashomon.harness.simulator.run import simulate
 
 KEEP = [
@@ -47,9 +47,9 @@ def test_the_replicas_that_kept_the_write_are_named_and_the_proof_can_be_repeate
     assert kept is not None
     assert kept.acknowledged_by == "n1" and set(kept.kept_by) <= {"n2", "n3"}
     assert reads(spec) == [1]
-    assert reads(without_disks(spec, kept.accident, kept.kept_by)) != [1]
+    assert reads(without_disks(spec, kept.fault, kept.kept_by)) != [1]
     for spared in kept.kept_by:
-        assert reads(without_disks(spec, kept.accident, set(kept.kept_by) - {spared})) == [1]
+        assert reads(without_disks(spec, kept.fault, set(kept.kept_by) - {spared})) == [1]
 
 
 def test_the_sentence_says_who_had_the_write_before_the_answer():

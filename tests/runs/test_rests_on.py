@@ -9,12 +9,12 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.fault_catalogue import FAULTS, fault_traits
 from rashomon.harness.history.events import Event
-from rashomon.harness.runs.rests_on import (
+from rashomon.harness.runs.evidence_summary import (
     CRASH,
     LEADER,
     NETWORK,
     caveats,
-    rests_on,
+    summarize_evidence,
 )
 from tests.support.snapshots import wording
 
@@ -35,36 +35,40 @@ def fault(number: int, name: str, roles: dict[str, str], effective: bool | None 
 def test_operations_and_faults_are_counted() -> None:
     successes = [SECOND, 2 * SECOND, 4 * SECOND, 6 * SECOND]
     events = [*fault(1, "kill", {"n1": "leader"}), *fault(2, "kill", {"n2": "follower"})]
-    assert rests_on(successes, events, "leader") == (
+    assert summarize_evidence(successes, events, "leader") == (
         snapshot("4 ok operations (2 during faults); 2 faults took effect (2 kill); not tested: network faults")
     )
-    assert rests_on(successes, [], "leader") == snapshot("4 ok operations; no fault was injected")
+    assert summarize_evidence(successes, [], "leader") == snapshot("4 ok operations; no fault was injected")
 
 
 def test_a_leader_that_no_fault_hit_is_named() -> None:
     follower = fault(1, "pause", {"n2": "follower"})
-    assert wording(rests_on([], follower, "leader")).endswith(
+    assert wording(summarize_evidence([], follower, "leader")).endswith(
         snapshot("not tested: network faults, crashes, leader faults")
     )
-    assert "leader" not in rests_on([], follower, None), "this system has none"
-    assert "leader" not in rests_on([], [*follower, *fault(2, "pause", {"n1": "leader"})], "leader")
+    assert "leader" not in summarize_evidence([], follower, None), "this system has none"
+    assert "leader" not in summarize_evidence([], [*follower, *fault(2, "pause", {"n1": "leader"})], "leader")
 
 
 def test_nothing_is_said_that_is_not_certain() -> None:
     cut = fault(1, "partition", {"n2": "follower"}, links=["n2->n1", "n1->n2"])
-    assert "leader" not in rests_on([], cut, "leader"), "n1 may have been the leader"
+    assert "leader" not in summarize_evidence([], cut, "leader"), "n1 may have been the leader"
     silent = fault(1, "pause", {"n2": "follower"}, targets=["n2", "n3"])
-    assert "leader" not in rests_on([], silent, "leader"), "n3 didn't say what it was"
+    assert "leader" not in summarize_evidence([], silent, "leader"), "n3 didn't say what it was"
     unmeasured = fault(1, "kill", {"n1": "leader"}, effective=None)
-    assert snapshot("not tested: network faults") in wording(rests_on([], unmeasured, "leader")), "perhaps it did crash"
-    assert snapshot("no fault had a measurable effect") in wording(rests_on([], unmeasured, "leader"))
-    assert "crashes" not in rests_on([], fault(1, "my.faults:Meteor", {"n1": "leader"}), "leader")
+    assert snapshot("not tested: network faults") in wording(summarize_evidence([], unmeasured, "leader")), (
+        "perhaps it did crash"
+    )
+    assert snapshot("no fault had a measurable effect") in wording(summarize_evidence([], unmeasured, "leader"))
+    assert "crashes" not in summarize_evidence([], fault(1, "my.faults:Meteor", {"n1": "leader"}), "leader")
 
 
 def test_what_a_run_tries_without_an_injection_counts() -> None:
     events = fault(1, "pause", {"n2": "follower"})
-    assert wording(rests_on([], events, "leader", {NETWORK})).endswith(snapshot("not tested: crashes, leader faults"))
-    assert "not tested" not in rests_on([], events, "leader", {NETWORK, CRASH, LEADER})
+    assert wording(summarize_evidence([], events, "leader", {NETWORK})).endswith(
+        snapshot("not tested: crashes, leader faults")
+    )
+    assert "not tested" not in summarize_evidence([], events, "leader", {NETWORK, CRASH, LEADER})
 
 
 def operations(*times: float) -> list[Event]:

@@ -37,7 +37,7 @@ def injection(kind: str, number: int, effective: bool | None = None, f: str = "i
 def account(**fields: Any) -> RunRecord:
     events = fields.pop("events", [operation(kind) for _ in range(20) for kind in ("invoke", "ok")])
     fields = {"spec": spec_of(), **fields}
-    record = RunRecord(folder=Path("results/a b"), started=datetime(2024, 5, 6, tzinfo=UTC), **fields)
+    record = RunRecord(directory=Path("results/a b"), started=datetime(2024, 5, 6, tzinfo=UTC), **fields)
     record.read(events)
     return record
 

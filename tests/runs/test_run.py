@@ -22,7 +22,7 @@ from rashomon.harness.engine.phases import Phases
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER, read_history
 from rashomon.harness.history.operation_errors import ENDED, OVERRUN
-from rashomon.harness.runs.directories import check_results_writable, make_run_folder
+from rashomon.harness.runs.directories import check_results_writable, make_run_directory
 from rashomon.harness.runs.replay import compare_runs, read_spec
 from rashomon.harness.runs.results import SECONDS
 from rashomon.harness.runs.run import NoProgress, run
@@ -411,7 +411,7 @@ def test_a_standstill_that_may_have_other_causes_is_unknown(tmp_path: Path) -> N
     ],
 )
 def test_a_standstill_of_the_clients_alone_is_unknown(tmp_path, monkeypatch, error, words) -> None:
-    monkeypatch.setattr(OutcomeCounts, "commonest_error", lambda _: f"each of 9 operations ended with: {error}")
+    monkeypatch.setattr(OutcomeCounts, "most_common_error", lambda _: f"each of 9 operations ended with: {error}")
     results = run_that_does_not_recover(tmp_path / "run")
     assert results["verdict"] == "unknown" and words in wording(results["reason"])
 
@@ -525,7 +525,7 @@ def test_folders_are_named_in_utc(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     time.tzset()
     try:
         before = datetime.now(UTC).replace(microsecond=0)
-        name = make_run_folder(tmp_path, spec_of()).name
+        name = make_run_directory(tmp_path, spec_of()).name
         made = datetime.strptime(name[:15], "%Y%m%dT%H%M%S").replace(tzinfo=UTC)
         assert before <= made <= datetime.now(UTC)
     finally:
@@ -534,8 +534,8 @@ def test_folders_are_named_in_utc(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
 
 
 def test_folders_are_named_after_the_case_and_latest_points_to_the_newest(tmp_path: Path) -> None:
-    first = make_run_folder(tmp_path, spec_of(case="primary-backup(replication=async), ../register, seed 1"))
-    second = make_run_folder(tmp_path, spec_of(case="primary-backup(replication=async), ../register, seed 1"))
+    first = make_run_directory(tmp_path, spec_of(case="primary-backup(replication=async), ../register, seed 1"))
+    second = make_run_directory(tmp_path, spec_of(case="primary-backup(replication=async), ../register, seed 1"))
     assert first != second
     assert first.parent == second.parent == tmp_path / "tests"
     assert first.name.endswith("-primary-backup-replication-async-..-register-seed-1")
@@ -546,7 +546,7 @@ def test_folders_are_named_after_the_case_and_latest_points_to_the_newest(tmp_pa
 
 def test_something_else_called_latest_is_left_alone(tmp_path: Path) -> None:
     (tmp_path / "latest").mkdir()
-    folder = make_run_folder(tmp_path, spec_of(case="x" * 300))
+    folder = make_run_directory(tmp_path, spec_of(case="x" * 300))
     assert not (tmp_path / "latest").is_symlink()
     assert len(folder.name) < 120
 
@@ -554,7 +554,7 @@ def test_something_else_called_latest_is_left_alone(tmp_path: Path) -> None:
 def test_results_that_cannot_be_made_are_one_sentence(tmp_path: Path) -> None:
     (tmp_path / "results").write_text("", "utf-8")
     with pytest.raises(RunFailed, check=message_contains(snapshot("cannot create a directory in"))):
-        make_run_folder(tmp_path / "results", spec_of())
+        make_run_directory(tmp_path / "results", spec_of())
     with pytest.raises(RunFailed, check=message_contains(snapshot("cannot create a directory in"))):
         check_results_writable(tmp_path / "results")
     check_results_writable(tmp_path / "other" / "results")

@@ -11,7 +11,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.clusters.watches import FolderWatch, LogWatch
+from rashomon.harness.clusters.watches import DirectoryWatch, LogWatch
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.triggers import contains
@@ -98,7 +98,7 @@ def test_a_log_watch_returns_new_whole_lines_in_portions(tmp_path: Path) -> None
 @pytest.mark.skipif(sys.platform != "linux", reason="needs inotify")
 def test_a_folder_watch_follows_new_folders_and_survives_a_wipe(tmp_path: Path) -> None:
     (root := tmp_path / "n1").mkdir()
-    with closing(FolderWatch(root)) as watch:
+    with closing(DirectoryWatch(root)) as watch:
         (root / "a/b").mkdir(parents=True)
         assert watch.poll() == [("created", "a"), ("created", "a/b")]
         (root / "a/b/new").write_text("x")

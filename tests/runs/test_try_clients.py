@@ -13,10 +13,10 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.client_errors import ClientErrors
-from rashomon.harness.report.page import ask_about_client
+from rashomon.harness.report.page import client_advice
 from rashomon.harness.report.parse_results import parse_results
-from rashomon.harness.runs import try_clients as module
-from rashomon.harness.runs.try_clients import try_clients
+from rashomon.harness.runs import client_probes as module
+from rashomon.harness.runs.client_probes import probe_clients
 from rashomon.harness.systems.client import Client, Connections, RequestId
 from rashomon.node.machine import Operation
 from rashomon.node.machines import MACHINES
@@ -91,7 +91,7 @@ class ClientOfOneCopy(Client):
 
 def notes(cluster: OneCopy) -> Sequence[str]:
     """The notes of the checker on what was found, each up to its explanation."""
-    events = list(try_clients(cluster, type(cluster.machine).functions, 1.0))
+    events = list(probe_clients(cluster, type(cluster.machine).functions, 1.0))
     return [note.partition(", which hides")[0] for note in noted(events)]
 
 
@@ -135,15 +135,15 @@ def test_a_client_that_reads_until_there_is_something_is_noted() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("machine", ["kv", "write-once", "set", "counter", "log", "queue"])
 def test_a_client_with_other_keys_at_each_replica_is_noted(monkeypatch: pytest.MonkeyPatch, machine: str) -> None:
-    monkeypatch.setattr(module, "_SEEN_SECONDS", 0.05)
+    monkeypatch.setattr(module, "_REPLICATION_TIMEOUT_SECONDS", 0.05)
     assert notes(OneCopy(machine)) == []
-    events = list(try_clients(OneCopy(machine, key_of="{}/{}".format), MACHINES[machine].functions, 1.0))
+    events = list(probe_clients(OneCopy(machine, key_of="{}/{}".format), MACHINES[machine].functions, 1.0))
     (note,) = noted(events)
     assert wording(note).startswith(
         snapshot("a value written through n1 could not be read through n2 within 0.05 s: either the system")
     )
     checks = [ClientErrors().check(events, CheckOptions()).as_json(), {"findings": [{"anomaly": "lost write"}]}]
-    question = ask_about_client(
+    question = client_advice(
         parse_results(Path(), {"verdict": "violation", "system": {"name": "mine.yaml"}, "checks": checks})
     )
     assert question == snapshot(

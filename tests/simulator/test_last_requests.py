@@ -10,7 +10,7 @@ from inline_snapshot import snapshot
 
 from rashomon import Outcome, Protocol, Request
 from rashomon.harness.checkers.liveness import NO_PROGRESS
-from rashomon.harness.explore.draw_run import draw_run
+from rashomon.harness.explore.generate_run import generate_run
 from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
@@ -102,4 +102,4 @@ def test_a_protocol_that_sends_again_is_not_accused(seed: int) -> None:
 def test_a_protocol_that_may_execute_repeated_requests_again_is_not_asked() -> None:
     for attempts in (1, 2):
         case = spec_of(cluster="simulated", clients={"attempts": attempts})
-        assert {draw_run(case, seed).simulation.last_requests for seed in SEEDS} == {attempts > 1}
+        assert {generate_run(case, seed).simulation.last_requests for seed in SEEDS} == {attempts > 1}

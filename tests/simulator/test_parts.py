@@ -166,14 +166,14 @@ def test_synced_records_survive_and_others_are_lost() -> None:
     disk.sync()
     assert not disk.dirty
     disk.append({"text": "c"})
-    disk.tear(0.0)
+    disk.write_prefix(0.0)
     assert texts_on(disk) == ["a", "b"]
 
 
 @pytest.mark.parametrize(("share", "kept"), [(0.0, []), (0.5, ["a", "b"]), (1.0, ["a", "b", "c", "d"])])
 def test_a_torn_write_keeps_the_first_records(share: float, kept: list[str]) -> None:
     disk = disk_with("a", "b", "c", "d")
-    disk.tear(share)
+    disk.write_prefix(share)
     assert texts_on(disk) == kept
     assert not disk.dirty
 
@@ -185,7 +185,7 @@ def test_a_journal_is_replaced_as_a_whole_or_not_at_all(share: float, kept: list
     disk.append({"text": "forgotten"})
     disk.compact([{"text": "new"}])
     disk.append({"text": "newer"})
-    disk.tear(share)
+    disk.write_prefix(share)
     assert texts_on(disk) == kept
 
 

@@ -22,8 +22,8 @@ from rashomon.harness.studies.availability.estimate import (
     variants_of,
 )
 from rashomon.harness.studies.availability.failures import Failures, Span
-from rashomon.harness.studies.availability.outages import CAUSES, AvailabilityVariant, Lost, Measured, measure
-from rashomon.harness.studies.availability.picture import draw
+from rashomon.harness.studies.availability.outages import CAUSES, AvailabilityVariant, Downtime, Measured, measure
+from rashomon.harness.studies.availability.picture import render_svg
 from rashomon.node.protocol import Message, Outcome, Protocol, Record, Request, Status
 from rashomon.node.protocols import PROTOCOLS
 from tests.support.snapshots import wording
@@ -38,7 +38,7 @@ FAILURES = Failures(MONTH, 60, replicas=3, seed=1)
 
 
 def test_a_period_has_the_failures_that_mttf_and_mttr_say() -> None:
-    spans = Failures(600, 60, replicas=3, seed=1).draw_period(660_000)
+    spans = Failures(600, 60, replicas=3, seed=1).generate_period(660_000)
     assert sum(span.seconds for span in spans) == pytest.approx(660_000)
     assert sum(span.is_kill for span in spans) == pytest.approx(3_000, rel=0.06)
     assert sum(span.down * span.seconds for span in spans) == pytest.approx(3_000 * 60, rel=0.08)
@@ -68,7 +68,7 @@ def test_the_weights_give_the_binomial_formula(mttf: float, mttr: float, replica
         return Measured({"repair": span.seconds} if is_down else {}, 10 if is_steady else None, is_down and is_steady)
 
     failures = Failures(mttf, mttr, replicas, seed=1)
-    episodes = failures.draw_episodes(6_000)
+    episodes = failures.generate_episodes(6_000)
     found = add_up("ideal", failures, episodes, [ideal(span) for episode in episodes for span in episode])
     expected = [
         nines_by_formula(*times, replicas, least_down) for times in ((mttf, mttr), (mttf, mttr / 2), (mttf * 2, mttr))
@@ -81,7 +81,7 @@ def test_a_faster_repair_does_not_shorten_a_failover() -> None:
     def failover(span: Span) -> Measured:
         return Measured({"detection": 0.5} if span.is_kill else {}, 3 if span.seconds > 3 else None, False)
 
-    episodes = FAILURES.draw_episodes(3_000)
+    episodes = FAILURES.generate_episodes(3_000)
     found = add_up("ideal", FAILURES, episodes, [failover(span) for episode in episodes for span in episode])
     nines = -math.log10(3 * 0.5 / MONTH)
     assert [found.nines, found.nines_with_half_mttr, found.nines_with_double_mttf] == pytest.approx(
@@ -92,7 +92,7 @@ def test_a_faster_repair_does_not_shorten_a_failover() -> None:
 # ---- simulated outages
 
 
-def lost_by_each_replica(variant: AvailabilityVariant, replay_seconds: float = 0.1) -> list[Lost]:
+def lost_by_each_replica(variant: AvailabilityVariant, replay_seconds: float = 0.1) -> list[Downtime]:
     """Kill n3, n2 and n1 in turn, each for an hour. This would never end if the month between were simulated."""
     spans = [
         span
@@ -240,7 +240,7 @@ def test_verify_says_where_the_method_is_wrong() -> None:
 
 
 def test_a_picture_without_outages() -> None:
-    picture = draw("a & b", [Estimate("<mine>", None, dict.fromkeys(CAUSES, 0.0), 0.0, None, None)])
+    picture = render_svg("a & b", [Estimate("<mine>", None, dict.fromkeys(CAUSES, 0.0), 0.0, None, None)])
     assert {"a & b", "<mine>", "no outage seen"} <= set(ElementTree.fromstring(picture).itertext())
 
 

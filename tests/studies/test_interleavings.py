@@ -14,7 +14,7 @@ from inline_snapshot import snapshot
 from rashomon.harness.errors import BadInput
 from rashomon.harness.studies.interleavings import ANOMALIES, Interleavings, LevelResult
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.described import DescribedSystem
+from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.programs import clients
 from tests.support.snapshots import message_contains, wording
 from tests.support.waiting import wait_for
@@ -89,7 +89,7 @@ def start(tmp_path: Path) -> Iterator[Start]:
         (tmp_path / "database.py").write_text(source)
         (tmp_path / "mine.yaml").write_text(f"run: sleep 1\nclient: database.py:Database\noptions: {options}\n")
         system = make_system(str(tmp_path / "mine.yaml"))
-        assert isinstance(system, DescribedSystem)
+        assert isinstance(system, ExternalSystem)
         command = [sys.executable, clients.__file__, "client.sock", *system.client_command[1:]]
         processes.append(subprocess.Popen(command, cwd=tmp_path))
         system.socket_path = tmp_path / "client.sock"
@@ -105,7 +105,7 @@ def start(tmp_path: Path) -> Iterator[Start]:
 @pytest.mark.long
 def test_levels_are_told_apart(start: Start) -> None:
     database = start(DATABASE)
-    levels = {level: database.judge(level) for level in database.levels}
+    levels = {level: database.check_level(level) for level in database.levels}
     everything = [anomaly.symbol for anomaly in ANOMALIES]
     assert levels["read uncommitted"].found == dict.fromkeys(everything, "possible")
     assert levels["read uncommitted"].literature == "none"
@@ -125,7 +125,7 @@ def test_levels_are_told_apart(start: Start) -> None:
 def test_without_the_option_there_is_one_level(start: Start) -> None:
     database = start(DATABASE, "{}")
     assert database.levels == [""]
-    assert database.judge("").literature == "snapshot isolation"
+    assert database.check_level("").literature == "snapshot isolation"
 
 
 @pytest.mark.slow
@@ -150,18 +150,18 @@ def test_a_client_that_cannot_take_part_is_told_what_to_change(
 ) -> None:
     assert right in DATABASE
     with pytest.raises(BadInput, check=message_contains(sentence)):
-        start(DATABASE.replace(right, wrong)).judge(level)
+        start(DATABASE.replace(right, wrong)).check_level(level)
 
 
 def test_steps_that_a_client_lacks_are_left_out(start: Start) -> None:
     database = start(DATABASE.replace('f == "find":', 'f == "find" and self.no_such_thing:'))
-    found = database.judge("snapshot").found
-    assert "no_such_thing" in database.not_possible["find"]
+    found = database.check_level("snapshot").found
+    assert "no_such_thing" in database.unsupported_steps["find"]
     assert {symbol for symbol, how in found.items() if how == "not tried"} == {"PMP", "G2"}
 
 
 def test_an_error_in_commit_that_proves_nothing_leaves_it_open(start: Start) -> None:
-    found = start(DATABASE.replace("not_done = Conflict", "")).judge("snapshot").found
+    found = start(DATABASE.replace("not_done = Conflict", "")).check_level("snapshot").found
     assert found["P4"] == "unknown"
 
 

@@ -6,11 +6,11 @@ import random
 
 import pytest
 
-from rashomon.harness.checkers.isolation import judge, orders, search, versions, visibility
+from rashomon.harness.checkers.isolation import level_checker, orders, search, versions, visibility
 
 _LOWERED = (
-    (judge, "_FEW_PAIRS", -1),
-    (judge, "_MANY_PAIRS", -1),
+    (level_checker, "_FEW_PAIRS", -1),
+    (level_checker, "_MANY_PAIRS", -1),
     (orders, "_CONFLICTS_PER_CHECK", 1),
     (search, "_MAX_NODES_TO_SETTLE", -1),  # the solver finds all orders
     (search, "_BATCH_NODES", 2),

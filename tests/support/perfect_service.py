@@ -28,8 +28,8 @@ from typing import Any, NamedTuple, Self
 from pydantic import Field
 
 from rashomon.harness.history.events import Event
+from rashomon.harness.systems.builtin_client import HttpClient
 from rashomon.harness.systems.client import Client, RequestId
-from rashomon.harness.systems.shipped_client import HttpClient
 from rashomon.harness.systems.system import Place, System, SystemOptions
 from rashomon.node.machine import Operation
 from rashomon.node.machines.kv import json_equal

@@ -18,7 +18,7 @@ from rashomon.node.protocols import PROTOCOLS
 from tests.support import ROOT
 
 MAX_LINES = 500
-SYSTEM_CLASSES = {"DescribedSystem", "ShippedReplicas"}
+SYSTEM_CLASSES = {"ExternalSystem", "BuiltinReplicas"}
 SYSTEM_FACTORIES = {"harness/systems/by_name.py", "harness/clusters/kinds.py"}
 MODEL_CLASSES = {path.partition(":")[2] for path in MODELS.paths.values()}
 FAULT_NAME_ATTRIBUTES = {f"{path.partition(':')[2]}.name" for path in FAULTS.paths.values()}

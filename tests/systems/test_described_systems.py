@@ -21,7 +21,7 @@ from rashomon.harness.errors import EXIT_BAD_INPUT, BadInput
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.death import describe_death
-from rashomon.harness.systems.described import SHIPPED_SYSTEMS, DescribedSystem, described_system
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem, load_external_system
 from rashomon.harness.systems.programs.http_operations import HttpOperations, NotDone
 from rashomon.harness.systems.redact import _secrets
 from rashomon.harness.systems.system import Place
@@ -365,10 +365,10 @@ def secret(monkeypatch: pytest.MonkeyPatch) -> Any:
     _secrets.cache_clear()
 
 
-def system_with_headers(folder: Path, text: str = HEADERS) -> DescribedSystem:
+def system_with_headers(folder: Path, text: str = HEADERS) -> ExternalSystem:
     (folder / "mine.yaml").write_text(f"run: ls\n{text}")
     system = make_system(str(folder / "mine.yaml"), {"level": 4})
-    assert isinstance(system, DescribedSystem)
+    assert isinstance(system, ExternalSystem)
     return system
 
 
@@ -506,7 +506,7 @@ def test_an_early_shortage_does_not_excuse_a_late_crash() -> None:
 
 
 def test_a_replica_that_is_no_member_is_idle_until_it_joins(tmp_path: Path) -> None:
-    system = described_system(str(SHIPPED_SYSTEMS / "etcd.yaml"))()
+    system = load_external_system(str(BUILTIN_SYSTEMS_DIRECTORY / "etcd.yaml"))()
     assert system.changes_members
     system.parts = {"n1": "server", "n2": "server", "n3": "spare"}
     places = [

@@ -15,14 +15,14 @@ import yaml
 from inline_snapshot import snapshot
 
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.described import SHIPPED_SYSTEMS, DescribedSystem
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
 from rashomon.harness.systems.programs.http_operations import HttpOperations
 from tests.support.snapshots import wording
 
 
-def built_in(name: str) -> DescribedSystem:
-    system = make_system(str(SHIPPED_SYSTEMS / f"{name}.yaml"), {})
-    assert isinstance(system, DescribedSystem)
+def built_in(name: str) -> ExternalSystem:
+    system = make_system(str(BUILTIN_SYSTEMS_DIRECTORY / f"{name}.yaml"), {})
+    assert isinstance(system, ExternalSystem)
     return system
 
 
@@ -43,7 +43,7 @@ def test_every_status_of_an_unsealed_vault_has_a_role(status: int, role: str) ->
         assert client.role() == role
 
 
-@pytest.mark.parametrize("path", sorted(SHIPPED_SYSTEMS.glob("*.yaml")), ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", sorted(BUILTIN_SYSTEMS_DIRECTORY.glob("*.yaml")), ids=lambda path: path.stem)
 def test_no_program_that_a_replica_runs_is_told_to_skip_syncs(path: Path) -> None:
     """Only `prepare` may do that, because a power loss treats its files as synced."""
     assert "no-sync" not in str(yaml.safe_load(path.read_text("utf-8"))["run"])

@@ -105,8 +105,8 @@ def found(folder: Path, body: str) -> list[str]:
             {"f": "write", "key": f"k{number}", "value": 100 if number == 0 else 1000007},
             {"f": "read", "key": "k0", "value": None},
         ):
-            assert "ok" in json.loads(session.answer(request)), request
-    names: list[str] = json.loads(sessions[0].answer({"shared": True}))["ok"]
+            assert "ok" in json.loads(session.handle(request)), request
+    names: list[str] = json.loads(sessions[0].handle({"shared": True}))["ok"]
     return names
 
 

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.systems.described import SHIPPED_SYSTEMS
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from tests.support.snapshots import message_contains
 
 
@@ -33,7 +33,7 @@ NATS = {"nats": {}, "nats.js": {}, "nats.js.errors": {"KeyNotFoundError": KeyNot
 @pytest.fixture
 def load(monkeypatch: pytest.MonkeyPatch) -> Any:
     """Return a function that imports a client, with these modules in place of those of its library."""
-    monkeypatch.syspath_prepend(str(SHIPPED_SYSTEMS))
+    monkeypatch.syspath_prepend(str(BUILTIN_SYSTEMS_DIRECTORY))
 
     def load(name: str, modules: dict[str, dict[str, Any]]) -> Any:
         for module, members in modules.items():

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.cli.check_client import useless_operation
+from rashomon.harness.cli.check_client import describe_unusable_operation
 from rashomon.harness.history.operation_errors import NO_ROLLBACK
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.systems.programs.clients import Session, load_class
@@ -81,7 +81,7 @@ def session(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Session]
 
 
 def ask(session: Session, request: dict[str, Any]) -> dict[str, Any]:
-    answer: dict[str, Any] = json.loads(session.answer(request))
+    answer: dict[str, Any] = json.loads(session.handle(request))
     return answer
 
 
@@ -131,7 +131,7 @@ def test_a_class_that_does_not_roll_back_is_found_out(session: Session) -> None:
     )
     counts = {"by_function": {"transaction": {"ok": 1, "fail": 0, "info": 1}}}
     result = {"operations": counts, "client_errors": [{"f": "transaction", "text": answer}]}
-    assert useless_operation(parse_results(Path(), result)) == NO_ROLLBACK, "no run may begin"
+    assert describe_unusable_operation(parse_results(Path(), result)) == NO_ROLLBACK, "no run may begin"
 
 
 @pytest.mark.parametrize("session", [TAKES_ALL_AT_ONCE], indirect=True)

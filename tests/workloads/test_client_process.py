@@ -128,7 +128,7 @@ def test_an_operation_yields_its_requests() -> None:
 def test_some_repetitions_come_when_the_cluster_has_long_gone_on() -> None:
     selector = ReplicaSelector(("n1", "n2"), 0, True, random.Random(1))
     selector.record(Outcome.info("no answer"))
-    delays = [selector.repetition_delay_seconds() for _ in range(200)]
+    delays = [selector.retry_unknown_delay_seconds() for _ in range(200)]
     late = [delay for delay in delays if delay > 0.25]
     assert 20 <= len(late) <= 60 and 2.0 < max(late) <= 3.0
     assert max(selector.delay_seconds() for _ in range(200)) <= 0.25, "what had no effect is sent again soon"
@@ -177,12 +177,12 @@ def test_the_commonest_error_since_the_healing_is_counted() -> None:
     outcomes = OutcomeCounts()
     outcomes.add(Outcome.fail("before"), 1, 2)
     outcomes.watch_for_recovery(5)
-    assert outcomes.commonest_error() is None
+    assert outcomes.most_common_error() is None
     outcomes.add(Outcome.info("no\nanswer"), 6, 7)
-    assert outcomes.commonest_error() == snapshot("each of 1 operations ended with: no answer")
+    assert outcomes.most_common_error() == snapshot("each of 1 operations ended with: no answer")
     outcomes.add(Outcome.fail("refused"), 6, 8)
     outcomes.add(Outcome.fail("refused"), 8, 9)
-    assert outcomes.commonest_error() == snapshot("2 of 3 operations ended with: refused")
+    assert outcomes.most_common_error() == snapshot("2 of 3 operations ended with: refused")
 
 
 def test_clients_keep_their_rate_in_virtual_time() -> None:
@@ -268,7 +268,7 @@ def test_final_reads_share_the_keys_and_count_what_is_left() -> None:
     final = FinalReads(world.context, world.clients, 5.0)
     before = len(world.events)
     world.run(list(final.readers))
-    assert final.unanswered == 0
+    assert final.failed_count == 0
     assert validate(world.events) == []
     told = [event for event in world.events[before:] if event["type"] == "ok"]
     keys = {event["key"] for event in world.events[:before]}
@@ -284,7 +284,7 @@ def test_final_reads_give_up_in_time() -> None:
     final = FinalReads(world.context, world.clients, 3.0)
     world.run(list(final.readers))
     asked = {event["key"] for event in world.events}
-    assert final.unanswered == 3 * len(asked)
+    assert final.failed_count == 3 * len(asked)
     # The last operation was begun in time, and took three attempts with a wait after each.
     assert world.seconds - began <= 3.0 + 3 * (0.5 + 0.25)
 

@@ -18,8 +18,8 @@ from rashomon.harness.engine.runtime import ThreadRuntime, drive
 from rashomon.harness.history.events import Event, HistoryWriter, read_history
 from rashomon.harness.history.validate import validate
 from rashomon.harness.spec import ClientsSpec
+from rashomon.harness.systems.builtin_client import HttpClient
 from rashomon.harness.systems.client import Connections, RequestId
-from rashomon.harness.systems.shipped_client import HttpClient
 from rashomon.harness.workloads.client_process import LeaderSelector, ReplicaSelector, Result, send_with_retries
 from rashomon.harness.workloads.pacing import next_process
 from rashomon.harness.workloads.register import Register, RegisterOptions
@@ -216,18 +216,18 @@ def test_a_refused_connection_leads_to_the_next_replica(service: FakeService) ->
 
 def test_in_a_burst_a_client_leaves_its_replica_only_for_a_leader_that_is_named(service: FakeService) -> None:
     selector = ReplicaSelector(service.replicas, 0, True, random.Random(1))
-    selector.stays = lambda: True
+    selector.is_sticky = lambda: True
     for _ in range(3):
         selector.record(Outcome.info("no answer"))
         assert selector.replica == "n1"
     selector.record(Outcome.fail("no", leader="n3"))
     assert selector.replica == "n3"
     leaders = LeaderSelector(service.replicas, 0, random.Random(1), lambda: ["n2"])
-    leaders.stays = lambda: True
+    leaders.is_sticky = lambda: True
     leaders.record(Outcome.info("no answer"))
     leaders.follow_leader()
     assert leaders.replica == "n1"
-    leaders.stays = lambda: False
+    leaders.is_sticky = lambda: False
     leaders.follow_leader()
     assert leaders.replica == "n2"
 
@@ -409,7 +409,7 @@ def test_all_clients_use_the_replica_that_is_named(service: FakeService, history
     wait_until(lambda: clients.outcomes.counts()["fail"] >= 10)
     clients.stop()
     service.leader = "n3"
-    assert clients.read_finally(LIMIT_SECONDS) == 0
+    assert clients.send_final_reads_once(LIMIT_SECONDS) == 0
     assert {event["replica"] for event in events_of(history)} == {"n3"}
 
 
@@ -475,7 +475,7 @@ def test_final_reads_are_done_by_fresh_processes_through_several_replicas(
     wait_until(lambda: clients.outcomes.counts()["ok"] >= 200)
     clients.stop()
     before = len(history)
-    assert clients.read_finally(5.0) == 0
+    assert clients.send_final_reads_once(5.0) == 0
     events = events_of(history)
     earlier, final = events[:before], events[before:]
     assert min(event["process"] for event in final) >= 6
@@ -497,11 +497,11 @@ def test_final_reads_are_repeated_until_they_succeed_or_time_is_up(
     clients.start()
     wait_until(lambda: clients.outcomes.counts()["ok"] >= 10)
     clients.stop()
-    assert clients.read_finally(5.0) == 0, "they follow hints, also where the clients were pinned"
+    assert clients.send_final_reads_once(5.0) == 0, "they follow hints, also where the clients were pinned"
     service.modes.update(dict.fromkeys(service.replicas, "close"))
-    assert clients.read_finally(0.5) > 0
+    assert clients.send_final_reads_once(0.5) > 0
     interrupt.set()
     count = len(history)
-    assert clients.read_finally(5.0) > 0
+    assert clients.send_final_reads_once(5.0) > 0
     assert len(history) == count
     events_of(history)

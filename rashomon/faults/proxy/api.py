@@ -23,7 +23,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from rashomon.faults.proxy.errors import ApiError
-from rashomon.faults.proxy.http_server import Answer, HttpRequest
+from rashomon.faults.proxy.http_server import HttpRequest, HttpResponse
 from rashomon.faults.proxy.table import ProxyTable
 
 VERSION = "2.12.0"
@@ -31,7 +31,7 @@ VERSION = "2.12.0"
 
 EXTENSIONS = ("apply", "traffic")
 
-Endpoint = Callable[[HttpRequest], Awaitable[Answer]]
+Endpoint = Callable[[HttpRequest], Awaitable[HttpResponse]]
 
 
 class Api:
@@ -62,7 +62,7 @@ class Api:
             ("rashomon", "traffic"): {"GET": self._traffic},
         }
 
-    async def handle(self, request: HttpRequest) -> Answer:
+    async def handle(self, request: HttpRequest) -> HttpResponse:
         """Return the response to an API request. Raises `ApiError` if the request fails."""
         for pattern, methods in self._endpoints.items():
             if len(pattern) == len(request.parts) and all(
@@ -73,60 +73,60 @@ class Api:
                 return await methods[request.method](request)
         raise ApiError("404 page not found", 404)
 
-    async def _version(self, request: HttpRequest) -> Answer:
-        return Answer(200, {"version": VERSION, "extensions": EXTENSIONS})
+    async def _version(self, request: HttpRequest) -> HttpResponse:
+        return HttpResponse(200, {"version": VERSION, "extensions": EXTENSIONS})
 
-    async def _reset(self, request: HttpRequest) -> Answer:
+    async def _reset(self, request: HttpRequest) -> HttpResponse:
         await self._table.reset()
-        return Answer(204)
+        return HttpResponse(204)
 
-    async def _populate(self, request: HttpRequest) -> Answer:
+    async def _populate(self, request: HttpRequest) -> HttpResponse:
         bodies = _json(request)
         if not isinstance(bodies, list) or not all(isinstance(body, dict) for body in bodies):
             raise ApiError("bad request body: it must be a list of objects", 400)
-        return Answer(201, {"proxies": await self._table.populate(bodies)})
+        return HttpResponse(201, {"proxies": await self._table.populate(bodies)})
 
-    async def _list_proxies(self, request: HttpRequest) -> Answer:
-        return Answer(200, self._table.describe())
+    async def _list_proxies(self, request: HttpRequest) -> HttpResponse:
+        return HttpResponse(200, self._table.describe())
 
-    async def _create_proxy(self, request: HttpRequest) -> Answer:
-        return Answer(201, await self._table.create(_object(request)))
+    async def _create_proxy(self, request: HttpRequest) -> HttpResponse:
+        return HttpResponse(201, await self._table.create(_object(request)))
 
-    async def _show_proxy(self, request: HttpRequest) -> Answer:
-        return Answer(200, self._table.proxy(request.parts[1]).describe())
+    async def _show_proxy(self, request: HttpRequest) -> HttpResponse:
+        return HttpResponse(200, self._table.proxy(request.parts[1]).describe())
 
-    async def _update_proxy(self, request: HttpRequest) -> Answer:
-        return Answer(200, await self._table.update(request.parts[1], _object(request)))
+    async def _update_proxy(self, request: HttpRequest) -> HttpResponse:
+        return HttpResponse(200, await self._table.update(request.parts[1], _object(request)))
 
-    async def _delete_proxy(self, request: HttpRequest) -> Answer:
+    async def _delete_proxy(self, request: HttpRequest) -> HttpResponse:
         await self._table.delete(request.parts[1])
-        return Answer(204)
+        return HttpResponse(204)
 
-    async def _list_toxics(self, request: HttpRequest) -> Answer:
-        return Answer(200, self._table.proxy(request.parts[1]).describe()["toxics"])
+    async def _list_toxics(self, request: HttpRequest) -> HttpResponse:
+        return HttpResponse(200, self._table.proxy(request.parts[1]).describe()["toxics"])
 
-    async def _add_toxic(self, request: HttpRequest) -> Answer:
-        return Answer(200, await self._table.add_toxic(request.parts[1], _object(request)))
+    async def _add_toxic(self, request: HttpRequest) -> HttpResponse:
+        return HttpResponse(200, await self._table.add_toxic(request.parts[1], _object(request)))
 
-    async def _show_toxic(self, request: HttpRequest) -> Answer:
-        return Answer(200, self._table.toxic(request.parts[1], request.parts[3]).describe())
+    async def _show_toxic(self, request: HttpRequest) -> HttpResponse:
+        return HttpResponse(200, self._table.toxic(request.parts[1], request.parts[3]).describe())
 
-    async def _update_toxic(self, request: HttpRequest) -> Answer:
+    async def _update_toxic(self, request: HttpRequest) -> HttpResponse:
         body = _object(request)
-        return Answer(200, await self._table.update_toxic(request.parts[1], request.parts[3], body))
+        return HttpResponse(200, await self._table.update_toxic(request.parts[1], request.parts[3], body))
 
-    async def _remove_toxic(self, request: HttpRequest) -> Answer:
+    async def _remove_toxic(self, request: HttpRequest) -> HttpResponse:
         await self._table.remove_toxic(request.parts[1], request.parts[3])
-        return Answer(204)
+        return HttpResponse(204)
 
-    async def _apply(self, request: HttpRequest) -> Answer:
+    async def _apply(self, request: HttpRequest) -> HttpResponse:
         changes = _object(request).get("changes")
         if not isinstance(changes, list) or not all(isinstance(change, dict) for change in changes):
             raise ApiError("bad request body: changes must be a list of objects", 400)
-        return Answer(200, {"proxies": await self._table.apply(changes)})
+        return HttpResponse(200, {"proxies": await self._table.apply(changes)})
 
-    async def _traffic(self, request: HttpRequest) -> Answer:
-        return Answer(200, {"proxies": self._table.traffic()})
+    async def _traffic(self, request: HttpRequest) -> HttpResponse:
+        return HttpResponse(200, {"proxies": self._table.traffic()})
 
 
 def _json(request: HttpRequest) -> Any:

@@ -28,13 +28,13 @@ class HttpRequest(NamedTuple):
     body: bytes
 
 
-class Answer(NamedTuple):
+class HttpResponse(NamedTuple):
     status: int
     body: Any = None
     """The response body as a JSON value, or None for an empty body."""
 
 
-Handler = Callable[[HttpRequest], Awaitable[Answer]]
+Handler = Callable[[HttpRequest], Awaitable[HttpResponse]]
 
 
 class _Head(NamedTuple):
@@ -101,12 +101,12 @@ class HttpServer:
             except ApiError as error:  # after a malformed request, the start of the next request is unknown
                 await _send(writer, _error_response(error), keep_alive=False)
                 return False
-        response = await self._answer(head, body)
+        response = await self._respond(head, body)
         async with asyncio.timeout(REQUEST_SECONDS):
             await _send(writer, response, head.keeps_alive, with_body=head.method != "HEAD")
         return head.keeps_alive
 
-    async def _answer(self, head: _Head, body: bytes) -> Answer:
+    async def _respond(self, head: _Head, body: bytes) -> HttpResponse:
         if _is_from_web_page(head.headers):
             return _error_response(
                 ApiError("a web page may not use this server: call it as localhost, or by its IP", 403)
@@ -153,8 +153,8 @@ async def _close(writer: asyncio.StreamWriter) -> None:
         writer.transport.abort()
 
 
-def _error_response(error: ApiError) -> Answer:
-    return Answer(error.status, {"error": error.message, "status": error.status})
+def _error_response(error: ApiError) -> HttpResponse:
+    return HttpResponse(error.status, {"error": error.message, "status": error.status})
 
 
 async def _read_head(reader: asyncio.StreamReader, first: bytes) -> _Head:
@@ -215,7 +215,7 @@ def _parse_size(text: str, base: Literal[10, 16], before: int = 0) -> int:
     return int(text, base)
 
 
-async def _send(writer: asyncio.StreamWriter, response: Answer, keep_alive: bool, with_body: bool = True) -> None:
+async def _send(writer: asyncio.StreamWriter, response: HttpResponse, keep_alive: bool, with_body: bool = True) -> None:
     body = b"" if response.body is None else json.dumps(response.body).encode() + b"\n"
     lines = [f"HTTP/1.1 {response.status} {http.HTTPStatus(response.status).phrase}"]
     if response.status != http.HTTPStatus.NO_CONTENT:

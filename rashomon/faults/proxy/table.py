@@ -75,8 +75,8 @@ class ProxyTable:
         async with self._changing:
             proxy = self.proxy(name)
             shown = proxy.describe()
-            listen = _text(body, "listen", shown["listen"])
-            upstream = _text(body, "upstream", shown["upstream"])
+            listen = _string_field(body, "listen", shown["listen"])
+            upstream = _string_field(body, "upstream", shown["upstream"])
             enabled = _boolean_field(body, "enabled", proxy.enabled)
             if not proxy.has_addresses(listen, upstream):
                 proxy.disable()
@@ -174,7 +174,7 @@ class ProxyTable:
             return {change.proxy.name: change.proxy.describe() for change in changes}
 
     def _parse_change(self, body: Mapping[str, Any]) -> _ProxyChange:
-        proxy = self.proxy(_text(body, "name", ""))
+        proxy = self.proxy(_string_field(body, "name", ""))
         given = body.get("toxics") or []
         if not isinstance(given, list) or not all(isinstance(toxic, dict) for toxic in given):
             raise ApiError("bad request body: toxics must be a list of objects", 400)
@@ -215,17 +215,17 @@ def _apply(change: _ProxyChange) -> None:
 
 
 def _parse_proxy(body: Mapping[str, Any], where: str) -> _NewProxy:
-    name, upstream = _text(body, "name", ""), _text(body, "upstream", "")
+    name, upstream = _string_field(body, "name", ""), _string_field(body, "upstream", "")
     if not name:
         raise ApiError(f"missing required field: name{where}", 400)
     if not upstream:
         raise ApiError(f"missing required field: upstream{where}", 400)
     return _NewProxy(
-        name, _text(body, "listen", "") or _DEFAULT_LISTEN, upstream, _boolean_field(body, "enabled", True)
+        name, _string_field(body, "listen", "") or _DEFAULT_LISTEN, upstream, _boolean_field(body, "enabled", True)
     )
 
 
-def _text(body: Mapping[str, Any], name: str, default: str) -> str:
+def _string_field(body: Mapping[str, Any], name: str, default: str) -> str:
     value = body.get(name)
     if value is None:
         return default

@@ -99,12 +99,12 @@ class Effect:
     def __init__(self, toxic: Toxic, rng: random.Random, now: float) -> None:
         self.toxic = toxic
         self.rng = rng
-        self._draw = rng.random()
+        self._roll = rng.random()
         self.restart(now)
 
     @property
     def active(self) -> bool:
-        return self._draw < self.toxic.toxicity
+        return self._roll < self.toxic.toxicity
 
     def attribute(self, name: str) -> int:
         return self.toxic.attributes[name]

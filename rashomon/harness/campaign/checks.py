@@ -20,7 +20,7 @@ from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
 
 
-def usual_checkers(spec: RunSpec) -> tuple[str, ...]:
+def default_checkers(spec: RunSpec) -> tuple[str, ...]:
     """Return the names of the default checkers of a run: the workload's checkers and those for this kind of cluster."""
     cluster_checkers = SIMULATION_CHECKERS if spec.cluster_kind.has_virtual_time else (Liveness.name,)
     return (*WORKLOADS[spec.workload.name].checkers, *cluster_checkers)
@@ -33,7 +33,7 @@ def checker_names(spec: RunSpec) -> tuple[str, ...]:
     an external system it also includes `client`, because a client that misreads responses makes every other verdict
     doubtful.
     """
-    names = tuple(spec.checks.checkers) or usual_checkers(spec)
+    names = tuple(spec.checks.checkers) or default_checkers(spec)
     has_external_client = not spec.cluster_kind.has_virtual_time and spec.system.name not in PROTOCOLS.paths
     always = (Liveness.name, ClientErrors.name) if has_external_client else (Liveness.name,)
     return (*names, *(name for name in always if name not in names))

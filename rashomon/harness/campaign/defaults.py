@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 from pydantic import BaseModel, ValidationError
 
-from rashomon.harness.campaign.checks import checker_names, usual_checkers
+from rashomon.harness.campaign.checks import checker_names, default_checkers
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.fault_catalogue import FAULTS
 from rashomon.harness.history.operations import TRANSACTION
@@ -64,11 +64,11 @@ def complete_scenario(case: RunSpec, stated: Mapping[str, Any]) -> RunSpec:
     if "liveness_seconds" not in (stated.get("simulation") or {}):
         changes["simulation"] = case.simulation.model_copy(update={"liveness_seconds": 0.0})
     if not case.checks.checkers and any(operation.outcome for operation in case.scenario.operations):
-        changes["checks"] = case.checks.model_copy(update={"checkers": [*usual_checkers(case), "scenario"]})
+        changes["checks"] = case.checks.model_copy(update={"checkers": [*default_checkers(case), "scenario"]})
     return case.model_copy(update=changes)
 
 
-def usual_workload(system: System, machine: str | None) -> Named:
+def default_workload(system: System, machine: str | None) -> Named:
     """Return the workload for a case that names none: the first workload of `machine` if given, or else `register`.
 
     If an external system's client lacks the methods for that workload, return the workload that best fits the client.
@@ -87,7 +87,7 @@ def distinct_workloads(system: System) -> list[str]:
     A client method can have only one meaning. So if two workloads call the same method, as `counter` and `set` both
     call `add`, only the better fit is returned.
     """
-    chosen = [usual_workload(system, None).name]
+    chosen = [default_workload(system, None).name]
     for name in _workloads_by_fit(system, getattr(system, "methods", None) or set()):
         taken = {function for other in chosen for function in functions_of(other)} - {"read", TRANSACTION}
         if name not in chosen and taken.isdisjoint(functions_of(name)):

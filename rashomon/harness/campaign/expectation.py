@@ -44,7 +44,7 @@ class Expectation(NamedTuple):
     """The anomalies that may be found in addition to the expected ones."""
 
     @classmethod
-    def of(cls, spec: RunSpec) -> Expectation:
+    def from_spec(cls, spec: RunSpec) -> Expectation:
         return cls(spec.expect, spec.expected_anomalies, spec.tolerated_anomalies)
 
     def as_spec_fields(self) -> dict[str, Any]:

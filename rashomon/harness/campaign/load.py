@@ -59,7 +59,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, PlainValidat
 import rashomon
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.faults.targets import part_problem
-from rashomon.harness.campaign.defaults import complete_case, complete_scenario, usual_workload
+from rashomon.harness.campaign.defaults import complete_case, complete_scenario, default_workload
 from rashomon.harness.campaign.expectation import Expectation, check_anomaly_names, parse_expectation
 from rashomon.harness.campaign.validate import (
     check_checker_options,
@@ -91,7 +91,7 @@ from rashomon.harness.spec import (
     SystemSpec,
 )
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.described import SHIPPED_SYSTEMS
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.yaml_document import Document, DocumentError, explain, read_document, validation_error
@@ -103,11 +103,11 @@ from rashomon.node.registry import RenamedWord, renamed, unknown_name
 
 _log = logging.getLogger(__name__)
 
-SHIPPED = Path(rashomon.__file__).parent / "campaigns"
+BUILT_IN_CAMPAIGNS = Path(rashomon.__file__).parent / "campaigns"
 LATEST = "latest"
 """The name of the symbolic link in the results directory that points to the newest run."""
-MOST_CASES = 10_000
-MOST_REPLICAS_IN_ALL = 25
+MAX_CASES = 10_000
+MAX_REPLICAS = 25
 _SYSTEM_DESCRIPTION_KEYS = ("run", "http", "client", "compose", "addresses")
 _SCHEDULE = ("every_seconds", "first_seconds", "at_seconds", "trigger")
 _TIMING = (*_SCHEDULE, "for_seconds", "weight")
@@ -255,7 +255,7 @@ def _make_stream(choices: Sequence[FaultChoice], schedule: Mapping[str, Any]) ->
     except ValidationError as error:
         sentence, key_path = explain(error, FaultStream)
         raise validation_error(sentence, *key_path) from error
-    if stream.trigger is not None and stream.trigger.is_of_real_replicas:
+    if stream.trigger is not None and stream.trigger.watches_real_replicas:
         if times := sorted({"at_seconds", "every_seconds"} & schedule.keys()):
             raise validation_error(f"`trigger` and `{times[0]}` exclude each other: keep one")
         first = stream.first_seconds if "first_seconds" in schedule else 0.0
@@ -318,7 +318,7 @@ class _CampaignEntry(BaseModel):
     expect: Annotated[Expectation, PlainValidator(parse_expectation)] = Expectation()
     until_violation: bool = False
     cluster: Literal["local", "docker", "simulated"] = "local"
-    replicas: int = Field(default=5, ge=1, le=MOST_REPLICAS_IN_ALL)
+    replicas: int = Field(default=5, ge=1, le=MAX_REPLICAS)
     machine: str | None = None
     duration_seconds: float = Field(default=20.0, gt=0, le=86_400)
     recovery_seconds: float = Field(default=60.0, gt=0, le=3_600)
@@ -385,9 +385,9 @@ class Overrides(BaseModel):
         return {**entry, **changes}
 
 
-def shipped_campaigns() -> dict[str, Path]:
+def built_in_campaigns() -> dict[str, Path]:
     """Return the campaigns that come with Rashomon, by name."""
-    return {path.stem: path for path in sorted(SHIPPED.glob("*.yaml"))}
+    return {path.stem: path for path in sorted(BUILT_IN_CAMPAIGNS.glob("*.yaml"))}
 
 
 def find_campaign(path: Path) -> Path:
@@ -397,13 +397,13 @@ def find_campaign(path: Path) -> Path:
     """
     if path.exists():
         return path
-    campaigns = shipped_campaigns()
+    campaigns = built_in_campaigns()
     if old_name := renamed(path.stem, campaigns):
         raise BadInput(str(old_name))
     if path.suffix or len(path.parts) != 1:
         return path
     if path.name not in campaigns:
-        if path.name in PROTOCOLS or (SHIPPED_SYSTEMS / f"{path.name}.yaml").is_file():
+        if path.name in PROTOCOLS or (BUILTIN_SYSTEMS_DIRECTORY / f"{path.name}.yaml").is_file():
             raise BadInput(f"{path.name} is a system: name it in a campaign, as `systems: {path.name}`")
         raise BadInput(
             f"{unknown_name('campaign', path.name, campaigns)}; to run your own file, include its extension, as in my.yaml"
@@ -422,7 +422,7 @@ def load_campaign(path: Path, overrides: Overrides | None = None) -> list[RunSpe
     A key or name that has since been renamed is accepted, with a warning that gives the new name. Raises `BadInput`
     with the file name and line number if the file contains an error.
     """
-    return _load(read_document(path, most_items=MOST_CASES), overrides)[1]
+    return _load(read_document(path, max_items=MAX_CASES), overrides)[1]
 
 
 def parse_campaign(data: Mapping[str, Any], path: Path) -> list[RunSpec]:
@@ -457,7 +457,7 @@ def _to_campaign_name(text: str) -> str:
 
 
 def _read_campaign_or_system(path: Path) -> dict[str, Any]:
-    data = read_document(path, number_keys=("results",), most_items=MOST_CASES).data
+    data = read_document(path, number_keys=("results",), max_items=MAX_CASES).data
     return data if isinstance(data, dict) else {}
 
 
@@ -473,7 +473,7 @@ def campaign_entries(path: Path) -> list[dict[str, Any]]:
             raise BadInput(f"{path}: the name of a system description must end with .yaml: rename the file")
         make_system(str(path.resolve()))  # raises an error with a line number if the description is invalid
         return [{"name": _to_campaign_name(path.stem), "systems": str(path.resolve())}]
-    document, cases = _load(read_document(path, most_items=MOST_CASES), None)
+    document, cases = _load(read_document(path, max_items=MAX_CASES), None)
     top = {key: value for key, value in document.data.items() if key not in _File.model_fields}
     entries = [_locate_systems({**top, **entry}, path.parent) for entry in document.data.get("cases") or [{}]]
     return [
@@ -496,7 +496,7 @@ def _load(document: Document, overrides: Overrides | None) -> tuple[Document, li
             if text is None:
                 raise
             _log.warning("%s", error)
-            document = Document(path, text, most_items=MOST_CASES)
+            document = Document(path, text, max_items=MAX_CASES)
 
 
 def _replace_renamed_word(text: str, error: DocumentError) -> str | None:
@@ -543,7 +543,7 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> li
                 merged, parts = _split_parts(merged)
                 checked = _CampaignEntry.model_validate(merged)
                 systems_by_name |= {named.name: system for named, system in checked.systems}
-                specs += _make_cases(name, checked, entry, parts, MOST_CASES - len(specs))
+                specs += _make_cases(name, checked, entry, parts, MAX_CASES - len(specs))
             except ValidationError as error:
                 problem, key_path = explain(error, _CampaignEntry)
                 if key_path[:2] == ("systems", 0):
@@ -580,10 +580,8 @@ def _split_parts(entry: dict[str, Any]) -> tuple[dict[str, Any], dict[str, int]]
             sentence = f"part {part!r} has {show(count)} replicas: give an integer of 1 or more, or remove the part"
             raise validation_error(sentence, "replicas", part)
     total = sum(parts.values())
-    if total > MOST_REPLICAS_IN_ALL:
-        raise validation_error(
-            f"{total} replicas are too many: the limit is {MOST_REPLICAS_IN_ALL} in total", "replicas"
-        )
+    if total > MAX_REPLICAS:
+        raise validation_error(f"{total} replicas are too many: the limit is {MAX_REPLICAS} in total", "replicas")
     if set(parts) <= {SPARE}:
         sentence = (
             "the cluster has no initial members: give a number, or a number per part, such as `{server: 3, spare: 2}`"
@@ -598,7 +596,7 @@ def locate_system(name: str, directory: Path) -> str:
 
     Any other name, such as the name of a protocol, is returned unchanged.
     """
-    built_in = SHIPPED_SYSTEMS / f"{name}.yaml"
+    built_in = BUILTIN_SYSTEMS_DIRECTORY / f"{name}.yaml"
     return source_of(name).locate(directory) or (str(built_in) if built_in.is_file() else name)
 
 
@@ -632,15 +630,13 @@ def _make_cases(
     nemeses = entry.faults if entry.scenario is None else [NemesisSpec(name=entry.scenario.name)]
     workloads: Sequence[Named | None] = entry.workloads or [None]
     if (count := len(entry.systems) * len(workloads) * len(nemeses) * len(entry.seeds)) > max_cases:
-        sentence = (
-            f"a campaign can't have more than {MOST_CASES:,} cases, but it has {count + MOST_CASES - max_cases:,}"
-        )
+        sentence = f"a campaign can't have more than {MAX_CASES:,} cases, but it has {count + MAX_CASES - max_cases:,}"
         raise validation_error(sentence, "seeds")
     shared = {key: value for key, value in entry if key in RunSpec.model_fields}  # such as `cluster` and `clients`
     shared |= {"parts": parts, **entry.expect.as_spec_fields()}
     axes = enumerate(entry.systems), workloads, enumerate(nemeses)
     for (system_number, (named, system)), stated_workload, (nemesis_number, nemesis) in itertools.product(*axes):
-        workload = stated_workload or usual_workload(system, entry.machine)
+        workload = stated_workload or default_workload(system, entry.machine)
         replicas = _count_replicas(entry, named, system, "systems", system_number)
         machine = WORKLOADS[workload.name].machine and (entry.machine or WORKLOADS[workload.name].machine)
         if machine:

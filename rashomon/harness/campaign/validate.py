@@ -20,7 +20,7 @@ from rashomon.harness.campaign.defaults import called_functions, can_serve, func
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker
 from rashomon.harness.checkers.options import CheckerOptions
-from rashomon.harness.clusters.abilities import has_networks
+from rashomon.harness.clusters.capabilities import uses_network_namespaces
 from rashomon.harness.fault_catalogue import FAULTS, trigger_problem
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.values import show
@@ -351,9 +351,9 @@ def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFa
         system.leader_role,
         system.has_clocks,
         system.records_syncs,
-        has_networks(case.cluster, system),
+        uses_network_namespaces(case.cluster, system),
         system.is_attached,
-        case.part_of if case.parts else {},
+        case.part_by_replica if case.parts else {},
         system.changes_members,
         system.roles,
         can_be_simulated=any(CLUSTER_KINDS[name].has_virtual_time for name in CLUSTER_KINDS.keys() & system.clusters),
@@ -369,7 +369,7 @@ def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFa
 
 def _check_trigger(case: RunSpec, system: System, trigger: Trigger | None, *key_path: str | int) -> None:
     """Reject a trigger whose log or file can't be watched."""
-    if trigger is None or not trigger.is_of_real_replicas:
+    if trigger is None or not trigger.watches_real_replicas:
         return
     name = short_name(case.system.name)
     if not system.can_be_watched:

@@ -59,7 +59,7 @@ from rashomon.harness.checkers.final_reads import (
 )
 from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
-from rashomon.harness.checkers.single_pass.base import MOST_FINDINGS
+from rashomon.harness.checkers.single_pass.base import MAX_FINDINGS
 from rashomon.harness.checkers.written_values import NO_VALUE, READS, ambiguous_keys, problem_of_origin, written_value
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events
@@ -280,7 +280,7 @@ class Causal(Checker):
             self._check_graph(graph, Budget(limits))
         except Stopped as stopped:
             if not self._findings:
-                return CheckResult(self.name, "unknown", f"{stopped.sentence}: {stopped.remedy}", statistics=statistics)
+                return CheckResult(self.name, "unknown", f"{stopped.sentence}: {stopped.hint}", statistics=statistics)
         verdict: Verdict = "violation" if self._findings else "valid"
         sentence = (
             f"{self._broken} of {statistics['reads']} reads by {statistics['sessions']} processes are inconsistent"
@@ -311,14 +311,14 @@ class Causal(Checker):
             others = graph.other_writes(node)
             if any(node.source is None or graph.is_cause(node.source, other) for other in others):
                 self._broken += 1
-                if node.key not in keys and len(self._findings) < MOST_FINDINGS:
+                if node.key not in keys and len(self._findings) < MAX_FINDINGS:
                     keys.add(node.key)
                     self._add_overwritten(graph, node)
 
     # ---- findings
 
     def _add(self, anomaly: Anomaly, sentence: str, key: str, proof: Iterable[HistoryOperation]) -> None:
-        if len(self._findings) >= MOST_FINDINGS:
+        if len(self._findings) >= MAX_FINDINGS:
             return
         operations = sorted(
             {operation.index: operation for operation in proof}.values(), key=lambda operation: operation.began

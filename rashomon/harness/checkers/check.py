@@ -29,7 +29,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rashomon.harness.checkers.checker import CheckProgress, Limits, crashed
-from rashomon.harness.checkers.cut_files import check_cut_file
 from rashomon.harness.checkers.isolation import MODEL_NAMES as ISOLATION_LEVELS
 from rashomon.harness.checkers.isolation import STRONGEST, check_file, check_list
 from rashomon.harness.checkers.limits import SECONDS_PER_REPORT
@@ -40,6 +39,7 @@ from rashomon.harness.checkers.models.traits import load_part, traits_of
 from rashomon.harness.checkers.models.user_model import guard_model, model_by_name, model_from_class
 from rashomon.harness.checkers.reading_notes import add_reading_notes, name_positions
 from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.truncated_files import check_truncated_file
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import open_history
 from rashomon.harness.history.formats.directories import is_history_of_run
@@ -125,11 +125,11 @@ def check(
     def check_record(record: PairedOperations, name: str, locate: _Locate, usual_initial: Any = None) -> Result:
         if _is_built_in(model):
             _lowercase_function_names(record)
-            if record.is_of_rows:
+            if record.is_from_rows:
                 name_of_model = model if isinstance(model, str) else getattr(model, "name", "")
                 interpret_results(record, initial, traits_by_name(name_of_model).write_may_be_rejected)
         chosen = _choose_model(model, record, initial, usual_initial, locate)
-        result = _judge(record, name, locate, chosen, checker, limits)
+        result = _run_checker(record, name, locate, chosen, checker, limits)
         traits = traits_of(chosen)
         if model == AUTO and result.verdict == "violation" and traits.doubt_guess is not None:
             doubt: str | None = load_part(traits.doubt_guess)(record, limits)
@@ -156,7 +156,11 @@ def check(
             check_transactions = partial(
                 check_file, reader, level, limits, progress_of_reading.report_operations, initial
             )
-            result = check_cut_file(reader, check_transactions) if reader.may_be_cut else check_transactions(True)
+            result = (
+                check_truncated_file(reader, check_transactions)
+                if reader.may_be_truncated
+                else check_transactions(True)
+            )
             if is_history_of_run(reader.path):
                 from rashomon.harness.checkers.isolation.of_runs import with_lost_writes_of_run  # slow to import
 
@@ -177,7 +181,7 @@ def check(
                 result = name_positions(result, record.lines)
             return _explain_nil(result, nil_reads, nil_is_unknown) if nil_reads else result
 
-        return check_cut_file(reader, check_opened_file) if reader.may_be_cut else check_opened_file(True)
+        return check_truncated_file(reader, check_opened_file) if reader.may_be_truncated else check_opened_file(True)
     except _Cancelled:
         return Result(Linearizable.name, "unknown", f"the check was canceled while {history} was being read")
 
@@ -248,7 +252,7 @@ def _explain_nil(result: Result, nil_reads: int, is_unknown: bool) -> Result:
     return result
 
 
-def _judge(
+def _run_checker(
     record: PairedOperations,
     name: str,
     locate: _Locate,

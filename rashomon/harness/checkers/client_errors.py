@@ -26,7 +26,7 @@ in `statistics["question"]`:
 - Operations ran long past `timeout`, until the harness abandoned them.
 - Instances of the client class share state that stores data from operations (see `systems.programs.shared_state`).
 - Operations are also sent to other replicas, reads are retried until they find a value, or a value written through one
-  replica is never visible through another (see `rashomon.harness.runs.try_clients`).
+  replica is never visible through another (see `rashomon.harness.runs.client_probes`).
 
 `error_counts` groups the errors, and `client_advice` has hints for reviewing a client after a violation.
 """
@@ -78,7 +78,7 @@ class ClientErrors(Checker):
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         errors, found_nothing = scan_errors(history)
-        result = self._check_answers(history, options, errors, found_nothing)
+        result = self._check_responses(history, options, errors, found_nothing)
         has_bugs = any(error.typical.may_be_client_bug for error in errors)
         doubt = _doubt_about_stall(history, options.recovery_seconds) if has_bugs else None
         if doubt is None:
@@ -88,7 +88,7 @@ class ClientErrors(Checker):
             result, verdict="unknown", sentence=sentence, statistics={**result.statistics, "stall_doubt": doubt}
         )
 
-    def _check_answers(
+    def _check_responses(
         self, history: Sequence[Event], options: CheckOptions, errors: Sequence[ErrorCount], found_nothing: set[str]
     ) -> CheckResult:
         for error in errors:

@@ -64,7 +64,7 @@ class Consistency(OperationsChecker):
     def check_validated_record(
         self, record: PairedOperations, model: Model, limits: Limits, final_from: float = NEVER
     ) -> CheckResult:
-        results = self._judge_in_turn(record, model, limits, final_from)
+        results = self._check_strongest_first(record, model, limits, final_from)
         strongest = [level for level, result in results.items() if result.verdict == "valid"]
         phrases = [
             _PHRASE_BY_VERDICT[result.verdict].format(level, result.sentence) for level, result in results.items()
@@ -80,7 +80,7 @@ class Consistency(OperationsChecker):
         verdict, findings = ("valid", []) if required is None else (required.verdict, required.findings)
         return CheckResult(self.name, verdict, f"the history is {', '.join(phrases)}", findings, statistics)
 
-    def _judge_in_turn(
+    def _check_strongest_first(
         self, record: PairedOperations, model: Model, limits: Limits, final_from: float
     ) -> dict[Level, CheckResult]:
         budget = Budget(limits)

@@ -27,7 +27,7 @@ def first_line(sentence: str) -> str:
     return sentence.partition("\n")[0]
 
 
-def draw_bars(operations: Sequence[Mapping[str, Any]]) -> list[str]:
+def render_bars(operations: Sequence[Mapping[str, Any]]) -> list[str]:
     """Render the operations of a finding (`Finding.operations`) as a timeline, with one line for each operation.
 
     A bar `|---|` extends from the call to the return. An open bar `|----` is an operation that never returned.

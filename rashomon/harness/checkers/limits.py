@@ -34,10 +34,10 @@ class Stopped(Exception):
         super().__init__(sentence)
         self.limit = limit
         self.sentence = sentence
-        self.remedy = hint
+        self.hint = hint
 
     def __reduce__(self) -> tuple[type[Stopped], tuple[str, str, str]]:
-        return Stopped, (self.limit, self.sentence, self.remedy)
+        return Stopped, (self.limit, self.sentence, self.hint)
 
 
 def resident_bytes() -> int:
@@ -67,11 +67,11 @@ class Budget:
         self.limits = limits
         self._report = report
         now = time.monotonic()
-        self._bytes_at_first = resident_bytes()
+        self._initial_bytes = resident_bytes()
         self._next_measurement = now
         self._next_report = now + SECONDS_PER_REPORT
         self._deadline = now + limits.time_seconds
-        self._present_deadline = self._deadline
+        self._current_deadline = self._deadline
 
     @property
     def seconds_left(self) -> float:
@@ -81,16 +81,16 @@ class Budget:
         """Set a temporary deadline `seconds` from now, to leave time for other keys. The overall time limit is unchanged."""
         self.limit_until(time.monotonic() + seconds)
 
-    def limit_until(self, moment: float) -> None:
+    def limit_until(self, deadline: float) -> None:
         """Set a temporary deadline on the monotonic clock. The overall time limit is unchanged."""
-        self._present_deadline = min(self._deadline, moment)
+        self._current_deadline = min(self._deadline, deadline)
 
     def check(self) -> None:
         """Raise `Stopped` if a limit was reached. Takes less than a microsecond."""
         if self.limits.cancelled():
             raise Stopped("cancelled", "the check was canceled", "check the saved history again")
         now = time.monotonic()
-        if now > self._present_deadline:
+        if now > self._current_deadline:
             raise out_of_time(self.limits)
         if now > self._next_measurement:
             self._next_measurement = now + _SECONDS_PER_MEASUREMENT
@@ -105,17 +105,17 @@ class Budget:
         """Limit the enclosed work to a fraction of the remaining time, but at most `max_seconds`. `check` enforces the
         limit.
         """
-        outer, now = self._present_deadline, time.monotonic()
-        self._present_deadline = min(outer, now + min(max_seconds, fraction * (outer - now)))
+        outer, now = self._current_deadline, time.monotonic()
+        self._current_deadline = min(outer, now + min(max_seconds, fraction * (outer - now)))
         try:
             yield
         except Stopped as stopped:
             if stopped.limit != "time" or self.seconds_left <= 0:
                 raise
             sentence = f"its share of the time limit of {self.limits.time_seconds:g} s was used up"
-            raise Stopped("time", sentence, stopped.remedy) from None
+            raise Stopped("time", sentence, stopped.hint) from None
         finally:
-            self._present_deadline = outer
+            self._current_deadline = outer
 
     def has_room(self, size: int) -> bool:
         """Whether `size` more bytes fit into the memory limit."""
@@ -146,10 +146,10 @@ class Budget:
 
     def grown_mb(self) -> float:
         """Return how many MB the process has grown since the budget was created."""
-        return (resident_bytes() - self._bytes_at_first) / 2**20
+        return (resident_bytes() - self._initial_bytes) / 2**20
 
 
-def most_operations(limits: Limits) -> int:
+def max_operations(limits: Limits) -> int:
     """Return how many operations fit in half of the memory limit. The other half is left for checking them."""
     return limits.memory_mb * 2**20 // 2 // BYTES_PER_OPERATION
 

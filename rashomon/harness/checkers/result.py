@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Literal
 
 from rashomon.harness.checkers.describe import round_times
-from rashomon.harness.checkers.finding_text import draw_bars
+from rashomon.harness.checkers.finding_text import render_bars
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import show
 
@@ -146,7 +146,7 @@ class CheckResult:
         first, *others = self.findings
         headline, *details = first.sentence.split("\n")
         more = [f"({len(others)} more {'finding' if len(others) == 1 else 'findings'} not shown)"] if others else []
-        lines = [f"{first.anomaly}: {headline}", *details, *draw_bars(first.operations), *more]
+        lines = [f"{first.anomaly}: {headline}", *details, *render_bars(first.operations), *more]
         raise AssertionError("\n    ".join(lines))
 
     def as_json(self) -> dict[str, Any]:

@@ -115,7 +115,7 @@ class Sequential(OperationsChecker):
         try:
             without_order = _find_without_order(search, completed)
         except Stopped as stopped:
-            return CheckResult(self.name, "unknown", f"{stopped.sentence}: {stopped.remedy}", statistics=statistics)
+            return CheckResult(self.name, "unknown", f"{stopped.sentence}: {stopped.hint}", statistics=statistics)
         statistics["steps"] = search.steps
         if without_order is None:
             sentence = f"all {len(completed)} operations are sequentially consistent"
@@ -193,7 +193,7 @@ class _SequentialSearch:
         parts: dict[str, int] = {}
         self._part = [parts.setdefault(model.partition(operation), len(parts)) for operation in operations]
         self._initial = (model.initial(),) * len(parts)
-        self._unanswered = [structs.replace(operation, type="info", result=None) for operation in operations]
+        self._as_indeterminate = [structs.replace(operation, type="info", result=None) for operation in operations]
         self._earlier = [
             sum(1 << i for i, other in enumerate(operations) if _is_earlier(other, operation))
             if operation.began < final_from
@@ -202,14 +202,14 @@ class _SequentialSearch:
         ]
         """For each operation, a bit mask of the earlier operations of the same process."""
 
-    def has_order(self, answered: Collection[HistoryOperation]) -> bool:
+    def has_order(self, completed: Collection[HistoryOperation]) -> bool:
         """Return whether the given operations can be ordered, if all others have an unknown outcome. May raise `Stopped`."""
-        chosen = set(answered)
+        chosen = set(completed)
         required = [i for i, operation in enumerate(self.operations) if operation in chosen]
         parts = {self._part[i] for i in required}
         optional = [
             i
-            for i, operation in enumerate(self._unanswered)
+            for i, operation in enumerate(self._as_indeterminate)
             if self.operations[i] not in chosen and self._part[i] in parts and not self._model.pure(operation)
         ]
         all_required = sum(1 << i for i in required)
@@ -237,7 +237,7 @@ class _SequentialSearch:
             raise Stopped("steps", f"no verdict after {MAX_STEPS:,} steps", "use fewer processes or operations")
         done, states, part = position
         successors = []
-        for candidates, operations in ((required, self.operations), (optional, self._unanswered)):
+        for candidates, operations in ((required, self.operations), (optional, self._as_indeterminate)):
             for i in candidates:
                 if done >> i & 1 or self._earlier[i] & left or part not in (None, self._part[i]):
                     continue

@@ -21,7 +21,7 @@ from rashomon.harness.cli.options import jobs_option, systems_option, usable_cor
 from rashomon.harness.cli.terminal import LiveDisplay, console, counted, plain_table, print_indented
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, EXIT_UNKNOWN, BadInput, RunFailed
 from rashomon.harness.explore.executor import POLL_SECONDS, LocalExecutor, as_rashomon_error
-from rashomon.harness.files import LEAST_FREE_BYTES, write_atomically
+from rashomon.harness.files import MIN_FREE_BYTES, write_atomically
 from rashomon.harness.studies.availability.estimate import (
     YEAR_SECONDS,
     Estimate,
@@ -33,7 +33,7 @@ from rashomon.harness.studies.availability.estimate import (
 )
 from rashomon.harness.studies.availability.failures import Failures
 from rashomon.harness.studies.availability.outages import CAUSES, AvailabilityVariant
-from rashomon.harness.studies.availability.picture import draw, format_seconds
+from rashomon.harness.studies.availability.picture import format_seconds, render_svg
 
 T = TypeVar("T")
 
@@ -143,13 +143,13 @@ def availability_command(
         if estimates:
             _print_estimates(out, variants, estimates, replay)
             try:
-                write_atomically(picture, draw(title, estimates))
+                write_atomically(picture, render_svg(title, estimates))
             except OSError as error:
                 picture_error = _describe_unwritable(picture, error.strerror)
             else:
                 out.print(f"picture: {picture}", markup=False)
     else:
-        kills = sum(span.is_kill for span in failures.draw_period(verify))
+        kills = sum(span.is_kill for span in failures.generate_period(verify))
         out.print(f"{title}; {counted(kills, 'failure')} in {_format_time(verify)}, seed {seed}")
         check = partial(compare, failures=failures, seconds=verify, replay_seconds=replay)
         comparisons, errors = _simulate(out, check, variants, jobs)
@@ -174,7 +174,7 @@ def _prepare_picture(path: Path) -> None:
     except OSError as error:
         problem = f"its directory cannot be created ({error.strerror})"
         raise BadInput(f"--picture {path}: {problem}: choose another path") from error
-    if shutil.disk_usage(path.parent).free < LEAST_FREE_BYTES:
+    if shutil.disk_usage(path.parent).free < MIN_FREE_BYTES:
         raise RunFailed(_describe_unwritable(path, "the disk is full"))
 
 

@@ -14,7 +14,7 @@ from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.isolation import checker as isolation
 from rashomon.harness.cli.case import exit_code, print_network, run_case
 from rashomon.harness.cli.terminal import console, plain_table, verdict_cell
-from rashomon.harness.clusters.abilities import check_packages
+from rashomon.harness.clusters.capabilities import check_packages
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
     EXIT_UNKNOWN,
@@ -63,7 +63,7 @@ def run_campaign(
         seeds = [other for other in cases if case.differs_only_by_seed(other)] if case.until_violation else []
         if len(seeds) > 1 and isinstance(outcome, RunResult) and not interrupt.is_set():
             tried = f"{seeds.index(case) + 1} of {len(seeds)} seeds tried"
-            if outcome.verdict == "violation" and Expectation.of(case).is_decided_by(outcome.anomalies):
+            if outcome.verdict == "violation" and Expectation.from_spec(case).is_decided_by(outcome.anomalies):
                 proved = _proof_seconds(outcome)
                 out.print(f"    {tried}" + (f"; the proof was complete after {proved:.1f} s" if proved else ""))
                 waiting = [other for other in waiting if other not in seeds]

@@ -26,7 +26,7 @@ from rashomon.harness.errors import (
 )
 from rashomon.harness.fault_catalogue import built_in_faults
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.runs.directories import make_run_folder
+from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.run import run
 from rashomon.harness.runs.simulated import Simulate, simulate_here
 from rashomon.harness.spec import RunSpec
@@ -52,7 +52,7 @@ def print_network(out: Console, cases: Sequence[RunSpec]) -> None:
         wire_process,  # unavailable on Windows, where simulated runs must still work
     )
 
-    if reason := wire_process.why_no_networks():
+    if reason := wire_process.why_no_namespaces():
         *others, last = built_in_faults("packet")
         unavailable = f"so the faults {', '.join(others)} and {last} are unavailable"
         advice = f"{escape(reason)}: see `rashomon doctor`"
@@ -75,12 +75,13 @@ def run_case(
 
     If `show` is given, it prints the result instead of `print_verdict`.
     """
-    directory = make_run_folder(results, case)
+    directory = make_run_directory(results, case)
     in_order = case.scenario is not None and case.scenario.order
     length = "steps in order" if in_order else f"{case.duration_seconds:g} s"
     out.print(
         f"[bold]{escape(title)}[/]  {escape(case.case)}  "
-        f"[dim]({counted(case.replicas, 'replica')}, {case.cluster}, {length}, expect {escape(str(Expectation.of(case)))})[/]"
+        f"[dim]({counted(case.replicas, 'replica')}, {case.cluster}, {length}, "
+        f"expect {escape(str(Expectation.from_spec(case)))})[/]"
     )
     try:
         with RunProgress(out, case.duration_seconds, interrupt) as progress:

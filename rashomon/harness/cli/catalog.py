@@ -73,9 +73,9 @@ def _entries(registry: Registry, describe: Callable[[str, Any], str]) -> Iterato
 
 
 def _campaigns() -> Iterator[Entry]:
-    from rashomon.harness.campaign.load import describe_campaign, shipped_campaigns  # slow to import
+    from rashomon.harness.campaign.load import built_in_campaigns, describe_campaign  # slow to import
 
-    return ((name, describe_campaign(path), None) for name, path in shipped_campaigns().items())
+    return ((name, describe_campaign(path), None) for name, path in built_in_campaigns().items())
 
 
 def _workloads() -> Iterator[Entry]:
@@ -85,15 +85,15 @@ def _workloads() -> Iterator[Entry]:
 
 
 def _systems() -> Iterator[Entry]:
-    from rashomon.harness.systems.described import SHIPPED_SYSTEMS, described_system  # slow to import
+    from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, load_external_system  # slow to import
 
     yield from _entries(PROTOCOLS, describe_protocol)
-    for path in sorted(SHIPPED_SYSTEMS.glob("*.yaml")):
-        system = described_system(str(path))
+    for path in sorted(BUILTIN_SYSTEMS_DIRECTORY.glob("*.yaml")):
+        system = load_external_system(str(path))
         yield path.stem, system.description.description, system.Options
 
 
-CATALOGUES: Mapping[str, Callable[[], Iterator[Entry]]] = {
+ENTRIES_BY_TOPIC: Mapping[str, Callable[[], Iterator[Entry]]] = {
     "campaigns": _campaigns,
     "systems": _systems,
     "bugs": lambda: ((f"{name} ({protocol})", bug.summary(), None) for protocol, name, bug in all_bugs()),
@@ -141,9 +141,9 @@ def list_command(topic: str | None) -> None:
         out.print(table)
         out.print("\nTo list a topic, name it: rashomon list campaigns")
         return
-    if topic not in CATALOGUES:
-        raise BadInput(str(unknown_name("topic", topic, CATALOGUES)))
-    for name, description, options in CATALOGUES[topic]():
+    if topic not in ENTRIES_BY_TOPIC:
+        raise BadInput(str(unknown_name("topic", topic, ENTRIES_BY_TOPIC)))
+    for name, description, options in ENTRIES_BY_TOPIC[topic]():
         out.print(f"[bold]{escape(name)}[/]")
         out.print(Padding(Text(description), (0, 0, 0, 2)))
         if options and options.model_fields:

@@ -21,7 +21,7 @@ from rich.text import Text
 from rashomon.harness.checkers.check import AUTO, check
 from rashomon.harness.checkers.checker import CheckProgress, Limits
 from rashomon.harness.checkers.finding_lines import split_finding
-from rashomon.harness.checkers.finding_text import describe_operation, draw_bars, first_line, time_span
+from rashomon.harness.checkers.finding_text import describe_operation, first_line, render_bars, time_span
 from rashomon.harness.checkers.models.revisions import Revisions
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.cli.options import SECONDS, interruptible
@@ -202,7 +202,7 @@ def convert_command(history: Path, out: Path, to: str, format: str) -> None:
     reader = open_history(_history_file(history), format)
     write_history(reader.events_to_convert(), out, to)
     click.echo(str(out))
-    if reader.may_be_cut and not reader.is_complete:
+    if reader.may_be_truncated and not reader.is_complete:
         warning = (
             f"the last line of {reader.path} has no line break, so the file may be truncated. {out} no longer shows this, so "
             "checking it may report a false violation. Check the original file, or add a line break if it is complete"
@@ -302,7 +302,7 @@ def _print_result(out: Console, result: CheckResult, explain: bool) -> None:
 
 
 def _print_operations(out: Console, finding: Finding, explain: bool) -> None:
-    for line in draw_bars(finding.operations) if explain else map(_describe_operation, finding.operations):
+    for line in render_bars(finding.operations) if explain else map(_describe_operation, finding.operations):
         out.print(f"    {line}", markup=False, soft_wrap=explain)
 
 

@@ -37,8 +37,8 @@ from rashomon.harness.history.operation_errors import NO_ROLLBACK
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.report.page import is_http
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.runs.checked_clients import known_failure, mark_failed, mark_of, mark_passed
-from rashomon.harness.runs.results import MANY
+from rashomon.harness.runs.checked_clients import known_failure, mark_failed, mark_passed, marker_file
+from rashomon.harness.runs.results import MIN_FAILED_ATTEMPTS
 from rashomon.harness.sources import is_described, short_name
 from rashomon.harness.spec import Named, RunSpec
 from rashomon.harness.systems.by_name import make_system
@@ -118,9 +118,9 @@ def check_client(
         return EXIT_INTERRUPTED
     if hint := _hint(outcome, case):
         print_indented(out, f"    {escape(hint)}", "      ")
-    if useless_operation(outcome):
+    if describe_unusable_operation(outcome):
         return EXIT_BAD_INPUT
-    if sentence := mistake(outcome):
+    if sentence := describe_client_bug(outcome):
         mark_failed(system, case.workload, sentence)
         return EXIT_VIOLATION
     if outcome.verdict == "valid":
@@ -130,7 +130,7 @@ def check_client(
 
 
 def _print_result(out: Console, result: RunResult) -> None:
-    sentence = None if result.interrupted else useless_operation(result) or mistake(result)
+    sentence = None if result.interrupted else describe_unusable_operation(result) or describe_client_bug(result)
     if sentence is None:
         # Omit warnings about outages, which this check causes on purpose.
         print_verdict(out, replace(result, caveats=[]))
@@ -145,7 +145,7 @@ def _print_result(out: Console, result: RunResult) -> None:
     out.print(f"    report: {result.report}", markup=False, soft_wrap=True)
 
 
-def useless_operation(result: RunResult) -> str | None:
+def describe_unusable_operation(result: RunResult) -> str | None:
     """Return an explanation if the client cannot perform one of its operations at all, regardless of faults. Otherwise
     None.
     """
@@ -153,7 +153,7 @@ def useless_operation(result: RunResult) -> str | None:
         return NO_ROLLBACK
     for f, counts in result.operations.by_function.items():
         error = next((error for error in result.client_errors if error.f == f), None)
-        if counts.ok or counts.unsuccessful < MANY or error is None:
+        if counts.ok or counts.unsuccessful < MIN_FAILED_ATTEMPTS or error is None:
             continue
         if error.is_mistake or not (error.typical.is_network_error or error.typical.suggests_missing_replicas):
             return f"`{f}` never succeeds: {error.text}"
@@ -192,14 +192,14 @@ def _has_failing_function(result: RunResult) -> bool:
     """Return whether some type of operation never succeeded, although no exception in the client's own code explains that."""
     functions_with_bugs = {error.f for error in result.client_errors if error.is_mistake}
     functions = result.operations.by_function
-    min_attempts = MANY if any(counts.ok for counts in functions.values()) else 1
+    min_attempts = MIN_FAILED_ATTEMPTS if any(counts.ok for counts in functions.values()) else 1
     return any(
         not counts.ok and counts.unsuccessful >= min_attempts and f not in functions_with_bugs
         for f, counts in functions.items()
     )
 
 
-def mistake(result: RunResult) -> str | None:
+def describe_client_bug(result: RunResult) -> str | None:
     """Return a description of the client bug that the check found, or None if it found none."""
     for check in result.checks:
         if check.checker == ClientErrors.name and check.verdict != "valid" and "traceback" not in check.statistics:
@@ -281,7 +281,7 @@ def check_new_clients(
         if (
             make_system(name).client_interface is not None
             and _supports_single_replica(name)
-            and not mark_of(name).exists()
+            and not marker_file(name).exists()
         ):
             if sentence := known_failure(name, workload):
                 title = f"the client of {escape(short_name(name))} failed its check"

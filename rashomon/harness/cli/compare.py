@@ -17,9 +17,9 @@ from rashomon.harness.cli.terminal import VERDICT_STYLE, console, plain_table
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import write_atomically
 from rashomon.harness.report import write_index
-from rashomon.harness.report.compare import ComparedRun, align, comparison_page, find_parting, read_lane
+from rashomon.harness.report.compare import ComparedRun, align, comparison_page, find_divergence, read_compared_run
 from rashomon.harness.report.index import COMPARISON
-from rashomon.harness.runs.directories import make_run_folder
+from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.run import NoProgress, run
 
 _MIN_SIDE_BY_SIDE_WIDTH = 80
@@ -75,7 +75,7 @@ def compare_systems(
         raise BadInput(
             f"{campaign}: must have one scenario and exactly two systems: name the systems, as in --systems raft,multi-paxos"
         )
-    directories = make_run_folder(results, cases[0]), make_run_folder(results, cases[1])
+    directories = make_run_directory(results, cases[0]), make_run_directory(results, cases[1])
     for case, directory in zip(cases, directories, strict=True):
         run(case, directory, NoProgress(), interrupt)
     assert cases[0].scenario is not None
@@ -85,7 +85,7 @@ def compare_systems(
 
 
 def _compare(out: Console, directories: tuple[Path, Path], page: Path, title: str = "") -> None:
-    runs = read_lane(directories[0]), read_lane(directories[1])
+    runs = read_compared_run(directories[0]), read_compared_run(directories[1])
     title = title or " and ".join(dict.fromkeys(compared.name for compared in runs))
     print_comparison(out, runs)
     page.parent.mkdir(parents=True, exist_ok=True)
@@ -94,12 +94,12 @@ def _compare(out: Console, directories: tuple[Path, Path], page: Path, title: st
 
 def print_comparison(out: Console, runs: tuple[ComparedRun, ComparedRun]) -> None:
     """Print the traces of both runs, side by side if the terminal is wide enough."""
-    rows = align(runs[0].moments, runs[1].moments)
-    divergence = find_parting(rows)
+    rows = align(runs[0].events, runs[1].events)
+    divergence = find_divergence(rows)
     if out.width < _MIN_SIDE_BY_SIDE_WIDTH:
         for compared in runs:
             out.print(f"\n[bold]{escape(compared.name)}[/]")
-            for line in compared.moments:
+            for line in compared.events:
                 out.print(f"{line.time_ns / 1e9:7.3f}  {escape(line.text)}")
             out.print(_headline(compared), Text(compared.reason), sep="\n")
         return

@@ -15,7 +15,7 @@ from rashomon.harness.cli.options import Duration, results_option, systems_optio
 from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_indented
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.files import write_atomically
-from rashomon.harness.spec import OCEAN_MS
+from rashomon.harness.spec import TRANSATLANTIC_DELAY_MS
 from rashomon.harness.studies.cost import FUNCTIONS, NEAR_MS, Variant, measure_cost, measure_milliseconds, variants_of
 from rashomon.harness.studies.protocols import check_protocol
 from rashomon.node.protocols import PROTOCOLS
@@ -41,7 +41,8 @@ Rows = dict[str, dict[str, Figures]]
 @systems_option("The protocols to measure. Default: all protocols.")
 @click.option("--replicas", type=click.IntRange(2, 9), default=3, show_default=True, metavar="N",
               help="The number of replicas in the cluster.")  # fmt: skip
-@click.option("--ocean-ms", type=Duration("milliseconds", most=500), default=OCEAN_MS, show_default=True, metavar="MS",
+@click.option("--ocean-ms", type=Duration("milliseconds", maximum=500), default=TRANSATLANTIC_DELAY_MS, show_default=True,
+              metavar="MS",
               help="The one-way latency between replicas that are an ocean apart.")  # fmt: skip
 @results_option
 def cost_command(systems: tuple[str, ...], replicas: int, ocean_ms: float, results: Path) -> None:
@@ -83,7 +84,7 @@ def cost_command(systems: tuple[str, ...], replicas: int, ocean_ms: float, resul
     if any(None in figures for row in rows.values() for figures in row.values()):
         out.print("-: the operation did not succeed, because the protocol's timeouts are too short for this latency.")
     results.mkdir(parents=True, exist_ok=True)
-    picture = write_atomically(results / "cost.svg", draw(rows, f"{replicas} replicas, {ocean_ms:g} ms apart"))
+    picture = write_atomically(results / "cost.svg", render_chart(rows, f"{replicas} replicas, {ocean_ms:g} ms apart"))
     out.print(f"In a browser: {picture}", soft_wrap=True, markup=False)
 
 
@@ -113,7 +114,7 @@ def _number(figure: float | None) -> str:
     return "-" if figure is None else f"{round(figure, 2):g}"
 
 
-def draw(rows: Rows, setting: str) -> str:
+def render_chart(rows: Rows, setting: str) -> str:
     """Return an SVG bar chart of each protocol's write and read latency across the ocean."""
     longest_ms = max(figures.ocean_ms or NEAR_MS for row in rows.values() for figures in row.values())
     parts = [f'<text x="10" y="22" font-weight="bold">Latency seen by the client, in milliseconds: {setting}</text>']

@@ -25,7 +25,7 @@ _MIN_OPEN_FILES = 1024
 _PORTS = 36  # the number of ports that a cluster of five replicas needs
 
 
-class Ability(NamedTuple):
+class Prerequisite(NamedTuple):
     """The result of checking one prerequisite of this machine, such as free memory or Docker."""
 
     name: str
@@ -68,7 +68,7 @@ def doctor_command(cluster: str, results: Path) -> None:
     sys.exit(EXIT_RUN_FAILED if missing else EXIT_AS_EXPECTED)
 
 
-def examine(cluster: str, results: Path) -> Iterator[Ability]:
+def examine(cluster: str, results: Path) -> Iterator[Prerequisite]:
     """Check the prerequisites of all kinds of cluster. `results` is the results directory, which need not exist yet."""
     kind = CLUSTER_KINDS[cluster]
     yield _processors_and_memory()
@@ -80,16 +80,16 @@ def examine(cluster: str, results: Path) -> Iterator[Ability]:
     yield _tracing()
 
 
-def _processors_and_memory() -> Ability:
+def _processors_and_memory() -> Prerequisite:
     cores = usable_cores()
     free = _free_memory()
     detail = f"{cores} processor core{'s' * (cores != 1)}"
     if free is None:
-        return Ability("memory", True, f"{detail}; the free memory is unknown")
+        return Prerequisite("memory", True, f"{detail}; the free memory is unknown")
     detail += f", {free / _GIB:.1f} GiB of memory free"
     if free >= _MIN_MEMORY_BYTES:
-        return Ability("memory", True, detail)
-    return Ability("memory", False, f"{detail}: close other programs, or give the machine or container 1 GiB more")
+        return Prerequisite("memory", True, detail)
+    return Prerequisite("memory", False, f"{detail}: close other programs, or give the machine or container 1 GiB more")
 
 
 def _free_memory() -> int | None:
@@ -104,36 +104,36 @@ def _free_memory() -> int | None:
     return min(estimates, default=None)
 
 
-def _disk(results: Path) -> Ability:
+def _disk(results: Path) -> Prerequisite:
     directory = next(parent for parent in (results.absolute(), *results.absolute().parents) if parent.is_dir())
     free = shutil.disk_usage(directory).free
     detail = f"{free / _GIB:.1f} GiB free for {results}"
     if free >= _MIN_DISK_BYTES:
-        return Ability("disk", True, detail)
-    return Ability("disk", False, f"{detail}: delete old runs there, or choose another directory with --results")
+        return Prerequisite("disk", True, detail)
+    return Prerequisite("disk", False, f"{detail}: delete old runs there, or choose another directory with --results")
 
 
-def _files(needed: bool) -> Ability:
+def _files(needed: bool) -> Prerequisite:
     import resource  # not on Windows
 
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY:
-        return Ability("open files", True, "no limit per process")
+        return Prerequisite("open files", True, "no limit per process")
     detail = f"{soft:,} per process"
     if soft >= _MIN_OPEN_FILES:
-        return Ability("open files", True, detail)
+        return Prerequisite("open files", True, detail)
     fix = f"ulimit -n {_MIN_OPEN_FILES}" if hard >= _MIN_OPEN_FILES else "raise `nofile` in /etc/security/limits.conf"
-    return Ability("open files", False, f"only {detail}, too few for many clients: {fix}", needed)
+    return Prerequisite("open files", False, f"only {detail}, too few for many clients: {fix}", needed)
 
 
-def _attempt(name: str, probe: Callable[[], str], needed: bool) -> Ability:
+def _attempt(name: str, probe: Callable[[], str], needed: bool) -> Prerequisite:
     """Check a prerequisite by calling `probe`, which returns a description or raises a `ClusterError` that explains the
     fix.
     """
     try:
-        return Ability(name, True, probe(), needed)
+        return Prerequisite(name, True, probe(), needed)
     except ClusterError as error:
-        return Ability(name, False, str(error), needed)
+        return Prerequisite(name, False, str(error), needed)
 
 
 def _ports() -> str:
@@ -152,23 +152,23 @@ def _docker() -> str:
     return "the Docker engine responds" + (f"; the first run pulls or builds {', '.join(missing)}" if missing else "")
 
 
-def _networks() -> Ability:
-    from rashomon.harness.clusters.networks.wire_process import why_no_networks
+def _networks() -> Prerequisite:
+    from rashomon.harness.clusters.networks.wire_process import why_no_namespaces
 
-    problem = why_no_networks()
+    problem = why_no_namespaces()
     if problem is None:
-        return Ability("networks", True, "each local replica can have its own network namespace", needed=False)
+        return Prerequisite("networks", True, "each local replica can have its own network namespace", needed=False)
     effect = "without network namespaces, proxies connect the replicas, and external systems cannot run"
-    return Ability("networks", False, f"{problem}: {_network_advice(problem)}; {effect}", needed=False)
+    return Prerequisite("networks", False, f"{problem}: {_network_advice(problem)}; {effect}", needed=False)
 
 
-def _tracing() -> Ability:
+def _tracing() -> Prerequisite:
     from rashomon.harness.clusters.power import why_no_tracing
 
     problem = why_no_tracing()
     feature = "simulate power loss for external systems"
     detail = f"{problem}; strace is needed to {feature}" if problem else f"available to {feature}"
-    return Ability("strace", problem is None, detail, needed=False)
+    return Prerequisite("strace", problem is None, detail, needed=False)
 
 
 def _network_advice(problem: str) -> str:

@@ -38,13 +38,13 @@ from rashomon.harness.cli.options import (
 from rashomon.harness.cli.terminal import LiveDisplay, console, counted, plain_table, print_finding, verdict_cell
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage
-from rashomon.harness.explore.draw_run import describe_contradictions, draw_run, without_seed
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, Exploration, ExplorationBudget
-from rashomon.harness.explore.option_values import describe_undrawn
+from rashomon.harness.explore.generate_run import describe_contradictions, generate_run, without_seed
+from rashomon.harness.explore.option_values import describe_unrandomized_options
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
 from rashomon.harness.explore.selftest.cases import promised_keys
 from rashomon.harness.explore.summary import as_json, exit_code, write
-from rashomon.harness.runs.directories import make_results_folder
+from rashomon.harness.runs.directories import make_results_directory
 from rashomon.harness.spec import RunSpec
 
 _MAX_MESSAGE_TYPES = 12
@@ -121,11 +121,11 @@ def explore_command(
 
         budget = ExplorationBudget(runs, MINUTES if runs is None and minutes is None else minutes)
         sys.exit(explore_real(campaign, only, budget, seed, results, print_json=print_json, dry_run=dry_run))
-    cases = select_cases(cases_of(campaign), only)
+    cases = select_cases(load_simulated_cases(campaign), only)
     if dry_run:
         for case in cases:
             click.echo(f"--- # {case.case}")
-            click.echo(draw_run(case, case.seed if seed is None else seed).as_yaml(), nl=False)
+            click.echo(generate_run(case, case.seed if seed is None else seed).as_yaml(), nl=False)
         return
     budget = ExplorationBudget(runs, 1.0 if runs is None and minutes is None else minutes, keep_going)
     with interruptible() as interrupt, executor_and_jobs(executor, jobs) as (workers, parallel_jobs):
@@ -137,7 +137,7 @@ def explore_command(
     sys.exit(code)
 
 
-def cases_of(campaign: Path) -> list[RunSpec]:
+def load_simulated_cases(campaign: Path) -> list[RunSpec]:
     """Load the cases of a campaign for a simulated cluster. Of cases that differ only in their seed, only the first is
     kept.
 
@@ -170,7 +170,7 @@ def explore_campaign(
     started = datetime.now(UTC)
     exploration = Exploration(cases, budget, jobs=jobs, first_seed=first_seed, executor=executor)
     campaign = cases[0].campaign
-    directory = make_results_folder(results, campaign, "explore")
+    directory = make_results_directory(results, campaign, "explore")
     out = console(quiet=quiet)
     limits = []
     if budget.runs is not None:
@@ -196,7 +196,7 @@ def explore_campaign(
         save()
 
     failure: RunFailed | None = None
-    with LiveDisplay(out, lambda: live_view(exploration), lambda: figures(exploration)) as display:
+    with LiveDisplay(out, lambda: live_view(exploration), lambda: format_progress(exploration)) as display:
         try:
             exploration.run(interrupt, on_found, on_progress)
         except RunFailed as error:  # save the summary before raising the error
@@ -220,7 +220,7 @@ def is_python_slow() -> bool:
 
 def live_view(exploration: Exploration) -> RenderableType:
     """Render the live status of an exploration: its runs, findings and coverage so far."""
-    lines = [Text(figures(exploration), style="bold")]
+    lines = [Text(format_progress(exploration), style="bold")]
     for kind, runs in exploration.runs_by_kind.items():
         lines.append(Text(f"  {describe_kind(*kind)}  ({counted(runs, 'run')})", style="red", no_wrap=True))
     for line in describe_coverage(_total(exploration.cases)):
@@ -228,7 +228,7 @@ def live_view(exploration: Exploration) -> RenderableType:
     return Padding(Group(*lines), (0, 0, 0, 2))
 
 
-def figures(exploration: Exploration) -> str:
+def format_progress(exploration: Exploration) -> str:
     """Format the progress of an exploration: `812 runs, 14.2 runs/s, 131 simulated seconds per second, 1 distinct
     finding`.
     """
@@ -280,7 +280,7 @@ def _print_findings(out: Console, findings: Sequence[DistinctFinding]) -> None:
         print_finding(out, f"[red]{escape(lines.qualified_label)}[/], seed {finding.seed}", lines, "  ")
         if finding.problem:
             out.print(f"    [yellow]{escape(finding.problem)}[/]")
-    if (directory := findings[0].folder) is not None:
+    if (directory := findings[0].directory) is not None:
         out.print(f"    report: {Path(directory) / 'report.html'}", markup=False, soft_wrap=True)
         out.print(f"    repeat: {replay_command(directory)}", markup=False, soft_wrap=True)
         out.print(f"    shrink: {shrink_command(directory)}", markup=False, soft_wrap=True)
@@ -300,10 +300,10 @@ def print_summary(out: Console, exploration: Exploration, saved: Path) -> None:
     _print_counts(out, "message", {name: messages[name] for name in busiest}, _DELIVERIES)
     out.print()
     took = f"in {exploration.seconds:.0f} s on {counted(exploration.jobs, 'process', 'processes')}"
-    for line in (*describe_coverage(coverage)[-2:], f"{figures(exploration)}, {took}"):
+    for line in (*describe_coverage(coverage)[-2:], f"{format_progress(exploration)}, {took}"):
         out.print(line, markup=False, soft_wrap=not out.is_terminal)
     for name in dict.fromkeys(case.spec.system.name for case in exploration.cases):
-        if fixed_options := describe_undrawn(name):
+        if fixed_options := describe_unrandomized_options(name):
             out.print(fixed_options, markup=False, soft_wrap=not out.is_terminal)
     for case in exploration.cases:
         seeds = range(case.first_seed, case.first_seed + min(case.runs, _MAX_RESAMPLED_RUNS))

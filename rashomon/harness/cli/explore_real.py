@@ -29,11 +29,11 @@ from rashomon.harness.errors import (
     RashomonError,
 )
 from rashomon.harness.explore.exploration import ExplorationBudget
-from rashomon.harness.explore.real.moments import MomentCounter
 from rashomon.harness.explore.real.saved import STATE, campaign_path, find_state, fingerprint, save_state
 from rashomon.harness.explore.real.search import RealFinding, RunOutcome, Search, SearchState, Trial
 from rashomon.harness.explore.real.subject import Subject, load_entry, subjects_of
-from rashomon.harness.runs.directories import make_results_folder, make_run_folder
+from rashomon.harness.explore.real.trigger_events import TriggerEventCounter
+from rashomon.harness.runs.directories import make_results_directory, make_run_directory
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.sources import is_described, source_of
 
@@ -69,7 +69,7 @@ def explore_real(
         code, failed_clients = check_new_clients(out, [subject.cases[0] for subject in subjects], results, interrupt)
         if code:
             return code
-        directory, state = earlier or (make_results_folder(results, first.campaign, "explore"), state)
+        directory, state = earlier or (make_results_directory(results, first.campaign, "explore"), state)
         search = Search(subjects, state)
         _print_plan(out, search, budget)
         has_failed = _explore(out, search, budget, directory, results, interrupt)
@@ -131,7 +131,7 @@ def _explore(
 
 def _run(out: Console, trial: Trial, results: Path, interrupt: threading.Event) -> RunOutcome:
     (case,) = load_entry(trial.entry)
-    directory, trigger_events = make_run_folder(results, case), MomentCounter()
+    directory, trigger_events = make_run_directory(results, case), TriggerEventCounter()
     observe = trigger_events.observe if trial.purpose == "shape" or case.replicas == 1 else None
     try:
         with RunProgress(out, case.duration_seconds, interrupt) as progress:
@@ -165,8 +165,8 @@ def _print_plan(out: Console, search: Search, budget: ExplorationBudget) -> None
         within = ", limited to the campaign's faults" if "faults" in subject.entry else ""
         faults = f"{counted(len(plan.shapes), 'fault pattern')}{within}"
         out.print(f"  {subject.name}: {', '.join(subject.workloads)}; {faults}", markup=False)
-        for reason in dict.fromkeys(plan.left_out.values()):
-            shapes = ", ".join(shape for shape, why in plan.left_out.items() if why == reason)
+        for reason in dict.fromkeys(plan.reason_by_skipped_shape.values()):
+            shapes = ", ".join(shape for shape, why in plan.reason_by_skipped_shape.items() if why == reason)
             print_indented(out, f"  [dim]skipped: {escape(shapes)} ({escape(reason)})[/]", "    ")
 
 
@@ -204,7 +204,7 @@ def _print_summary(out: Console, search: Search, directory: Path, campaign: Path
         out.print(f"  {'; '.join(parts)}", markup=False)
         out.print(f"  report: {Path(finding.folder) / 'report.html'}", markup=False, soft_wrap=True)
         command = shlex.join(["rashomon", "run", str(campaign_path(directory, number))])
-        if any(source_of(name).is_python_class for name in load_entry(best.entry)[0].code_of_others()):
+        if any(source_of(name).is_python_class for name in load_entry(best.entry)[0].external_code_names()):
             # The user's classes are in the directory of the original campaign.
             command = f"PYTHONPATH={shlex.quote(str(campaign.parent))} {command}"
         out.print(f"  repeat: {command}", markup=False, soft_wrap=True)
@@ -215,7 +215,7 @@ def _print_summary(out: Console, search: Search, directory: Path, campaign: Path
         f"\n{found} in {counted(len(state.runs), 'run')} and {state.seconds / 60:.1f} min{': ' * bool(counts)}{counts}."
     )
     for number, plan in enumerate(search.plans):
-        if mismatch := Expectation.of(plan.subject.cases[0]).mismatch(search.anomalies(number)):
+        if mismatch := Expectation.from_spec(plan.subject.cases[0]).mismatch(search.anomalies(number)):
             out.print(f"[bold red]Unexpected result[/] for {escape(plan.subject.name)}: {escape(mismatch)}.")
     for number in _undecided(search):
         out.print(
@@ -240,7 +240,7 @@ def _undecided(search: Search) -> list[int]:
 
 
 def _exit_code(search: Search, is_interrupted: bool, has_failed_client: bool) -> int:
-    expectations = dict(enumerate(Expectation.of(plan.subject.cases[0]) for plan in search.plans))
+    expectations = dict(enumerate(Expectation.from_spec(plan.subject.cases[0]) for plan in search.plans))
     expected = {number for number, expectation in expectations.items() if expectation.verdict == "violation"}
     found = {finding.subject for finding in search.state.findings}
     if found - expected or any(expectations[number].unexpected(search.anomalies(number)) for number in found):

@@ -14,10 +14,12 @@ import click
 import yaml
 
 from rashomon.harness.errors import BadInput
-from rashomon.harness.systems.described import SHIPPED_SYSTEMS, described_system
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, load_external_system
 from rashomon.harness.yaml_document import read_document
 
-_BUILT_IN_CLIENTS = tuple(sorted(path.name.removesuffix("_client.py") for path in SHIPPED_SYSTEMS.glob("*_client.py")))
+_BUILT_IN_CLIENTS = tuple(
+    sorted(path.name.removesuffix("_client.py") for path in BUILTIN_SYSTEMS_DIRECTORY.glob("*_client.py"))
+)
 """The names of the built-in external systems that have a Python client class."""
 _CLIENTS = click.Choice(["http", "python", *_BUILT_IN_CLIENTS])
 _OPTIONS_FOR_EXISTING_CLUSTERS = {"redis": {"sentinel": False}}
@@ -68,7 +70,7 @@ class Client:
 '''
 
 
-class Start(NamedTuple):
+class ReplicaSetup(NamedTuple):
     """How the replicas of a new system are started or found, and the defaults that can be inferred from that."""
 
     keys: dict[str, Any]
@@ -131,16 +133,16 @@ def init_command(
         raise BadInput("a compose file, --run and --addresses are mutually exclusive: use only one of them")
     try:
         start = _read_compose_file(compose_file, replicas) if compose_file else _prompt_for_setup(script, addresses)
-        name = _ask("Name of the system", name, start.system or Path.cwd().name)
+        name = _prompt("Name of the system", name, start.system or Path.cwd().name)
         name = re.sub(r"[^A-Za-z0-9_-]+", "-", name).strip("-") or "system"
         question = "Type of client (python: a class that you complete)"
-        client = _ask(question, client, start.system or "http", _CLIENTS)
+        client = _prompt(question, client, start.system or "http", _CLIENTS)
         if client in ("http", "python"):
-            port = _ask("Port of a replica", port, start.port or _PORT, click.IntRange(1, 65535))
+            port = _prompt("Port of a replica", port, start.port or _PORT, click.IntRange(1, 65535))
         requests = {}
         if client == "http":
-            requests["read"] = _ask("Request that reads a key", None, "GET /kv/{key}")
-            requests["write"] = _ask("Request that writes a value (sent as the body)", None, "PUT /kv/{key}")
+            requests["read"] = _prompt("Request that reads a key", None, "GET /kv/{key}")
+            requests["write"] = _prompt("Request that writes a value (sent as the body)", None, "PUT /kv/{key}")
     except click.Abort as error:
         raise KeyboardInterrupt("before anything was written") from error
     texts = {f"{name}.yaml": '# All keys: see "System description keys" in the manual.\n' + _as_yaml(start.keys)}
@@ -155,14 +157,14 @@ def init_command(
     click.echo(f"  rashomon run break-{name}.yaml     # inject faults, and check the history")
 
 
-def _ask(question: str, given: Any, default: Any, kind: Any = None) -> Any:
+def _prompt(question: str, given: Any, default: Any, kind: Any = None) -> Any:
     """Return `given` if the option was set. Otherwise prompt the user, or return `default` if there is no terminal."""
     if given or not sys.stdin.isatty():
         return given or default
     return click.prompt(question, default=default, type=kind)
 
 
-def _prompt_for_setup(script: str | None, addresses: str | None) -> Start:
+def _prompt_for_setup(script: str | None, addresses: str | None) -> ReplicaSetup:
     """Determine how the replicas run, from the options or by prompting. Raises `BadInput` if neither is possible."""
     if not script and not addresses:
         if not sys.stdin.isatty():
@@ -175,8 +177,8 @@ def _prompt_for_setup(script: str | None, addresses: str | None) -> Start:
             script = click.prompt("Command that starts a replica ($ME is its name, $REPLICAS are all names)")
     if addresses:
         endpoints = _split(addresses)
-        return Start({"addresses": endpoints}, port=_last_number(endpoints[0]))
-    return Start({"run": _as_script(script or "")})
+        return ReplicaSetup({"addresses": endpoints}, port=_last_number(endpoints[0]))
+    return ReplicaSetup({"run": _as_script(script or "")})
 
 
 def _as_script(command: str) -> str:
@@ -202,7 +204,7 @@ def _last_number(text: str) -> int | None:
 # Compose files
 
 
-def _read_compose_file(path: Path, replicas: str | None) -> Start:
+def _read_compose_file(path: Path, replicas: str | None) -> ReplicaSetup:
     """Read the replica services, their port and their kind of system from a compose file. Raises `BadInput`."""
     document = read_document(path)
     services = document.data.get("services") if isinstance(document.data, dict) else None
@@ -212,13 +214,13 @@ def _read_compose_file(path: Path, replicas: str | None) -> Start:
         or not all(isinstance(service, dict) for service in services.values())
     ):
         raise document.error("this compose file has no `services`")
-    chosen = _split(_ask("Services that are the replicas", replicas, ",".join(find_replicas(services))))
+    chosen = _split(_prompt("Services that are the replicas", replicas, ",".join(find_replicas(services))))
     if unknown := [service for service in chosen if service not in services]:
         raise BadInput(f"{path} has no service {unknown[0]!r}: it has {', '.join(services)}")
     first = services[chosen[0]]
     ports = [*(first.get("ports") or ()), *(first.get("expose") or ())]
     port = _last_number(str(ports[0]["target"] if isinstance(ports[0], dict) else ports[0])) if ports else None
-    return Start({"compose": os.path.relpath(path), "replicas": chosen}, known_system(first), port)
+    return ReplicaSetup({"compose": os.path.relpath(path), "replicas": chosen}, known_system(first), port)
 
 
 def find_replicas(services: Mapping[str, Mapping[str, Any]]) -> list[str]:
@@ -244,14 +246,14 @@ def known_system(service: Mapping[str, Any]) -> str | None:
 
 
 def _describe_client(
-    name: str, client: str, port: int | None, requests: Mapping[str, str], start: Start
+    name: str, client: str, port: int | None, requests: Mapping[str, str], start: ReplicaSetup
 ) -> tuple[str, str]:
     """Return the client's keys for the system description, and the source of the client class (empty for HTTP)."""
     if client == "http":
         return _HTTP.format(port=port, **{name: json.dumps(request) for name, request in requests.items()}), ""
     if client == "python":
         return f"client: {name}_client.py:Client\n", _CLIENT.format(name=name, port=port)
-    built_in = described_system(str(SHIPPED_SYSTEMS / f"{client}.yaml")).description
+    built_in = load_external_system(str(BUILTIN_SYSTEMS_DIRECTORY / f"{client}.yaml")).description
     keys: dict[str, Any] = {"client": f"{name}_client.py:{built_in.client.rpartition(':')[2]}"}
     if built_in.leader_role:
         keys["leader_role"] = built_in.leader_role
@@ -259,7 +261,7 @@ def _describe_client(
         keys["options"] = built_in.options | (
             {} if "run" in start.keys else _OPTIONS_FOR_EXISTING_CLUSTERS.get(client, {})
         )
-    return _as_yaml(keys), (SHIPPED_SYSTEMS / f"{client}_client.py").read_text("utf-8")
+    return _as_yaml(keys), (BUILTIN_SYSTEMS_DIRECTORY / f"{client}_client.py").read_text("utf-8")
 
 
 def _as_yaml(keys: Mapping[str, Any]) -> str:

@@ -19,7 +19,7 @@ from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, BadInput, Ru
 from rashomon.harness.runs.real import create_cluster
 from rashomon.harness.sources import is_described
 from rashomon.harness.studies.interleavings import ANOMALIES, Interleavings, LevelResult
-from rashomon.harness.systems.described import DescribedSystem, described_system
+from rashomon.harness.systems.external import ExternalSystem, load_external_system
 from rashomon.node.registry import UnknownName
 
 _MEANINGS = {
@@ -65,7 +65,7 @@ def isolation_command(system: str, explain: bool, as_json: bool) -> None:
                 ]
                 interleavings = Interleavings(database, cluster.address([*leaders, *cluster.replicas][0]))
                 for level in interleavings.levels:
-                    levels.append(interleavings.judge(level))
+                    levels.append(interleavings.check_level(level))
                     display.update()
         except (ClusterError, NetworkError) as error:
             raise RunFailed(str(error)) from error
@@ -74,21 +74,21 @@ def isolation_command(system: str, explain: bool, as_json: bool) -> None:
     if as_json:
         click.echo(json.dumps([{**level._asdict(), "literature": level.literature} for level in levels], indent=2))
     else:
-        _print(out, levels, interleavings.not_possible)
+        _print(out, levels, interleavings.unsupported_steps)
         if explain:
             _print_interleavings(out)
     is_decided = not any(outcome in ("unknown", "not tried") for level in levels for outcome in level.found.values())
     sys.exit(EXIT_AS_EXPECTED if is_decided else EXIT_UNKNOWN)
 
 
-def _find_system(name: str) -> DescribedSystem:
+def _find_system(name: str) -> ExternalSystem:
     path = locate_system(name, Path())
     if not is_described(path):
         raise BadInput(
             f"{name} is not a database: name a system description such as my.yaml, or a built-in one such as postgresql-plain"
         )
     try:
-        system = described_system(path)()
+        system = load_external_system(path)()
     except UnknownName as error:
         raise BadInput(str(error)) from error
     if system.methods is not None and "transaction" not in system.methods:

@@ -75,9 +75,9 @@ class _Group(click.Group):
             with formatter.section(title):
                 formatter.write_dl([(name.ljust(width), COMMANDS[name][1]) for name in names])
 
-    def make_context(self, *arguments: Any, **more: Any) -> click.Context:
+    def make_context(self, *arguments: Any, **options: Any) -> click.Context:
         try:
-            return super().make_context(*arguments, **more)
+            return super().make_context(*arguments, **options)
         except click.UsageError as error:
             _fail_usage(error)
 

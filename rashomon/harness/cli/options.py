@@ -29,8 +29,8 @@ _Command = TypeVar("_Command", bound=Callable[..., Any])
 class Duration(click.FloatRange):
     """A positive command-line number in a unit such as seconds. Unlike click's `FloatRange`, it rejects `nan`."""
 
-    def __init__(self, unit: str, most: float | None = None) -> None:
-        super().__init__(min=0, min_open=True, max=most)
+    def __init__(self, unit: str, maximum: float | None = None) -> None:
+        super().__init__(min=0, min_open=True, max=maximum)
         self.unit = unit
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> float:
@@ -41,8 +41,8 @@ class Duration(click.FloatRange):
 
 
 SECONDS = Duration("seconds")
-SECONDS_UP_TO_A_DAY = Duration("seconds", most=86_400)
-MINUTES_UP_TO_A_WEEK = Duration("minutes", most=60 * 24 * 7)
+SECONDS_UP_TO_A_DAY = Duration("seconds", maximum=86_400)
+MINUTES_UP_TO_A_WEEK = Duration("minutes", maximum=60 * 24 * 7)
 
 
 class _Campaign(click.Path):

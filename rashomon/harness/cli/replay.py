@@ -21,9 +21,9 @@ from rashomon.harness.cli.case import exit_code, print_network, run_case
 from rashomon.harness.cli.options import cluster_option, interruptible, results_option, run_argument, trust_option
 from rashomon.harness.cli.terminal import console
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, EXIT_RUN_FAILED, EXIT_UNKNOWN, RashomonError
-from rashomon.harness.report.run_folder import read_results
+from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.runs.directories import make_run_folder
+from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.ordering_from_simulation import adapt_to_cluster
 from rashomon.harness.runs.replay import check_replayable, compare_runs, read_spec
 from rashomon.harness.runs.run import NoProgress, run
@@ -93,7 +93,7 @@ def replay_several_times(directory: Path, cluster: Any, times: int, results: Pat
     violations = finished = 0
     counts: Counter[str] = Counter()
     while finished < times and not interrupt.is_set():
-        replay_directory = make_run_folder(results, spec)
+        replay_directory = make_run_directory(results, spec)
         try:
             outcome = run(spec, replay_directory, NoProgress(), interrupt)
         except RashomonError as error:

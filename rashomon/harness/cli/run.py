@@ -83,12 +83,12 @@ def run_command(
 
     with interruptible() as interrupt, executor_and_jobs(executor, None) as (workers, _):
         code = run_campaign(cases, results, interrupt, workers)
-        if code == EXIT_AS_EXPECTED and any(map(_is_own, cases)) and all(case.expect == "valid" for case in cases):
+        if code == EXIT_AS_EXPECTED and any(map(_is_external, cases)) and all(case.expect == "valid" for case in cases):
             _print_next_steps(console(), campaign, cases)
         sys.exit(code)
 
 
-def _is_own(case: RunSpec) -> bool:
+def _is_external(case: RunSpec) -> bool:
     """Return whether the case tests something other than a built-in protocol."""
     return source_of(case.system.name).is_external
 

@@ -39,7 +39,7 @@ from rashomon.harness.errors import RunFailed
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, ExplorationBudget
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
 from rashomon.harness.explore.selftest.attribution import Attribution
-from rashomon.harness.explore.selftest.cases import SORTS, Case, cases, focus_faults
+from rashomon.harness.explore.selftest.cases import CASE_CATEGORIES, Case, cases, focus_faults
 from rashomon.harness.explore.selftest.selftest import Selftest
 from rashomon.harness.explore.selftest.table import (
     FALSE_ALARM,
@@ -53,7 +53,7 @@ from rashomon.harness.explore.selftest.table import (
     tables,
     write,
 )
-from rashomon.harness.runs.directories import make_results_folder
+from rashomon.harness.runs.directories import make_results_directory
 
 CAMPAIGN = "selftest"
 RUNS = 1000
@@ -68,7 +68,7 @@ _STYLES = {FOUND: "green", NO_FALSE_ALARM: "green", FALSE_ALARM: "bold red"}
 @click.command("selftest")
 @systems_option("Test only these protocols.")
 @names_option("bug", "bugs", "Test only these seeded bugs.")
-@click.option("--only", "sorts", multiple=True, type=click.Choice(SORTS),
+@click.option("--only", "sorts", multiple=True, type=click.Choice(CASE_CATEGORIES),
               help="Run only cases of this type. `bug`: a seeded bug that must be found. `limit`: a correct protocol under "
               "faults that it does not tolerate. `harmless`: a seeded bug that causes no violation. `correct`: a correct "
               "protocol under faults that it tolerates. Can be repeated.")  # fmt: skip
@@ -153,7 +153,7 @@ def selftest_simulated(
     """
     started, began = datetime.now(UTC), time.monotonic()
     selftest = Selftest(cases, budget, jobs=jobs, first_seed=first_seed, executor=executor)
-    directory = make_results_folder(results, CAMPAIGN, CAMPAIGN)
+    directory = make_results_directory(results, CAMPAIGN, CAMPAIGN)
     out = console(TABLE_COLUMNS)
     out.print(f"[bold]selftest[/]  {counted(len(cases), 'case')}, {counted(jobs, 'process', 'processes')}")
 
@@ -164,7 +164,7 @@ def selftest_simulated(
         _print_finding(out, selftest.cases[number], result, new[0])
 
     def view() -> Text:
-        return Text(f"  {figures(selftest)}", style="bold", no_wrap=True, overflow="ellipsis")
+        return Text(f"  {format_progress(selftest)}", style="bold", no_wrap=True, overflow="ellipsis")
 
     def summary_so_far(interrupted: bool) -> SelftestSummary:
         return SelftestSummary(
@@ -183,7 +183,7 @@ def selftest_simulated(
         save()
 
     failure: RunFailed | None = None
-    with LiveDisplay(out, view, lambda: figures(selftest)) as display:
+    with LiveDisplay(out, view, lambda: format_progress(selftest)) as display:
         try:
             selftest.run(interrupt, on_found, on_progress)
             selftest.attribute_findings(interrupt, shrink_seconds, on_progress)
@@ -223,13 +223,13 @@ def _make_row(case: Case, result: CaseResult, attribution: Attribution | None) -
         faults=size and size.faults,
         messages=size and size.messages,
         minimal=attribution.minimal,
-        folder=first.folder,
+        folder=first.directory,
         problem=first.problem,
         false=attribution.finding_without_bug is not None,
     )
 
 
-def figures(selftest: Selftest) -> str:
+def format_progress(selftest: Selftest) -> str:
     """Format the progress of the self-test: `812 runs, 14.2 runs/s; 43 of 81 found, no false alarm`."""
     exploration = selftest.exploration
     pairs = list(zip(selftest.cases, selftest.case_results, strict=True))
@@ -253,17 +253,17 @@ def _print_finding(out: Console, case: Case, result: CaseResult, finding: Distin
         lines = split_finding(*finding.kind, finding.sentence)
         label = f"[bold red]{FALSE_ALARM}[/] {title}, seed {finding.seed}: {escape(lines.qualified_label)}"
         print_finding(out, label, lines, "  ")
-        if finding.folder is not None:
-            out.print(f"    repeat: {replay_command(finding.folder)}", markup=False, soft_wrap=True)
-            out.print(f"    shrink: {shrink_command(finding.folder)}", markup=False, soft_wrap=True)
+        if finding.directory is not None:
+            out.print(f"    repeat: {replay_command(finding.directory)}", markup=False, soft_wrap=True)
+            out.print(f"    shrink: {shrink_command(finding.directory)}", markup=False, soft_wrap=True)
     if finding.problem:
         out.print(f"    [yellow]{escape(finding.problem)}[/]")
 
 
-def _publish(summary: SelftestSummary, folder: Path) -> None:
+def _publish(summary: SelftestSummary, directory: Path) -> None:
     """Save the self-test's result table in the given directory, and print it."""
     out = console(TABLE_COLUMNS)
-    data, page = write(folder, summary)
+    data, page = write(directory, summary)
     _print_tables(out, summary)
     out.print(f"The table is saved as {page} and {data}", markup=False, soft_wrap=True)
 

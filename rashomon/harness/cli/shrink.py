@@ -30,19 +30,19 @@ from rashomon.harness.cli.terminal import LiveDisplay, console, counted, print_f
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, BadInput
 from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.explore.shrink.passes import EXTRA_SECONDS, RunSize, ShrinkBudget
-from rashomon.harness.explore.shrink.shrink import ShrinkResult, shrink, shrink_in_parallel, time_is_up
+from rashomon.harness.explore.shrink.shrink import ShrinkResult, out_of_time_error, shrink, shrink_in_parallel
 from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, check_run
 from rashomon.harness.report.narration.details import narrate_details
 from rashomon.harness.report.narration.narrator import Line
-from rashomon.harness.report.run_folder import read_results
-from rashomon.harness.runs.directories import check_results_writable, make_run_folder
+from rashomon.harness.report.run_directory import read_results
+from rashomon.harness.runs.directories import check_results_writable, make_run_directory
 from rashomon.harness.runs.replay import check_replayable, read_spec
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
 from rashomon.node.protocols import PROTOCOLS
 
-STORY = "story.txt"
+EXPLANATION_FILE = "story.txt"
 """The name of the file in a shrunk run's directory that describes the run step by step."""
 _SIZES = ("operations", "faults", "messages", "replicas", "seconds")
 _LONG_RUN_OPERATIONS = 5_000
@@ -137,7 +137,7 @@ def shrink_run(
         kind = _choose_kind(findings, directory, wanted, spec.expected_anomalies)
         out.print(f"[bold]shrink[/]  {escape(spec.case)}  [dim]{escape(describe_kind(*kind))}[/]")
         times = [finding.time_ns for finding in findings if finding.kind == kind and finding.time_ns is not None]
-        found_at_ns = min(times) if times and operations >= _LONG_RUN_OPERATIONS and not kind.is_standstill else None
+        found_at_ns = min(times) if times and operations >= _LONG_RUN_OPERATIONS and not kind.is_stall else None
         if found_at_ns is not None:
             out.print(
                 f"  [dim]the run has {operations:,} operations; those after the first such finding are dropped[/]"
@@ -179,7 +179,7 @@ def _findings_of_run(
     simulated = simulate(spec, statuses=False, interrupt=budget.interrupt(0.5))
     findings, _ = check_run(spec, simulated, budget.interrupt())
     if is_cancelled() or (not findings and budget.is_used_up(0.5)):
-        raise time_is_up(is_cancelled(), "before the run was simulated")
+        raise out_of_time_error(is_cancelled(), "before the run was simulated")
     return len(simulated.events) // 2, findings
 
 
@@ -229,7 +229,7 @@ def print_sizes(out: Console, shrunk: ShrinkResult) -> None:
         out.print(f"  [dim]{why} (seed {shrunk.spec.seed})[/]", highlight=False, soft_wrap=True)
 
 
-def story_of(shrunk: ShrinkResult) -> list[Line]:
+def narrate_shrunk_run(shrunk: ShrinkResult) -> list[Line]:
     """Describe the shrunk run step by step, up to its finding."""
     simulated = shrunk.simulated
     protocol = PROTOCOLS[shrunk.spec.system.name]
@@ -242,17 +242,22 @@ def _save(shrunk: ShrinkResult, results: Path) -> Path:
     """Save the shrunk run like any other run, together with its step-by-step description. Return the run directory."""
     name = shrunk.spec.case.removesuffix(" shrunk")
     spec = shrunk.spec.model_copy(update={"case": f"{name} shrunk"})
-    directory = make_run_folder(results, spec)
+    directory = make_run_directory(results, spec)
     finding = split_finding(*shrunk.finding.kind, shrunk.finding.sentence)
-    lines = [*map(str, story_of(shrunk)), "", finding.headline, *(f"  {detail}" for detail in finding.details)]
-    (directory / STORY).write_text("\n".join(lines) + "\n", "utf-8")
+    lines = [
+        *map(str, narrate_shrunk_run(shrunk)),
+        "",
+        finding.headline,
+        *(f"  {detail}" for detail in finding.details),
+    ]
+    (directory / EXPLANATION_FILE).write_text("\n".join(lines) + "\n", "utf-8")
     run(spec, directory, NoProgress(), threading.Event())  # the run is small, so complete it even after an interrupt
     return directory
 
 
 def _print_explanation(out: Console, shrunk: ShrinkResult, directory: Path) -> None:
     out.print()
-    for line in story_of(shrunk):
+    for line in narrate_shrunk_run(shrunk):
         out.print(str(line), markup=False, highlight=False, soft_wrap=True)
     out.print()
     finding = split_finding(*shrunk.finding.kind, shrunk.finding.sentence)

@@ -33,17 +33,17 @@ class _TolerantConsole(Console):
     It also escapes control characters, which untrusted files may contain, instead of sending them to the terminal.
     """
 
-    breaks_sentences = True
+    wraps_lines = True
 
     def on_broken_pipe(self) -> None:
         """Stop printing. Rich calls this method on a broken pipe, and by default ends the printing thread."""
         self._stop_printing()
 
-    def print(self, *objects: Any, **how: Any) -> None:
-        if not self.breaks_sentences and all(isinstance(item, str) for item in objects):
-            how["soft_wrap"] = True
+    def print(self, *objects: Any, **options: Any) -> None:
+        if not self.wraps_lines and all(isinstance(item, str) for item in objects):
+            options["soft_wrap"] = True
         try:
-            super().print(*(visible(item) if isinstance(item, str) else item for item in objects), **how)
+            super().print(*(visible(item) if isinstance(item, str) else item for item in objects), **options)
         except OSError:
             self._stop_printing()
 
@@ -74,7 +74,7 @@ def console(log_columns: int = 100, quiet: bool = False) -> Console:
     columns = os.environ.get("COLUMNS", "")
     is_set = columns.isdecimal() and int(columns) > 0
     in_file = _TolerantConsole(highlight=False, quiet=quiet, width=max(log_columns, int(columns) if is_set else 0))
-    in_file.breaks_sentences = is_set
+    in_file.wraps_lines = is_set
     return in_file
 
 
@@ -160,7 +160,7 @@ def print_finding(out: Console, label: str, finding: FindingLines, indent: str =
 
 def print_indented(out: Console, markup: str, indent: str) -> None:
     """Print Rich markup with a hanging indent: every line except the first starts with `indent`."""
-    is_wrapped = not isinstance(out, _TolerantConsole) or out.breaks_sentences
+    is_wrapped = not isinstance(out, _TolerantConsole) or out.wraps_lines
     width = max(1, out.width - len(indent))
     for index, paragraph in enumerate(Text.from_markup(visible(markup)).split("\n")):
         lines = [paragraph]

@@ -24,9 +24,9 @@ from rashomon.harness.clusters.process_ids import is_stopped
 from rashomon.harness.clusters.programs.inside import WEB_PROXY
 from rashomon.harness.clusters.records import ClusterRecord
 from rashomon.harness.clusters.waiting import wait_until
+from rashomon.harness.systems.builtin_replicas import python_path
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.redact import redact
-from rashomon.harness.systems.shipped_replicas import python_path
 from rashomon.harness.systems.system import ProgramEnded, System
 
 HOST = "127.0.0.1"
@@ -53,7 +53,7 @@ class Children:
         self.token = secrets.token_hex(16)
         """A secret that only the harness and the replicas know."""
         self._title = system.title_for_people
-        self._most_stored_bytes = None if detached else system.most_stored_bytes and system.most_stored_bytes * replicas
+        self._max_stored_bytes = None if detached else system.most_stored_bytes and system.most_stored_bytes * replicas
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         self._supervised: set[str] = set()
         self._record: ClusterRecord | None = None
@@ -71,10 +71,10 @@ class Children:
         _bypass_web_proxy()
         self._record = ClusterRecord.begin("local", title=self._title)
         self._guard = start_guard(self._record, {**os.environ, "PYTHONPATH": python_path()})
-        self._make_folder()
+        self._make_directory()
         self._closed = False
 
-    def _make_folder(self) -> None:
+    def _make_directory(self) -> None:
         """Create the cluster's data directory. It is placed in memory if the replicas store little data and there is
         enough space.
 
@@ -82,9 +82,9 @@ class Children:
         a disk.
         """
         data, memory = self.record.data, self.record.memory
-        if self._most_stored_bytes is not None:
+        if self._max_stored_bytes is not None:
             with contextlib.suppress(OSError):
-                if shutil.disk_usage(memory.parent).free >= self._most_stored_bytes:
+                if shutil.disk_usage(memory.parent).free >= self._max_stored_bytes:
                     memory.mkdir(mode=0o700)
                     data.symlink_to(memory)
                     return
@@ -136,7 +136,7 @@ class Children:
         return self._record
 
     @property
-    def folder(self) -> Path:
+    def directory(self) -> Path:
         """The cluster's data directory, which contains the logs and one subdirectory per replica."""
         return self.record.data
 
@@ -235,7 +235,7 @@ class Children:
         """Wait until a process has created its Unix socket `<name>.sock`, and return the path. Raises `ProgramEnded` if
         it never does.
         """
-        path = self.folder / f"{name}.sock"
+        path = self.directory / f"{name}.sock"
         wait_until(lambda: path.exists() or self.state(name) == "down", READY_SECONDS)
         if not path.exists():
             raise ProgramEnded(last_line(self.end_of_log(name)), self._processes[name].poll() or 0)
@@ -244,7 +244,7 @@ class Children:
     # Logs
 
     def log_path(self, name: str) -> Path:
-        return self.folder / f"{name}.log"
+        return self.directory / f"{name}.log"
 
     def end_of_log(self, name: str) -> str:
         """Return the end of a process's log, with secrets redacted and surrounding whitespace removed. Empty if there

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.process_ids import is_alive
-from rashomon.harness.clusters.records import ClusterRecord, present_folder, record_files, records, try_lock
+from rashomon.harness.clusters.records import ClusterRecord, current_directory, record_files, records, try_lock
 
 LOCK_WAIT_SECONDS = 60.0
 """How long `clean_up` waits for another command that is cleaning up."""
@@ -79,7 +79,7 @@ def _clean_up_detached(record: ClusterRecord) -> list[str]:
     The data is kept if the cluster belongs to another directory that still exists. Its user may still want the files,
     or its processes may run in a container and be invisible from here.
     """
-    belongs_elsewhere = record.folder not in ("", present_folder()) and Path(record.folder).is_dir()
+    belongs_elsewhere = record.folder not in ("", current_directory()) and Path(record.folder).is_dir()
     if not record.traits.runs_on_this_machine or record.is_alive or belongs_elsewhere:
         return []
     try:

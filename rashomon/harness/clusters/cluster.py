@@ -56,9 +56,9 @@ from rashomon.harness.clusters import failed_starts, health
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.membership import ClusterMembership
 from rashomon.harness.clusters.networks.network import ClusterNetwork
-from rashomon.harness.clusters.records import find_detached, present_folder
+from rashomon.harness.clusters.records import current_directory, find_detached
 from rashomon.harness.clusters.replicas import ReplicaSet
-from rashomon.harness.files import LEAST_FREE_BYTES
+from rashomon.harness.files import MIN_FREE_BYTES
 from rashomon.harness.systems.client import Client, Connections
 from rashomon.harness.systems.death import Death
 from rashomon.harness.systems.system import Place, System
@@ -78,7 +78,7 @@ class RealCluster:
         self.kind = kind
         self.host = host
         self.network = network
-        self._replicas = ReplicaSet(host, system, names(replicas))
+        self._replicas = ReplicaSet(host, system, replica_names(replicas))
         self._membership = ClusterMembership(self._replicas, lambda: reported_members(self))
         self._is_connected = False
 
@@ -250,11 +250,11 @@ class RealCluster:
         addresses = {replica: self.address(replica) for replica in self.replicas}
         return Connections(self.client, addresses, timeout_seconds)
 
-    def most_requests(self) -> Mapping[str, int] | None:
+    def max_requests(self) -> Mapping[str, int] | None:
         """Return an upper bound on the number of requests that clients have sent to each replica, or None if traffic is
         not counted.
         """
-        return self.network.most_requests()
+        return self.network.max_requests()
 
     # Replicas
 
@@ -294,12 +294,12 @@ class RealCluster:
     def deaths(self) -> list[Death]:
         return self._replicas.deaths()
 
-    def save_logs(self, folder: Path) -> LogTimes:
+    def save_logs(self, directory: Path) -> LogTimes:
         """Write each replica's log to `<replica>.log` in `directory`.
 
         Returns the timestamps of the log lines if the host records them, which is the case if `log_sizes` is empty.
         """
-        return self.host.save_logs(folder)
+        return self.host.save_logs(directory)
 
     def log_sizes(self) -> dict[str, int]:
         """Return the current size in bytes of each replica's log. Replicas whose log size cannot be read quickly are
@@ -307,11 +307,11 @@ class RealCluster:
         """
         return self.host.log_sizes()
 
-    def full_folder(self) -> Path | None:
+    def directory_on_full_disk(self) -> Path | None:
         """Return the directory with the replicas' logs and data if its disk is known to be full, or None otherwise."""
         with suppress(OSError, ClusterError):
             directory = self.host.paths(self.replicas[0])[0].parent
-            return directory if shutil.disk_usage(directory).free < LEAST_FREE_BYTES else None
+            return directory if shutil.disk_usage(directory).free < MIN_FREE_BYTES else None
         return None
 
     # Links
@@ -389,10 +389,10 @@ class RealCluster:
             if start is None or not isinstance(error, ClusterError):
                 raise
             up = find_detached("local")  # without `--last`, `rashomon logs` would print this cluster's logs
-            option = "--last " if up and up.folder == present_folder() else ""
+            option = "--last " if up and up.folder == current_directory() else ""
             raise ClusterError(f"{error}{failed_starts.explain(start, error, option)}") from error
 
 
-def names(replicas: int) -> tuple[str, ...]:
+def replica_names(replicas: int) -> tuple[str, ...]:
     """Return the replica names `n1`, `n2`, ... for a cluster of the given size."""
     return tuple(f"n{number}" for number in range(1, replicas + 1))

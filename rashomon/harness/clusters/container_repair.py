@@ -9,7 +9,7 @@ from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.hosts.containers import TOXIPROXY, Containers, StartedParts
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.networks.proxies_in_container import ProxiesInContainer
-from rashomon.harness.systems.shipped_replicas import ShippedReplicas
+from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 
 
 def clean_up_containers(facts: Mapping[str, Any]) -> str:
@@ -20,7 +20,7 @@ def clean_up_containers(facts: Mapping[str, Any]) -> str:
         return "took its containers down"
     host = Containers([part for part in started.parts if part != TOXIPROXY], repairs=started.project)
     RealCluster(
-        host, ProxiesInContainer(host), ShippedReplicas("multi-paxos"), len(host.replicas), kind="docker"
+        host, ProxiesInContainer(host), BuiltinReplicas("multi-paxos"), len(host.replicas), kind="docker"
     ).repair()
     started.remove_started()
     return "its containers are running again and all links are restored"

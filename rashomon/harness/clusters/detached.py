@@ -32,10 +32,10 @@ from rashomon.harness.clusters.detached_kinds import (
 from rashomon.harness.clusters.failed_starts import FailedStart
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.clusters.process_ids import is_alive
-from rashomon.harness.clusters.records import ClusterRecord, present_folder, records
+from rashomon.harness.clusters.records import ClusterRecord, current_directory, records
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.described import described_system
-from rashomon.harness.systems.redact import redact_as
+from rashomon.harness.systems.external import load_external_system
+from rashomon.harness.systems.redact import redact_for_processes
 from rashomon.harness.systems.system import Place
 
 RUN = "by-hand"
@@ -56,7 +56,7 @@ def up(kind: str, replicas: int, name: str, say: Say = _say_nothing) -> list[str
     leaves nothing running.
     """
     system, other = make_system(name), next(iter(_left_running(kind)), None)
-    if other is not None and other.folder == present_folder():
+    if other is not None and other.folder == current_directory():
         raise ClusterError(
             f"a {kind} cluster is already up ({describe_origin(other)}): stop it with `rashomon down --cluster {kind}`"
         )
@@ -76,7 +76,7 @@ def noting_failure(system: str) -> Iterator[None]:
     try:
         yield
     except BaseException:
-        if not any(record.folder == present_folder() for record in _left_running(None)):
+        if not any(record.folder == current_directory() for record in _left_running(None)):
             failed_starts.keep(system)
         raise
 
@@ -85,7 +85,7 @@ def down(kind: str | None = None, say: Say = _say_nothing) -> list[str]:
     """Stop the cluster and remove its data. Returns lines to print."""
     failed = _describe_failed_start()
     had_failed = failed_starts.forget_notes()
-    if had_failed and (others := _left_running(kind)) and others[0].folder != present_folder():
+    if had_failed and (others := _left_running(kind)) and others[0].folder != current_directory():
         # A script that always calls `down` at its end must not stop someone else's cluster after its own `up` failed.
         return [
             f"nothing was stopped, because `rashomon up` failed in this directory; still up: {_list(others)} (if that is the "
@@ -96,7 +96,7 @@ def down(kind: str | None = None, say: Say = _say_nothing) -> list[str]:
         kind is None
         and record is not None
         and DETACHED_KINDS[record.kind].is_shared
-        and record.folder != present_folder()
+        and record.folder != current_directory()
     ):
         return [
             f"no cluster is up in this directory, but there are containers of {describe_origin(record)}: remove them with "
@@ -121,7 +121,7 @@ def _nothing_is_up(kind: str | None, failed: Sequence[str]) -> list[str]:
 
 def _describe_failed_start() -> list[str]:
     """Return a line about the latest failed start in this directory, or an empty list if there was no failed start."""
-    starts = [start for start in failed_starts.failed_starts() if start.folder == present_folder()]
+    starts = [start for start in failed_starts.failed_starts() if start.folder == current_directory()]
     if not starts:
         return []
     where = ": `rashomon logs` shows its logs" if any(any(start.path.glob("*.log")) for start in starts) else ""
@@ -137,7 +137,7 @@ def _choose(kind: str | None) -> ClusterRecord | None:
     Raises `ClusterError` if this directory has no cluster and there are several clusters in other directories.
     """
     clusters = _left_running(kind)
-    if clusters and clusters[0].folder != present_folder() and len(clusters) > 1:
+    if clusters and clusters[0].folder != current_directory() and len(clusters) > 1:
         raise _ambiguous_cluster_error(clusters)
     return clusters[0] if clusters else None
 
@@ -157,7 +157,7 @@ def _left_running(kind: str | None) -> list[ClusterRecord]:
         record for record in clusters if record.kind in DETACHED_KINDS and DETACHED_KINDS[record.kind].is_up(record)
     ]
     return sorted(
-        clusters, key=lambda record: (record.folder != present_folder(), DETACHED_KINDS[record.kind].is_shared)
+        clusters, key=lambda record: (record.folder != current_directory(), DETACHED_KINDS[record.kind].is_shared)
     )
 
 
@@ -171,7 +171,7 @@ def _announce_cluster(
     if record is None:
         if kind is not None and (unrecorded := kind.describe_unrecorded()):
             say(unrecorded)
-    elif record.folder != present_folder():
+    elif record.folder != current_directory():
         say(f"no cluster is up in this directory; using {describe_origin(record)}")
     elif not only_if_elsewhere:
         say(f"the {record.kind} cluster of {describe_origin(record)}")
@@ -213,7 +213,7 @@ def run_inside(replica: str, command: Sequence[str], say: Say = _say_nothing, on
     hosts, directory, user = record.data / "hosts", record.data / replica, record.facts["user"]
     temporary = Place(replica, replica, 0, 0, directory).temporary
     inside = inside_command(
-        network, namespace, run, hosts=hosts, folder=directory, user=user, temporary=temporary, interactive=True
+        network, namespace, run, hosts=hosts, directory=directory, user=user, temporary=temporary, interactive=True
     )
     environment = {**os.environ, **record.facts["environments"][replica]}
     return subprocess.run(inside, env=environment, check=False).returncode
@@ -264,7 +264,7 @@ def _choose_logs(last: bool) -> ClusterRecord | FailedStart:
     ]
     starts += [start for start in failed_starts.failed_starts() if any(start.path.glob("*.log"))]
     sources = [*up, *starts]
-    if own := [source for source in sources if source.folder == present_folder()]:
+    if own := [source for source in sources if source.folder == current_directory()]:
         return own[0]
     others = up or starts
     if len({source.folder for source in others}) > 1:
@@ -282,7 +282,7 @@ def _logs_of_cluster(record: ClusterRecord) -> dict[str, str]:
 
         logs = {**logs_of_containers(record), **logs}
     processes = [process.pid for process in (record.owner, *record.children.values()) if process and is_alive(process)]
-    return {name: redact_as(processes, log) for name, log in logs.items()}
+    return {name: redact_for_processes(processes, log) for name, log in logs.items()}
 
 
 # Status
@@ -290,7 +290,7 @@ def _logs_of_cluster(record: ClusterRecord) -> dict[str, str]:
 
 def _describe_system(record: ClusterRecord) -> list[str]:
     """Return lines with the state and role of each replica of an external system, followed by suggested commands."""
-    system = described_system(record.facts["system"])()
+    system = load_external_system(record.facts["system"])()
     system.status_socket_path = record.data / "harness.sock"
 
     def describe_role(replica: str) -> str:

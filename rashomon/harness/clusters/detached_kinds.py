@@ -13,11 +13,11 @@ from rashomon.faults.cluster import ClusterError, ReplicaState
 from rashomon.harness.clusters.cleanup import remove_cluster
 from rashomon.harness.clusters.failed_starts import FailedStart
 from rashomon.harness.clusters.process_ids import is_alive, is_stopped
-from rashomon.harness.clusters.records import ClusterRecord, present_folder, records
-from rashomon.harness.systems.shipped_replicas import ShippedReplicas
+from rashomon.harness.clusters.records import ClusterRecord, current_directory, records
+from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 from rashomon.harness.systems.system import Place, System
 
-_SYSTEM = ShippedReplicas("multi-paxos")
+_SYSTEM = BuiltinReplicas("multi-paxos")
 """A `System` that is used only to read the status of built-in replicas, which works the same for every protocol."""
 
 
@@ -106,7 +106,7 @@ class DetachedContainers(DetachedKind):
     def check_available(self, other: ClusterRecord | None) -> None:
         if not _find_containers():
             return
-        directories = _folders_of_containers()
+        directories = _directories_of_containers()
         owner = describe_origin(other) if other else f"containers of {_list_files(directories)}" if directories else ""
         there = other.folder if other else "" if _is_here(directories) else next(iter(directories), "")
         raise ClusterError(
@@ -117,7 +117,7 @@ class DetachedContainers(DetachedKind):
     def remember(self, system: System) -> None:
         self._forget()
         facts = {
-            "folder": present_folder(),
+            "folder": current_directory(),
             "title": system.title_for_people,
             "token": _find_containers()[0].place.token,
         }
@@ -126,7 +126,7 @@ class DetachedContainers(DetachedKind):
     def describe_unrecorded(self) -> str | None:
         if not _find_containers():
             return None
-        return f"the containers of {_list_files(_folders_of_containers())}, which were not started by `rashomon up`"
+        return f"the containers of {_list_files(_directories_of_containers())}, which were not started by `rashomon up`"
 
     def is_up(self, record: ClusterRecord) -> bool:
         """Return whether the containers that `rashomon up` started still exist, and have not been recreated since."""
@@ -156,12 +156,12 @@ DETACHED_KINDS = {kind.name: kind for kind in (DetachedProcesses(), DetachedCont
 
 def kind_without_record() -> DetachedKind | None:
     """Return the kind of cluster that belongs to this directory without having been started by `rashomon up`, or None."""
-    return DETACHED_KINDS[DetachedContainers.name] if _is_here(_folders_of_containers()) else None
+    return DETACHED_KINDS[DetachedContainers.name] if _is_here(_directories_of_containers()) else None
 
 
 def describe_foreign_containers() -> list[str]:
     """Return a line about the containers of other directories, if there are any."""
-    directories = _folders_of_containers()
+    directories = _directories_of_containers()
     return (
         [f"in another directory: the containers of {_list_files(directories)} (select them with --cluster docker)"]
         if directories
@@ -191,7 +191,7 @@ def _find_containers() -> list[DetachedReplica]:
     ]
 
 
-def _folders_of_containers() -> list[str]:
+def _directories_of_containers() -> list[str]:
     """Return the directories of the docker-compose.yml files that have containers. Empty if Docker is not available."""
     if importlib.util.find_spec("docker") is None:
         return []
@@ -199,7 +199,7 @@ def _folders_of_containers() -> list[str]:
 
     try:
         with Engine() as engine:
-            return engine.folders()
+            return engine.project_directories()
     except ClusterError:  # not an error, because the user did not ask for Docker
         return []
 
@@ -208,7 +208,7 @@ def _is_here(directories: Iterable[str]) -> bool:
     """Return whether the current directory is in or below one of `directories`, so that `docker compose` would find
     that file.
     """
-    here = Path(os.path.realpath(present_folder()))
+    here = Path(os.path.realpath(current_directory()))
     return any(here.is_relative_to(os.path.realpath(directory)) for directory in directories if directory)
 
 

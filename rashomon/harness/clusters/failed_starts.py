@@ -17,15 +17,15 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.clusters.records import present_folder, state_folder
+from rashomon.harness.clusters.records import current_directory, state_directory
 from rashomon.harness.systems.death import first_error_of
 from rashomon.harness.systems.redact import redact
 
 _MAX_STARTS = 10
 """The number of failed starts to keep, across all directories. Older entries are removed."""
-_MOST_BYTES = 1024**2
+_MAX_LOG_BYTES = 1024**2
 """The maximum size of a saved log. Of a longer log, equal parts from the beginning and the end are kept."""
-_MOST_FILE_BYTES = 64 * 1024
+_MAX_PROGRAM_LOG_BYTES = 64 * 1024
 """The number of bytes to keep from the end of each log file that a program writes in its replica's directory."""
 _FACTS = "start.json"
 _REPLICA = re.compile(r"\bn\d+\b")
@@ -53,7 +53,7 @@ def keep(title: str, save_logs: Callable[[Path], Any] | None = None) -> FailedSt
     """Save the logs of a start that failed in the current directory. Without `save_logs`, only record that
     `rashomon up` failed.
     """
-    directory, by_hand = present_folder(), save_logs is None
+    directory, by_hand = current_directory(), save_logs is None
     try:
         path = _root() / f"{time.time_ns()}-{os.getpid()}"
         path.mkdir()
@@ -91,7 +91,7 @@ def forget(own: bool = False) -> list[FailedStart]:
     A campaign may continue with a working system after another system has failed to start. The logs of that failure
     must remain available.
     """
-    here = present_folder()
+    here = current_directory()
     return _remove([start for start in failed_starts() if start.folder == here], own)
 
 
@@ -99,7 +99,7 @@ def forget_notes() -> bool:
     """Remove the markers of a failed `rashomon up` in the current directory, but keep the logs. Returns whether there
     was a marker.
     """
-    here = present_folder()
+    here = current_directory()
     return bool(_remove([start for start in failed_starts() if start.folder == here and start.by_hand], own=True))
 
 
@@ -125,47 +125,47 @@ def explain(start: FailedStart, error: ClusterError, option: str = "") -> str:
     return f"{quoted}; `rashomon logs {option}{name}` shows the rest"
 
 
-def append_files(log: Path, folder: Path) -> None:
+def append_files(log: Path, directory: Path) -> None:
     """Append to `log` the end of each log file that the replica's programs have written in `directory`."""
-    for path in sorted(folder.rglob("*")):
+    for path in sorted(directory.rglob("*")):
         if path.suffix not in (".log", ".err", ".out") or path.is_symlink() or not path.is_file():
             continue
         with suppress(OSError), path.open("rb") as file:  # the file may have been deleted, or be unreadable
-            file.seek(max(0, path.stat().st_size - _MOST_FILE_BYTES))
+            file.seek(max(0, path.stat().st_size - _MAX_PROGRAM_LOG_BYTES))
             end = file.read() if file.tell() == 0 else file.read().partition(b"\n")[2]
             if end.strip() and b"\0" not in end:  # skip binary files, such as write-ahead logs
                 with log.open("a", encoding="utf-8", errors="surrogateescape") as appended:
                     text = redact(end.decode("utf-8", "surrogateescape"))
-                    appended.write(f"==> {path.relative_to(folder)} <==\n{text}\n")
+                    appended.write(f"==> {path.relative_to(directory)} <==\n{text}\n")
 
 
-def read_logs(folder: Path) -> dict[str, str]:
+def read_logs(directory: Path) -> dict[str, str]:
     """Return the logs in `directory` by name: the logs of all replicas, and the logs of `assemble` and the clients
     unless empty.
     """
-    replicas = [path.stem for path in folder.glob("n*.log") if _REPLICA.fullmatch(path.stem)]
+    replicas = [path.stem for path in directory.glob("n*.log") if _REPLICA.fullmatch(path.stem)]
     logs = {}
     for name in [*sorted(replicas, key=lambda name: int(name[1:])), "assemble", "client"]:
         with suppress(OSError):  # the log does not exist, or is being removed
-            log = (folder / f"{name}.log").read_text("utf-8", "replace")
+            log = (directory / f"{name}.log").read_text("utf-8", "replace")
             if log or name in replicas:
                 logs[name] = log
     return logs
 
 
 def _root() -> Path:
-    root = state_folder() / "failed-starts"
+    root = state_directory() / "failed-starts"
     root.mkdir(exist_ok=True)
     return root
 
 
 def _shorten(log: Path) -> None:
     """Cut out the middle of a long log. Only whole lines are removed, so that no fragment of a password remains."""
-    if (size := log.stat().st_size) <= _MOST_BYTES:
+    if (size := log.stat().st_size) <= _MAX_LOG_BYTES:
         return
     with log.open("rb+") as file:
-        beginning = file.read(_MOST_BYTES // 2).rpartition(b"\n")[0]
-        file.seek(size - _MOST_BYTES // 2)
+        beginning = file.read(_MAX_LOG_BYTES // 2).rpartition(b"\n")[0]
+        file.seek(size - _MAX_LOG_BYTES // 2)
         end = file.read().partition(b"\n")[2]
         left_out = size - len(beginning) - len(end)
         file.seek(0)

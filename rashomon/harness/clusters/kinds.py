@@ -18,15 +18,15 @@ from collections.abc import Callable
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
-from rashomon.harness.clusters.abilities import has_networks
+from rashomon.harness.clusters.capabilities import uses_network_namespaces
 from rashomon.harness.clusters.children import Children
-from rashomon.harness.clusters.cluster import RealCluster, names
+from rashomon.harness.clusters.cluster import RealCluster, replica_names
 from rashomon.harness.clusters.hosts.processes import Processes
 from rashomon.harness.clusters.hosts.running import Running
 from rashomon.harness.clusters.networks import wire_process
 from rashomon.harness.clusters.networks.namespaces import Namespaces, NamespacesToRunning
 from rashomon.harness.clusters.networks.proxies import Proxies, ProxiesToRunning
-from rashomon.harness.systems.described import DescribedSystem
+from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.system import System
 
 # The modules for containers are imported on demand, because the Docker SDK is optional.
@@ -34,7 +34,7 @@ from rashomon.harness.systems.system import System
 _PORT = 8000
 """The port on which a built-in replica listens if it has its own network namespace."""
 
-Make = Callable[[int, System, bool], RealCluster]
+ClusterFactory = Callable[[int, System, bool], RealCluster]
 """A function that creates a cluster from the number of replicas, the system, and whether the cluster is detached."""
 
 
@@ -46,24 +46,24 @@ def make_cluster(kind: str, replicas: int, system: System, detached: bool = Fals
     return _factory_for(kind, system)(replicas, system, detached)
 
 
-def _factory_for(kind: str, system: System) -> Make:
-    if isinstance(system, DescribedSystem):
+def _factory_for(kind: str, system: System) -> ClusterFactory:
+    if isinstance(system, ExternalSystem):
         if system.is_attached:
-            return running_behind_proxies if wire_process.why_no_networks() else running_replicas
+            return running_behind_proxies if wire_process.why_no_namespaces() else running_replicas
         return services if system.description.compose else processes_in_namespaces
     if CLUSTER_KINDS[kind].needs_docker:
         return containers
-    return processes_in_namespaces if has_networks(kind, system) else processes_behind_proxies
+    return processes_in_namespaces if uses_network_namespaces(kind, system) else processes_behind_proxies
 
 
 def processes_behind_proxies(replicas: int, system: System, detached: bool = False) -> RealCluster:
     children = Children(system, replicas, detached)
-    return RealCluster(Processes(children), Proxies(names(replicas), children), system, replicas)
+    return RealCluster(Processes(children), Proxies(replica_names(replicas), children), system, replicas)
 
 
 def processes_in_namespaces(replicas: int, system: System, detached: bool = False) -> RealCluster:
     children = Children(system, replicas, detached)
-    network = Namespaces(names(replicas), children, None if isinstance(system, DescribedSystem) else _PORT)
+    network = Namespaces(replica_names(replicas), children, None if isinstance(system, ExternalSystem) else _PORT)
     return RealCluster(Processes(children, network.enter), network, system, replicas)
 
 
@@ -71,11 +71,11 @@ def services(replicas: int, system: System, detached: bool = False) -> RealClust
     from rashomon.harness.clusters.hosts.compose_services import Services
     from rashomon.harness.clusters.networks.between_containers import NamespacesOfServices
 
-    assert isinstance(system, DescribedSystem)
+    assert isinstance(system, ExternalSystem)
     if replicas > len(listed := system.description.replicas):
         raise ClusterError(f"{system.path} has {len(listed)} replicas, not {replicas}")
     children = Children(system, replicas, detached)
-    host = Services(dict(zip(names(replicas), listed, strict=False)), children, system)
+    host = Services(dict(zip(replica_names(replicas), listed, strict=False)), children, system)
     return RealCluster(host, NamespacesOfServices(host, children), system, replicas)
 
 
@@ -85,21 +85,21 @@ def running_replicas(replicas: int, system: System, detached: bool = False) -> R
 
 
 def running_behind_proxies(replicas: int, system: System, detached: bool = False) -> RealCluster:
-    assert isinstance(system, DescribedSystem)
+    assert isinstance(system, ExternalSystem)
     addresses, children = _addresses(replicas, system), Children(system, replicas, detached)
     return RealCluster(Running(addresses, children), ProxiesToRunning(addresses, children, system), system, replicas)
 
 
 def _addresses(replicas: int, system: System) -> dict[str, str]:
-    assert isinstance(system, DescribedSystem)
+    assert isinstance(system, ExternalSystem)
     if replicas > len(listed := system.description.addresses):
         raise ClusterError(f"{system.path} lists addresses for {len(listed)} replicas, not {replicas}")
-    return dict(zip(names(replicas), listed, strict=False))
+    return dict(zip(replica_names(replicas), listed, strict=False))
 
 
 def containers(replicas: int, system: System, detached: bool = False) -> RealCluster:
     from rashomon.harness.clusters.hosts.containers import Containers
     from rashomon.harness.clusters.networks.proxies_in_container import ProxiesInContainer
 
-    host = Containers(names(replicas))
+    host = Containers(replica_names(replicas))
     return RealCluster(host, ProxiesInContainer(host), system, replicas, kind="docker")

@@ -10,7 +10,7 @@ from typing import Literal
 
 from rashomon.faults.cluster import MemberChange
 from rashomon.harness.clusters.replicas import ReplicaSet
-from rashomon.harness.systems.member_changes import ASK_SECONDS, ask_until_confirmed
+from rashomon.harness.systems.member_changes import CHANGE_REQUEST_TIMEOUT_SECONDS, request_until_confirmed
 from rashomon.node.protocol import SERVER, SPARE
 
 
@@ -58,21 +58,23 @@ class ClusterMembership:
     def _change_members(self, f: Literal["join", "leave"], replica: str, deadline: float) -> MemberChange:
         change, members = MemberChange(f, replica), self.members()
         others = [other for other in self._replicas.names if other not in members]
-        requests = ask_until_confirmed(change, [*members, *others])
+        requests = request_until_confirmed(change, [*members, *others])
         request = next(requests)
         with self._replicas.changing_membership(replica):
             with suppress(StopIteration):
                 while (seconds := deadline - time.monotonic() - request.delay_seconds) > 0:
                     time.sleep(request.delay_seconds)
                     place, other = self._replicas.places[request.replica], self._replicas.places[replica]
-                    outcome = self._replicas.system.change_members(place, f, other, min(seconds, ASK_SECONDS))
+                    outcome = self._replicas.system.change_members(
+                        place, f, other, min(seconds, CHANGE_REQUEST_TIMEOUT_SECONDS)
+                    )
                     request = requests.send(outcome)
             if change.outcome is None:
                 change.outcome = "failed"
             elif self._replicas.system.starts_anew(
                 replica, self._members_after_join(replica, request.replica) if f == "join" else ()
             ):
-                self._replicas.start_anew(replica)
+                self._replicas.restart_after_membership_change(replica)
         return change
 
     def _members_after_join(self, newcomer: str, confirmed_by: str) -> tuple[str, ...]:

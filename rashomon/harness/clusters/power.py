@@ -34,7 +34,7 @@ from rashomon.harness.clusters.tracing.disk import birth_time, copy_content, hav
 from rashomon.harness.clusters.tracing.files import UNSEEN, File, FileChange, apply_changes
 from rashomon.harness.clusters.tracing.names import files_in
 from rashomon.harness.clusters.tracing.replay import NOT_CREATED, Replay
-from rashomon.harness.files import LEAST_FREE_BYTES
+from rashomon.harness.files import MIN_FREE_BYTES
 from rashomon.harness.systems.death import last_line
 
 _MIN_STRACE_VERSION = (5, 15)
@@ -73,7 +73,7 @@ def why_no_tracing() -> str | None:
     return None
 
 
-def lose_unsynced(folder: Path, record: Path) -> Loss:
+def lose_unsynced(directory: Path, record: Path) -> Loss:
     """Roll the files of a stopped replica back to their last synced state, and remove the trace directory `record`.
 
     Raises `ClusterError` without changing any file if the trace is unreliable. May also raise `OSError`.
@@ -82,7 +82,7 @@ def lose_unsynced(folder: Path, record: Path) -> Loss:
     if not traces:  # the power loss was already applied, or the programs had not started
         return Loss(0, {})
     try:
-        if shutil.disk_usage(record).free < LEAST_FREE_BYTES:
+        if shutil.disk_usage(record).free < MIN_FREE_BYTES:
             raise ClusterError(f"the disk of {record.parent} is full, so strace may have missed syncs: free some space")
         # Decoding the written bytes takes most of the time, so a first pass finds the few files that need them.
         replay = Replay(record, wanted=())
@@ -91,7 +91,7 @@ def lose_unsynced(folder: Path, record: Path) -> Loss:
         if wanted := {file.synced for file in files if file.synced and (file.pending or file.interrupted)}:
             replay = Replay(record, wanted)
             replay.play(traces)
-        return _roll_back(replay, folder, record)
+        return _roll_back(replay, directory, record)
     finally:
         shutil.rmtree(record, ignore_errors=True)
 

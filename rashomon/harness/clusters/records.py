@@ -35,7 +35,7 @@ _MARK = "RASHOMON_CLUSTER"
 _MEMORY = Path("/dev/shm")
 
 
-def state_folder() -> Path:
+def state_directory() -> Path:
     """Return this user's state directory, and create it if needed. Raises `ClusterError` if other users can access it."""
     directory = Path(tempfile.gettempdir()) / f"rashomon-{os.getuid()}"
     try:
@@ -52,7 +52,7 @@ def state_folder() -> Path:
     return directory
 
 
-def present_folder() -> str:
+def current_directory() -> str:
     """Return the command's working directory, or an empty string if that directory has been deleted."""
     try:
         return str(Path.cwd())
@@ -77,7 +77,7 @@ class ClusterRecord:
     @classmethod
     def begin(cls, kind: str, **facts: Any) -> ClusterRecord:
         """Write the record of a cluster that this process is about to start."""
-        facts["folder"] = present_folder()
+        facts["folder"] = current_directory()
         record = cls(f"{kind}-{os.getpid()}-{secrets.token_hex(4)}", kind, identify(os.getpid()), facts=facts)
         record.save()
         return record
@@ -195,7 +195,7 @@ def records() -> Iterator[ClusterRecord]:
 def find_detached(kind: str) -> ClusterRecord | None:
     """Return the record of a detached cluster of this kind, or None. A cluster of the current directory is preferred."""
     detached = [record for record in records() if record.kind == kind and record.owner is None]
-    return min(detached, key=lambda record: record.folder != present_folder(), default=None)
+    return min(detached, key=lambda record: record.folder != current_directory(), default=None)
 
 
 def try_lock(name: str) -> IO[str] | None:
@@ -203,7 +203,7 @@ def try_lock(name: str) -> IO[str] | None:
 
     The lock is released when the returned file is closed, or when this process exits.
     """
-    lock = (state_folder() / f"{name}.lock").open("w")
+    lock = (state_directory() / f"{name}.lock").open("w")
     try:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
@@ -213,6 +213,6 @@ def try_lock(name: str) -> IO[str] | None:
 
 
 def _subdirectory(name: str) -> Path:
-    directory = state_folder() / name
+    directory = state_directory() / name
     directory.mkdir(exist_ok=True)
     return directory

@@ -159,7 +159,7 @@ class ReplicaSet:
             self.places[replica] = replace(self.places[replica], start=0)
             self.restart(replica)
 
-    def start_anew(self, replica: str) -> None:
+    def restart_after_membership_change(self, replica: str) -> None:
         """Erase and restart a replica that has joined or left. If a fault has killed the replica, erase it but leave it
         down.
         """

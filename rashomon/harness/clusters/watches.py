@@ -52,7 +52,7 @@ class LogWatch:
         self._file.close()
 
 
-class FolderWatch:
+class DirectoryWatch:
     """Reports file changes in a directory tree as pairs such as `("replaced", "data/dump")`. Uses inotify, and so needs
     Linux.
 
@@ -62,19 +62,19 @@ class FolderWatch:
     def __init__(self, directory: Path) -> None:
         self._libc = ctypes.CDLL(None, use_errno=True)
         self._root = directory
-        self._folders: dict[int, Path] = {}
+        self._directory_by_watch: dict[int, Path] = {}
         """Maps each inotify watch descriptor to its directory, relative to the root."""
         self.is_behind = False
         self._inotify = self._libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
         if self._inotify < 0:
-            raise self._refusal("max_user_instances")
+            raise self._limit_error("max_user_instances")
         try:
             list(self._watch(Path()))
         except ClusterError:
             self.close()
             raise
 
-    def _refusal(self, limit: str) -> ClusterError:
+    def _limit_error(self, limit: str) -> ClusterError:
         return ClusterError(f"cannot watch files ({os.strerror(ctypes.get_errno())}): raise fs.inotify.{limit}")
 
     def _watch(self, directory: Path) -> Iterator[Path]:
@@ -82,9 +82,9 @@ class FolderWatch:
         number = self._libc.inotify_add_watch(self._inotify, bytes(self._root / directory), sum(_CHANGES))
         if number < 0:
             if ctypes.get_errno() == errno.ENOSPC:
-                raise self._refusal("max_user_watches")
+                raise self._limit_error("max_user_watches")
             return  # the directory has already been removed
-        self._folders[number] = directory
+        self._directory_by_watch[number] = directory
         with suppress(OSError):
             for entry in list(os.scandir(self._root / directory)):
                 yield directory / entry.name
@@ -93,7 +93,9 @@ class FolderWatch:
 
     def poll(self) -> list[tuple[str, str]]:
         changes = []
-        if Path() not in self._folders.values():  # the `wipe` fault removes the root, and the next start recreates it
+        if (
+            Path() not in self._directory_by_watch.values()
+        ):  # the `wipe` fault removes the root, and the next start recreates it
             changes += [("created", str(path)) for path in self._watch(Path())]
         try:
             events = os.read(self._inotify, _MAX_READ_BYTES)
@@ -108,9 +110,9 @@ class FolderWatch:
             if mask & _OVERFLOW:
                 list(self._watch(Path()))  # new directories may have been missed
             elif mask & _WATCH_ENDED:
-                self._folders.pop(number, None)
-            elif number in self._folders and (change := _CHANGES.get(mask & ~_IS_DIRECTORY)):
-                path = self._folders[number] / name
+                self._directory_by_watch.pop(number, None)
+            elif number in self._directory_by_watch and (change := _CHANGES.get(mask & ~_IS_DIRECTORY)):
+                path = self._directory_by_watch[number] / name
                 changes.append((change, str(path)))
                 if mask & _IS_DIRECTORY and mask & _NEW_NAME:
                     changes += [(change, str(inner)) for inner in self._watch(path)]

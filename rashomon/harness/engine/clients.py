@@ -74,7 +74,7 @@ class Clients:
         for client in self._clients:
             self._tasks.start(client.name, client.run())
 
-    def end_soon(self) -> None:
+    def request_stop(self) -> None:
         """Tell the clients to send no further operations, and return immediately. Pending operations still complete."""
         self._tasks.stop()
 
@@ -96,9 +96,9 @@ class Clients:
         """Return every key that the clients have used, ordered from least to most recently used."""
         return used_keys(self._clients)
 
-    def read_finally(self, timeout_seconds: float) -> int:
+    def send_final_reads_once(self, timeout_seconds: float) -> int:
         """Send the workload's final operations once, from new clients. Returns the number that did not succeed in time."""
-        return self.send_final_operations(None, timeout_seconds).unanswered
+        return self.send_final_operations(None, timeout_seconds).failed_count
 
     def send_final_operations(self, operations: Sequence[FinalOperation] | None, timeout_seconds: float) -> FinalReads:
         """Send one round of final operations from new clients, wait until the round is over, and return it."""

@@ -61,29 +61,29 @@ class PatientFinalReads:
         operations = [*operations, *self._workload.further_final_operations(keys, replicas, self._history.recorded)]
         self._note_keys_left_out(keys, operations)
         reads = self._clients.send_final_operations(operations, self._seconds_left)
-        failed_ids = {id(final) for final in reads.unanswered_operations}
+        failed_ids = {id(final) for final in reads.unsuccessful_operations}
         awaited = {replica for replica in {final.replica for final in reads.diverted} if self._may_respond(replica)}
         if awaited and self._tick(self._seconds_left):
             pending = [final for final in reads.diverted if final.replica in awaited]
             succeeded = self._clients.wait_for_replicas(pending, reads.responsive, self._seconds_left)
             failed_ids -= set(map(id, succeeded))
         if operations and len(failed_ids) == len(operations):
-            return self._retry_until_one_succeeds(operations)
+            return self._retry_until_any_succeeds(operations)
         if operations:
             self._repeat_while_writes_are_missing([final.operation for final in operations])
         return len(failed_ids)
 
-    def _retry_until_one_succeeds(self, operations: Sequence[FinalOperation]) -> int:
+    def _retry_until_any_succeeds(self, operations: Sequence[FinalOperation]) -> int:
         """Repeat all final operations until at least one of them succeeds. Returns the number that failed in the last
         round.
         """
         while self._pause(_RETRY_PAUSE_SECONDS) and self._seconds_left:
-            failed = self._clients.send_final_operations(operations, self._seconds_left).unanswered
+            failed = self._clients.send_final_operations(operations, self._seconds_left).failed_count
             if failed < len(operations):
                 self._repeat_while_writes_are_missing([final.operation for final in operations])
                 return failed
         if self._tick(0.0):
-            error = self._clients.outcomes.commonest_error()
+            error = self._clients.outcomes.most_common_error()
             self._record(
                 UNREAD,
                 f"no final read succeeded within {self._spec.recovery_seconds:g} s, so it is unknown whether the cluster has "

@@ -89,7 +89,7 @@ class Leaders:
     def __call__(self) -> list[str]:
         return [replica for replica, role in self._roles.items() if role == self._role is not None]
 
-    def may_be_missed(self) -> str | None:
+    def possible_hidden_leader(self) -> str | None:
         """If no leader is known, return a replica that did not report its role and so might be the leader.
 
         Returns None if no replica reported a role, because the whole cluster is then unresponsive.
@@ -101,7 +101,7 @@ class Leaders:
         self._roles = {sample["replica"]: sample["role"] for sample in samples}
 
 
-def leaders_at_once(samples: Iterable[Sample]) -> list[str]:
+def simultaneous_leaders(samples: Iterable[Sample]) -> list[str]:
     """Return the largest set of replicas that claimed to be leader at the same time.
 
     The result is empty unless there were several leaders in more than half of the samples. A sample counts only if at
@@ -167,7 +167,9 @@ def monitor_replicas(
         stopping = yield Wait(every_seconds)
 
 
-def time_logs(cluster: LoggingCluster, history: History, write: Callable[[Sequence[Sample]], object]) -> Task[None]:
+def sample_log_sizes(
+    cluster: LoggingCluster, history: History, write: Callable[[Sequence[Sample]], object]
+) -> Task[None]:
     """Pass the sizes of all logs that have grown to `write`: at the start, every `LOG_SECONDS`, and when the task is
     stopped.
 
@@ -220,7 +222,7 @@ class LinkPings:
         self._ping: Callable[[Link, float], Ping] = getattr(cluster, "ping_without_replica", cluster.ping)
         self._links = [Link(CLIENT, replica) for replica in cluster.replicas]
         self._now = now
-        self._patience_seconds = client_timeout_seconds
+        self._client_timeout_seconds = client_timeout_seconds
         self._due = now()
         """The time at which the current or next ping is due to start."""
         self._slowest_seconds = 0.0
@@ -229,7 +231,7 @@ class LinkPings:
     def run(self) -> Task[None]:
         """Ping the links in turn until the task is stopped."""
         for link in cycle(self._links):
-            ping = self._ping(link, self._patience_seconds)
+            ping = self._ping(link, self._client_timeout_seconds)
             self._slowest_seconds = max(self.slowest_seconds, ping.seconds)
             if ping.outcome not in ("ok", "timeout"):
                 self._failed = ping
@@ -245,10 +247,10 @@ class LinkPings:
 
     def doubt(self) -> str | None:
         """Return a reason why clients might have received no responses even from a healthy system, or None."""
-        if (seconds := self.slowest_seconds) >= self._patience_seconds:
+        if (seconds := self.slowest_seconds) >= self._client_timeout_seconds:
             return (
                 f"a ping within the harness itself took {seconds:.1f} s, and the client timeout is "
-                f"{self._patience_seconds:g} s: use a less busy machine, or raise `clients.timeout_seconds`"
+                f"{self._client_timeout_seconds:g} s: use a less busy machine, or raise `clients.timeout_seconds`"
             )
         if self._failed is not None:
             return (

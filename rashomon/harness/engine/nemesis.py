@@ -110,7 +110,7 @@ class Nemesis:
 
     def _schedule_problem(self, stream: FaultStream) -> str | None:
         if stream.trigger is not None:
-            if not (self._context.cluster_kind.reports_protocol_events or stream.trigger.is_of_real_replicas):
+            if not (self._context.cluster_kind.reports_protocol_events or stream.trigger.watches_real_replicas):
                 return (
                     f"the faults {self._spec.name!r} are triggered by protocol events, which a {self._context.cluster} cluster "
                     "does not report: use `cluster: simulated`"
@@ -245,7 +245,7 @@ class Nemesis:
             trigger["after_ms"] = math.ceil((self._history.now() - cause.before_ns) / 1e6)
         self._describe(planned, f"{planned.fault} {injection.description}")
         self._record_step("inject", planned)
-        problem = yield from self._go_on(fault.finish_injecting(self._faults, injection), Wait)
+        problem = yield from self._run_steps(fault.finish_injecting(self._faults, injection), Wait)
         applied = self._history.now()
         if problem:
             evidence = Evidence(None, f"not fully injected: {problem}")
@@ -295,7 +295,7 @@ class Nemesis:
         if injection is not None and injection.links:  # links are healed at once; a replica may still be restarting
             self._record_step("heal", planned)
         evidence = Evidence(None, "not measured: the fault was not fully injected")
-        problem = injection and (yield from self._go_on(fault.finish_healing(self._faults, injection), Sleep))
+        problem = injection and (yield from self._run_steps(fault.finish_healing(self._faults, injection), Sleep))
         applied = self._history.now()
         if problem:
             evidence = Evidence(None, f"not fully healed: {problem}")
@@ -308,7 +308,7 @@ class Nemesis:
             )
         self._record(_type(evidence), "heal", planned, evidence=vars(evidence), applied=applied, **extra_fields)
 
-    def _go_on(self, steps: Iterator[float], delay: type[Wait] | type[Sleep]) -> Task[str]:
+    def _run_steps(self, steps: Iterator[float], delay: type[Wait] | type[Sleep]) -> Task[str]:
         """Run the steps of a fault that takes time to inject or heal. Returns an error message, or an empty string on
         success.
         """

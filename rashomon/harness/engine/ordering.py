@@ -51,7 +51,7 @@ class StepOrder:
         be leader.
         """
         self._steps = list(steps)
-        self._places: dict[tuple[str, int], int] = {
+        self._index_by_event: dict[tuple[str, int], int] = {
             (step.event, step.number): index for index, step in enumerate(self._steps)
         }
         self._now = now
@@ -68,18 +68,18 @@ class StepOrder:
         """The replicas that were leaders at the latest `lead` event."""
         self._first_leader_checks = _indexes_to_check_first_leader(self._steps)
 
-    def wait_for(self, what: str, number: int) -> Task[bool]:
+    def wait_for(self, event: str, number: int) -> Task[bool]:
         """Wait until it is the event's turn. Returns True if the task was stopped instead."""
-        while (left := self.seconds_left(what, number)) > 0:
+        while (left := self.seconds_left(event, number)) > 0:
             if (yield Wait(left)):
                 return True
         return bool((yield Wait(0.0)))
 
-    def seconds_left(self, what: str, number: int) -> float:
+    def seconds_left(self, event: str, number: int) -> float:
         """Return the minimum time until it is the event's turn. An event that did not occur in the simulation waits for
         all other events.
         """
-        index = self._places.get((what, number), len(self._steps))
+        index = self._index_by_event.get((event, number), len(self._steps))
         self._poll_leaders()
         with self._lock:
             while 0 < index < len(self._steps) and self._steps[index - 1].at_seconds == self._steps[index].at_seconds:
@@ -91,9 +91,9 @@ class StepOrder:
             self._check_first_leader(index)
         return left
 
-    def record(self, what: str, number: int) -> None:
+    def record(self, event: str, number: int) -> None:
         """Record that an event has happened or will never happen. Only the first call for each event has an effect."""
-        index = self._places.get((what, number))
+        index = self._index_by_event.get((event, number))
         with self._lock:
             if index is not None and self._happened_at[index] is None:
                 self._happened_at[index] = self._now()

@@ -131,7 +131,7 @@ class Phases:
             cluster.replicas,
             spec.system.name,
             cluster.leader_role,
-            parts=spec.part_of if spec.parts else {},
+            parts=spec.part_by_replica if spec.parts else {},
             changes_members=cluster.changes_members,
             roles=cluster.roles,
         )
@@ -160,7 +160,7 @@ class Phases:
         if self._stall is not None:
             self._record_stall(*self._stall)
         if recovered and not self._must_end():
-            self._read_finally()
+            self._run_final_reads()
         self._stop_monitoring()
         if self._history.error:
             raise RunFailed(self._history.error)
@@ -192,7 +192,7 @@ class Phases:
 
     def _heal(self) -> None:
         if self._must_end():
-            self.clients.end_soon()
+            self.clients.request_stop()
         show_phase(self._progress, "healing")
         problems = self.nemesis.stop(self._healing_seconds)
         self._after_healing()
@@ -236,7 +236,7 @@ class Phases:
         stopped.
         """
         doubt = self._doubt_about_stall(healed_at + round(self._spec.recovery_seconds * 1e9 / 2), pings)
-        parts = [self._stall_sentence, self.clients.outcomes.commonest_error()]
+        parts = [self._stall_sentence, self.clients.outcomes.most_common_error()]
         if doubt is None:
             parts.append(f"the harness's own pings took {pings.slowest_seconds * 1000:.0f} ms at most")
             parts.append(self._try_final_reads())
@@ -252,7 +252,7 @@ class Phases:
         show_phase(self._progress, "final reads")
         self._history.note(FINAL_READS)
         before = self.clients.outcomes.counts()
-        self.clients.read_finally(self._spec.clients.timeout_seconds)
+        self.clients.send_final_reads_once(self._spec.clients.timeout_seconds)
         after = self.clients.outcomes.counts()
         succeeded, tried = after["ok"] - before["ok"], sum(after.values()) - sum(before.values())
         if succeeded:
@@ -272,7 +272,7 @@ class Phases:
             return f"{', '.join(down)} {'was' if len(down) == 1 else 'were'} not running"
         if doubt := pings.doubt():
             return doubt
-        error = OperationError.parse(self.clients.outcomes.commonest_error() or "")
+        error = OperationError.parse(self.clients.outcomes.most_common_error() or "")
         if error.process_ended:
             return f"{ENDED}: the client class or its library crashed that process"
         if error.was_abandoned:
@@ -282,14 +282,14 @@ class Phases:
             return "an operation succeeded a little later: raise `recovery_seconds`"
         if self.clients.outcomes.last_failure_at < half_time:
             return "no client request completed in the second half of that time: raise `recovery_seconds`"
-        if self._leaders is not None and (replica := self._leaders.may_be_missed()):
+        if self._leaders is not None and (replica := self._leaders.possible_hidden_leader()):
             return f"clients use only the leader, which may be {replica}, but its role is unknown: try `mode: pinned`"
-        if not clients.use_all(len(replicas)):
+        if not clients.reach_all_replicas(len(replicas)):
             advice = "raise `clients.concurrency`" if clients.replica is None else "choose another `clients.mode`"
             return f"no client sent requests to the other replicas: {advice}"
         return None
 
-    def _read_finally(self) -> None:
+    def _run_final_reads(self) -> None:
         show_phase(self._progress, "final reads")
         self._history.note(FINAL_READS)
         if self._spec.patient_final_reads:
@@ -299,7 +299,7 @@ class Phases:
             ).run()
             self._record_silent_replicas()
         else:
-            failed = self.clients.read_finally(self._spec.recovery_seconds)
+            failed = self.clients.send_final_reads_once(self._spec.recovery_seconds)
         if failed:
             self._history.note(f"{failed} of the final operations did not succeed")
 
@@ -310,7 +310,7 @@ class Phases:
 
     def _is_silent(self, replica: str) -> bool:
         activity = self.clients.activity
-        if activity.was_asked_after_healing(replica):
+        if activity.was_contacted_after_healing(replica):
             return not activity.has_worked_after_healing(replica)
         # Clients that follow the leader send nothing to followers, so only the harness can notice an unresponsive
         # follower.

@@ -59,7 +59,7 @@ class Coverage:
         return {section: self.rows(section) for section in sorted({section for section, _, _ in self.counts})}
 
 
-def count_circumstances(coverage: Coverage, spec: RunSpec) -> None:
+def count_configuration(coverage: Coverage, spec: RunSpec) -> None:
     """Add a run's cluster size, and each network or clock problem that it enables, to the coverage counts."""
     coverage.count("sizes", f"{spec.replicas} replicas", "runs")
     defaults = SimulationSpec()

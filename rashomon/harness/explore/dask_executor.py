@@ -89,7 +89,7 @@ class DaskExecutor(RemoteExecutor):
         self._batches = self._client.get_executor(pure=False)
         self._token = uuid.uuid4().hex
         self._calls: queue.SimpleQueue[tuple[Call, Future[Any]] | None] = queue.SimpleQueue()
-        self._seconds_a_call = BATCH_SECONDS
+        self._seconds_per_call = BATCH_SECONDS
         self._jobs, self._jobs_known_until = 1, 0.0
         self._sender = threading.Thread(target=self._send_batches, daemon=True)
         self._sender.start()
@@ -97,7 +97,7 @@ class DaskExecutor(RemoteExecutor):
     @property
     def jobs(self) -> int:
         if time.monotonic() > self._jobs_known_until:  # the value is cached, because querying the scheduler is slow
-            self._jobs = max(1, sum(self._ask(self._client.nthreads, {}).values()))
+            self._jobs = max(1, sum(self._query_cluster(self._client.nthreads, {}).values()))
             self._jobs_known_until = time.monotonic() + 1
         return self._jobs
 
@@ -114,13 +114,13 @@ class DaskExecutor(RemoteExecutor):
         self._calls.put(None)
         self._sender.join()
         self._batches.shutdown(wait=not cancel_futures)  # with `wait=False`, Dask cancels the pending batches
-        self._ask(partial(self._client.run, end_processes, self._token, on_error="ignore"), None)
+        self._query_cluster(partial(self._client.run, end_processes, self._token, on_error="ignore"), None)
         self._client.close()
 
     def __exit__(self, *error: object) -> None:
         self.shutdown(cancel_futures=True)
 
-    def _ask(self, query: Callable[[], T], default: T) -> T:
+    def _query_cluster(self, query: Callable[[], T], default: T) -> T:
         """Return the result of `query`, or `default` if the cluster is unreachable. The futures report the lost
         connection.
         """
@@ -131,7 +131,7 @@ class DaskExecutor(RemoteExecutor):
 
     @property
     def _batch_size(self) -> int:
-        return max(1, min(MAX_BATCH, round(BATCH_SECONDS / self._seconds_a_call)))
+        return max(1, min(MAX_BATCH, round(BATCH_SECONDS / self._seconds_per_call)))
 
     def _send_batches(self) -> None:
         """Collect submitted calls into batches and send them to the cluster, until `shutdown` is called."""
@@ -159,7 +159,7 @@ class DaskExecutor(RemoteExecutor):
             elif (error := done.exception()) is not None:
                 results = [(None, _batch_error(error))] * len(futures)
             else:
-                self._seconds_a_call, results = done.result()
+                self._seconds_per_call, results = done.result()
             for future, (value, failure) in zip(futures, results, strict=True):
                 if failure is None:
                     future.set_result(value)
@@ -232,7 +232,7 @@ class _Batch(NamedTuple):
     calls: Sequence[Call]
 
     def __reduce__(self) -> tuple[Callable[..., Any], tuple[Any, ...]]:
-        return carry_out, (self.session, self.calls)
+        return execute_batch, (self.session, self.calls)
 
 
 class _Processes:
@@ -244,18 +244,20 @@ class _Processes:
         # Dask workers are daemonic, and Python does not let daemonic processes have children. Lifting that restriction
         # is safe, because these children exit by themselves when their parent does.
         multiprocessing.process.current_process()._config["daemon"] = False  # type: ignore[attr-defined]
-        self.folder = tempfile.mkdtemp(prefix="rashomon-modules-")
+        self.module_directory = tempfile.mkdtemp(prefix="rashomon-modules-")
         for name, content in session.modules.items():
-            path = Path(self.folder, name)
+            path = Path(self.module_directory, name)
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_bytes(content)
-        self.executor = LocalExecutor(get_worker().state.nthreads, session.timeout_seconds, _call, self.folder)
+        self.executor = LocalExecutor(
+            get_worker().state.nthreads, session.timeout_seconds, _call, self.module_directory
+        )
         self.batches = 0
         self.timer: threading.Timer | None = None
 
     def end(self) -> None:
         self.executor.shutdown(cancel_futures=True)
-        shutil.rmtree(self.folder, ignore_errors=True)
+        shutil.rmtree(self.module_directory, ignore_errors=True)
 
 
 _processes: dict[tuple[str, float], _Processes] = {}
@@ -263,7 +265,7 @@ _processes: dict[tuple[str, float], _Processes] = {}
 _lock = threading.Lock()
 
 
-def carry_out(session: ExecutorSession, calls: Sequence[Call]) -> tuple[float, Results]:
+def execute_batch(session: ExecutorSession, calls: Sequence[Call]) -> tuple[float, Results]:
     """Execute a batch of calls on this worker. Return the average seconds per call, and the result or error of each call."""
     if session.code != code_digest():  # a worker that joined later
         raise RuntimeError("it has a different version of Rashomon")

@@ -112,12 +112,12 @@ def describe_error(error: BaseException) -> str:
     if isinstance(error, ProcessExpired):
         code = error.exitcode
         return f"its process died ({f'exit code {code}' if code >= 0 else f'by {signal.Signals(-code).name}'})"
-    if is_time_over(error):
+    if is_call_timeout(error):
         return f"it did not end within {error.args[-1]:g} s"
     return "".join(traceback.format_exception(error))
 
 
-def is_time_over(error: BaseException) -> bool:
+def is_call_timeout(error: BaseException) -> bool:
     """Return whether the executor aborted a call for exceeding its time limit, as opposed to the call raising
     `TimeoutError`.
     """

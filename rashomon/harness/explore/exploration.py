@@ -19,15 +19,15 @@ from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage
-from rashomon.harness.explore.draw_run import draw_run
 from rashomon.harness.explore.executor import (
     POLL_SECONDS,
     RemoteExecutor,
     WorkersLost,
     describe_error,
     executor_or_local,
-    is_time_over,
+    is_call_timeout,
 )
+from rashomon.harness.explore.generate_run import generate_run
 from rashomon.harness.explore.simulate_and_check import ExploredRun, FindingKind, RunFinding, explore_run
 from rashomon.harness.invariants.declaration import InvariantsBug
 from rashomon.harness.simulator.world import ProtocolBug
@@ -62,7 +62,7 @@ class DistinctFinding:
     sentence: str
     seed: int
     runs: int = 1
-    folder: str | None = None
+    directory: str | None = None
     """The directory in which the run with this finding is saved, or None if it is not saved."""
     problem: str | None = None
     """Why the run could not be saved or reproduced, or None if there was no problem."""
@@ -75,7 +75,7 @@ class CaseResult:
     spec: RunSpec
     first_seed: int
     runs: int = 0
-    proving: int = 0
+    runs_with_enough_operations: int = 0
     """The number of runs in which enough operations succeeded to support a verdict."""
     findings: dict[FindingKind, DistinctFinding] = field(default_factory=dict)
     violations: int = 0
@@ -97,7 +97,9 @@ class CaseResult:
     def verdict(self) -> Verdict:
         if self.findings:
             return "violation"
-        return "unknown" if self.undecided_total or self.failed_total or not self.proving else "valid"
+        return (
+            "unknown" if self.undecided_total or self.failed_total or not self.runs_with_enough_operations else "valid"
+        )
 
     @property
     def as_expected(self) -> bool:
@@ -105,7 +107,7 @@ class CaseResult:
 
     @property
     def expectation(self) -> Expectation:
-        return Expectation.of(self.spec)
+        return Expectation.from_spec(self.spec)
 
     @property
     def mismatch(self) -> str | None:
@@ -132,7 +134,7 @@ class CaseResult:
             return f"{self.undecided_total} of {self.runs} runs could not be checked; seed {seed}: {first_line(why)}"
         if not self.runs:
             return "no run was completed"
-        if not self.proving:
+        if not self.runs_with_enough_operations:
             minimum = self.spec.minimum_operations
             return f"none of {self.runs} runs had the {minimum} successful operations that a verdict requires"
         return f"no finding in {self.runs:,} runs, {self.virtual_seconds:,.0f} simulated seconds"
@@ -148,7 +150,7 @@ class CaseResult:
         self.coverage.add(result.coverage)
         self.virtual_seconds += result.virtual_seconds
         self.seconds += result.seconds
-        self.proving += result.ok_operations >= self.spec.minimum_operations
+        self.runs_with_enough_operations += result.ok_operations >= self.spec.minimum_operations
         if result.findings:
             self.violations += 1
             self.anomalies += [name for name in result.anomalies if name not in self.anomalies]
@@ -161,9 +163,9 @@ class CaseResult:
 
     def _describe_failure(self, seed: int, error: BaseException) -> str:
         """Describe why a run failed. For a timeout, also list the randomized options, since they may be the cause."""
-        if not is_time_over(error):
+        if not is_call_timeout(error):
             return describe_error(error)
-        system, case_options = draw_run(self.spec, seed).system, self.spec.system.options
+        system, case_options = generate_run(self.spec, seed).system, self.spec.system.options
         randomized = [
             f"{option} {value}" for option, value in system.options.items() if case_options.get(option) != value
         ]

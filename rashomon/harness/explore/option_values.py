@@ -41,7 +41,7 @@ def free_options(model: type[ProtocolOptions]) -> Mapping[str, Sequence[Any]]:
     return {}
 
 
-def describe_undrawn(protocol: str) -> str | None:
+def describe_unrandomized_options(protocol: str) -> str | None:
     """Return a hint that names the options that are not randomized because no `promise_depends_on` covers them, or None."""
     model = PROTOCOLS[protocol].Options
     covered = {
@@ -92,7 +92,7 @@ def is_free(named: Named, option: str, model: type[BaseModel]) -> bool:
     return option not in named.stated and named.options.get(option, default) == default
 
 
-def draw_options(named: Named, model: type[BaseModel], values: OptionValues, rng: random.Random) -> Named:
+def randomize_options(named: Named, model: type[BaseModel], values: OptionValues, rng: random.Random) -> Named:
     """Give each unset option a random value from `values`. `model` is the options class, which supplies the defaults."""
     options = dict(named.options)
     for option, choices in values.items():

@@ -11,10 +11,10 @@ from contextlib import suppress
 from pathlib import Path
 
 from rashomon.harness.errors import RashomonError, RunFailed
-from rashomon.harness.explore.draw_run import draw_run
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding
+from rashomon.harness.explore.generate_run import generate_run
 from rashomon.harness.explore.simulate_and_check import FindingKind
-from rashomon.harness.runs.directories import make_run_folder
+from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.run import NoProgress, run
 
 SAVE_SECONDS = 10.0
@@ -29,9 +29,9 @@ def save_run(
     case: CaseResult, seed: int, findings: Sequence[DistinctFinding], results: Path, interrupt: threading.Event
 ) -> None:
     """Repeat the run with this seed and save it. Update each finding with the run's directory, or with what went wrong."""
-    spec = draw_run(case.spec, seed)
+    spec = generate_run(case.spec, seed)
     try:
-        directory = make_run_folder(results, spec)
+        directory = make_run_directory(results, spec)
         outcome = run(spec, directory, NoProgress(), interrupt)
     except RashomonError as error:
         for finding in findings:
@@ -39,7 +39,7 @@ def save_run(
         return
     repeated = {FindingKind(finding.checker, finding.anomaly) for finding in outcome.findings}
     for finding in findings:
-        finding.folder = str(directory)
+        finding.directory = str(directory)
         if finding.kind not in repeated:
             finding.problem = "saving the run was interrupted" if outcome.interrupted else NOT_REPRODUCED
 
@@ -62,9 +62,9 @@ def at_most_every(seconds: float, save: Callable[[], object]) -> Callable[[], No
     return save_if_due
 
 
-def replay_command(folder: str) -> str:
-    return shlex.join(["rashomon", "replay", folder])
+def replay_command(directory: str) -> str:
+    return shlex.join(["rashomon", "replay", directory])
 
 
-def shrink_command(folder: str) -> str:
-    return shlex.join(["rashomon", "shrink", folder])
+def shrink_command(directory: str) -> str:
+    return shlex.join(["rashomon", "shrink", directory])

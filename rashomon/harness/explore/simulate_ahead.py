@@ -21,14 +21,14 @@ class SimulateAhead:
     def __init__(self, executor: RemoteExecutor, cases: Sequence[RunSpec]) -> None:
         executor.timeout_seconds = LIMIT_SECONDS
         self._executor = executor
-        self._left = deque(case for case in cases if case.cluster_kind.has_virtual_time)
+        self._unsubmitted = deque(case for case in cases if case.cluster_kind.has_virtual_time)
         self._running: deque[tuple[RunSpec, Future[SimulationResult]]] = deque()
 
     def __call__(self, spec: RunSpec, progress: ProgressDisplay, interrupt: threading.Event) -> SimulationResult:
         """Return the result of simulating `spec`. After an interrupt, return the result of a run that stopped immediately."""
         show_phase(progress, "simulating")
-        while self._left and len(self._running) < 2 * self._executor.jobs:
-            case = self._left.popleft()
+        while self._unsubmitted and len(self._running) < 2 * self._executor.jobs:
+            case = self._unsubmitted.popleft()
             self._running.append((case, self._executor.submit(simulate, case)))
         case, future = self._running.popleft()
         while case is not spec:  # the campaign skipped this case

@@ -13,8 +13,8 @@ from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.liveness import NO_PROGRESS
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.explore.coverage import Coverage, count_circumstances, count_events
-from rashomon.harness.explore.draw_run import draw_run
+from rashomon.harness.explore.coverage import Coverage, count_configuration, count_events
+from rashomon.harness.explore.generate_run import generate_run
 from rashomon.harness.history.validate import validate
 from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec import RunSpec
@@ -32,7 +32,7 @@ class FindingKind(NamedTuple):
     anomaly: str
 
     @property
-    def is_standstill(self) -> bool:
+    def is_stall(self) -> bool:
         """Whether the finding is that the cluster stopped making progress, which is detected only at the end of a run."""
         return self.anomaly == NO_PROGRESS
 
@@ -51,7 +51,7 @@ class RunFinding:
     detector_wrong: bool = False
     """Whether a live replica was suspected to be dead in this run. Some protocols do not promise to tolerate that."""
 
-    def is_like(self, other: RunFinding) -> bool:
+    def reproduces(self, other: RunFinding) -> bool:
         """Return whether this finding has the same kind as `other`, and involves a false suspicion only if `other` does
         too.
         """
@@ -78,9 +78,9 @@ class ExploredRun:
 def explore_run(case: RunSpec, seed: int) -> ExploredRun:
     """Generate, simulate and check the run for one seed. Any exception indicates a bug in Rashomon or in the protocol."""
     began = time.monotonic()
-    spec = draw_run(case, seed)
+    spec = generate_run(case, seed)
     coverage = Coverage()
-    count_circumstances(coverage, spec)
+    count_configuration(coverage, spec)
     try:
         simulated = simulate(spec)
     except RunFailed as error:

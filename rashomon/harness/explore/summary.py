@@ -91,7 +91,7 @@ def _case_as_json(case: CaseResult) -> dict[str, Any]:
         "reason": case.reason,
         "first_seed": case.first_seed,
         "runs": case.runs,
-        "proving": case.proving,
+        "proving": case.runs_with_enough_operations,
         "violations": case.violations,
         "virtual_seconds": round(case.virtual_seconds, 3),
         "findings": [_finding_as_json(finding) for finding in case.findings.values()],
@@ -104,7 +104,7 @@ def _case_as_json(case: CaseResult) -> dict[str, Any]:
 
 
 def _finding_as_json(finding: DistinctFinding) -> dict[str, Any]:
-    directory = finding.folder
+    directory = finding.directory
     return {
         "checker": finding.kind.checker,
         "anomaly": finding.kind.anomaly,
@@ -122,11 +122,11 @@ def _seeds_as_json(seeds: Sequence[tuple[int, str]]) -> list[dict[str, Any]]:
     return [{"seed": seed, "why": reason} for seed, reason in seeds]
 
 
-def write(folder: Path, summary: dict[str, Any]) -> Path:
+def write(directory: Path, summary: dict[str, Any]) -> Path:
     """Write `explore.json` and return its path. Raises `RunFailed` if that fails."""
-    path = folder / "explore.json"
+    path = directory / "explore.json"
     try:
-        folder.mkdir(parents=True, exist_ok=True)
+        directory.mkdir(parents=True, exist_ok=True)
         return write_atomically(path, json.dumps(summary, indent=1, ensure_ascii=False) + "\n")
     except OSError as error:
         raise RunFailed(

@@ -21,9 +21,9 @@ from typing import Any, cast
 
 from rashomon.faults.fault import RunContext
 from rashomon.harness.explore.option_values import (
-    draw_options,
     is_free,
     log_uniform,
+    randomize_options,
     run_rng,
 )
 from rashomon.harness.fault_catalogue import FAULTS, ISOLATE_LEADER, fault_traits
@@ -203,7 +203,10 @@ def _generate_triggered_fault(
     named = Named(name=fault.fault, options=fault.options, stated=fault.stated)
     traits = fault_traits(fault.fault)
     assert traits.trigger_seconds is not None
-    options = {**draw_options(named, FAULTS[fault.fault].Options, traits.option_values, rng).options, "target": "one"}
+    options = {
+        **randomize_options(named, FAULTS[fault.fault].Options, traits.option_values, rng).options,
+        "target": "one",
+    }
     if traits.isolation is not None:
         options |= traits.isolation.for_trigger(fault.options, rng)
     event_name, _, kind = event.partition(" ")

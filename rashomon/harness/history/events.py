@@ -157,7 +157,7 @@ class SavedHistory(Sequence[Event]):
         self.error: str | None = None
         self._offsets = array("Q")
         """The byte offset of each event in the file."""
-        self._kept: list[Event] | None = []
+        self._cached_events: list[Event] | None = []
         """All events if the history is short enough to keep in memory, or else None."""
         self._parse: Callable[[bytes], Any] = msgspec.json.decode
         """The function that parses a line. `msgspec` is three times faster than `json`, but rejects some lines that
@@ -174,10 +174,10 @@ class SavedHistory(Sequence[Event]):
                             self.error = f"{path}:{number}: {error}"
                         return
                     self._offsets.append(offset)
-                    if self._kept is not None:
-                        self._kept.append(event)
-                        if len(self._kept) > _MAX_KEPT:
-                            self._kept = None
+                    if self._cached_events is not None:
+                        self._cached_events.append(event)
+                        if len(self._cached_events) > _MAX_KEPT:
+                            self._cached_events = None
                 offset += len(line)
 
     def _parse_first(self, line: bytes) -> Event:
@@ -203,7 +203,7 @@ class SavedHistory(Sequence[Event]):
         return len(self._offsets)
 
     def __iter__(self) -> Iterator[Event]:
-        return self._read(0, len(self)) if self._kept is None else iter(self._kept)
+        return self._read(0, len(self)) if self._cached_events is None else iter(self._cached_events)
 
     @overload
     def __getitem__(self, index: int) -> Event: ...
@@ -212,8 +212,8 @@ class SavedHistory(Sequence[Event]):
     def __getitem__(self, index: slice) -> list[Event]: ...
 
     def __getitem__(self, index: int | slice) -> Event | list[Event]:
-        if self._kept is not None:
-            return self._kept[index]
+        if self._cached_events is not None:
+            return self._cached_events[index]
         if isinstance(index, slice):
             first, end, step = index.indices(len(self))
             return list(self._read(first, end))[::step] if step > 0 else [self[i] for i in range(first, end, step)]

@@ -95,7 +95,7 @@ class PairedOperations:
     """The operations that are `ok` or `info`."""
     failed: list[HistoryOperation] = field(default_factory=list)
     """The operations that are `fail`. They are only needed to explain violations."""
-    is_of_rows: bool = False
+    is_from_rows: bool = False
     """Whether the history was a table or list of whole operations. Such results may need `interpret_results`."""
     notes: str = ""
     """How nonstandard column names and time units in a table or list were interpreted. Empty if there were none."""

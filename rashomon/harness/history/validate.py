@@ -34,7 +34,7 @@ class _Validator:
     def __init__(self) -> None:
         self.problems: list[str] = []
         self._time = 0
-        self._open: dict[int, Event] = {}
+        self._pending: dict[int, Event] = {}
         """The invocation event of each process's pending operation."""
         self._retired: dict[int, Any] = {}
         """The processes that had an operation with an unknown outcome, each with the index of that operation's invocation."""
@@ -81,13 +81,13 @@ class _Validator:
                 event,
                 f"process {process} continues although the outcome of its operation {self._retired[process]!r} is unknown",
             )
-        if process in self._open:
-            first = self._open[process].get("index")
+        if process in self._pending:
+            first = self._pending[process].get("index")
             self._add_problem(event, f"process {process} begins an operation while its operation {first!r} is pending")
-        self._open[process] = event
+        self._pending[process] = event
 
     def _add_completion(self, process: int, event: Event) -> None:
-        invocation = self._open.pop(process, None)
+        invocation = self._pending.pop(process, None)
         if invocation is None:
             self._add_problem(event, f"process {process} completes an operation that it didn't begin")
             return

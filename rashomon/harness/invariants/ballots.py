@@ -28,7 +28,7 @@ class Vote:
 Votes = dict[Ballot, Vote]
 
 
-def ballot_of_rival(
+def find_conflicting_ballot(
     votes: Votes, ballot: Ballot, value: Any, promised: Mapping[str, Ballot], majority: int
 ) -> Ballot | None:
     """Return a lower ballot under which a value other than `value` could still be chosen, or None if the proposal is

@@ -22,15 +22,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from rashomon.harness.invariants.groups import following, group_context, records_of
+from rashomon.harness.invariants.groups import group_context, records_of, with_entry_callback
 from rashomon.harness.invariants.invariants import Invariants
 from rashomon.harness.invariants.multi_paxos import MultiPaxosInvariants
-from rashomon.harness.invariants.replicated_log import LogInvariants, words
+from rashomon.harness.invariants.replicated_log import LogInvariants, describe
 from rashomon.node.codec import encode
 from rashomon.node.protocol import Message, Outcome, Record, Request
 
 ONE_WRITER = "a cache that may write an item is the only one that holds it"
-ALL_ASKED = "a server serves only when it knows what all caches hold"
+ALL_CACHES_KNOWN = "a server serves only when it knows what all caches hold"
 VERSIONS = "a commit raises the version of what it writes"
 STORED = "a commit is stored before it is acknowledged"
 LEASES = "a cache loses its items only when its lease is over"
@@ -94,7 +94,7 @@ class CachedInvariants(Invariants):
         if self.paxos is None:
             self.groups = groups
             store = self.context.protocol.store_class  # type: ignore[attr-defined]
-            invariants = following(MultiPaxosInvariants, self.on_entry)
+            invariants = with_entry_callback(MultiPaxosInvariants, self.on_entry)
             self.paxos = invariants(group_context(self.context, groups[SERVERS], store, self.options.for_paxos()))
         self.has_started.add(replica)
         if replica in groups[SERVERS]:
@@ -180,7 +180,7 @@ class CachedInvariants(Invariants):
                 f"{server} served {cache} before it knew which items {unknown[0]} holds.\n"
                 f"{unknown[0]} had neither reported its items nor been evicted."
             )
-            self.violated(ALL_ASKED, sentence, server, unknown[0])
+            self.violated(ALL_CACHES_KNOWN, sentence, server, unknown[0])
         if self.options.cache == "none":
             return
         for other, holds in term.holds.items():
@@ -199,7 +199,7 @@ class CachedInvariants(Invariants):
             if (key, _last_element(value)) not in self.committed and not self._is_logged(replica, key, value):
                 sentence = (
                     f"{replica} acknowledged a commit before it was durable.\n"
-                    f"Too few replicas had {request.client}'s write of {words(value)} to {key} on disk."
+                    f"Too few replicas had {request.client}'s write of {describe(value)} to {key} on disk."
                 )
                 self.violated(STORED, sentence, replica)
 

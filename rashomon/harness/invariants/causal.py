@@ -14,7 +14,7 @@ from typing import Any
 
 from rashomon.harness.invariants.ballots import NO_BALLOT, Ballot, as_ballot
 from rashomon.harness.invariants.invariants import Invariants
-from rashomon.harness.invariants.replicated_log import words
+from rashomon.harness.invariants.replicated_log import describe
 from rashomon.node.protocol import Outcome, Record, Request
 from rashomon.node.protocols.causal import ALL_CAUSES, CAUSES_FIRST, NEVER_LESS, ONE_UPDATE
 
@@ -54,7 +54,7 @@ class CausalInvariants(Invariants):
             if self.held[replica].get(key, (NO_BALLOT,))[0] < version:
                 sentence = (
                     f"{replica} lost a write when it compacted its journal.\n"
-                    f"The new journal lacks {name(version)} of {key}: {words(effect, 'effect')}."
+                    f"The new journal lacks {describe_version(version)} of {key}: {describe(effect, 'effect')}."
                 )
                 self.violated(NEVER_LESS, sentence, replica)
                 return
@@ -91,7 +91,8 @@ class CausalInvariants(Invariants):
             if as_ballot(version) <= held.get(key, (NO_BALLOT,))[0]:
                 sentence = (
                     f"{replica} wrote {key} without increasing its version.\n"
-                    f"It already had {name(held[key][0])}, and gave the new write {name(as_ballot(version))}."
+                    f"It already had {describe_version(held[key][0])}, "
+                    f"and gave the new write {describe_version(as_ballot(version))}."
                 )
                 self.violated(NEWER, sentence, replica)
         vector[writer] = max(number, vector[writer])
@@ -106,11 +107,11 @@ class CausalInvariants(Invariants):
         if outcome.result != value:
             sentence = (
                 f"{replica} did not return its newest version of {request.operation['key']} to a read.\n"
-                f"Its newest version was {name(version)}, with the value {words(value)}.\n"
-                f"It returned {words(outcome.result)}."
+                f"Its newest version was {describe_version(version)}, with the value {describe(value)}.\n"
+                f"It returned {describe(outcome.result)}."
             )
             self.violated(HIGHEST, sentence, replica)
 
 
-def name(version: Ballot) -> str:
+def describe_version(version: Ballot) -> str:
     return f"version {version[0]}.{version[1]}"

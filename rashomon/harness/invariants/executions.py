@@ -69,37 +69,37 @@ class _MachineWatcher:
     def __init__(self, executions: Executions, replica: str) -> None:
         self._executions = executions
         self._replica = replica
-        self._open: dict[int, tuple[Any, Operation, bytes]] = {}
+        self._pending_effects: dict[int, tuple[Any, Operation, bytes]] = {}
         """The effects that this state machine has computed but not yet applied.
 
         They are keyed by `id()`, because an equal effect may also arrive from another replica.
         """
-        self._times: Counter[bytes] = Counter()
+        self._execution_counts: Counter[bytes] = Counter()
         """The number of times that each encoded operation was executed."""
 
     def on_execute(self, operation: Operation, effect: Any) -> None:
         encoded = encode_to_keep(operation)
         self._executions.add_effect(effect, encoded)
-        self._open[id(effect)] = (effect, operation, encoded)
-        if len(self._open) > _MAX_PENDING_EFFECTS:
-            del self._open[next(iter(self._open))]
+        self._pending_effects[id(effect)] = (effect, operation, encoded)
+        if len(self._pending_effects) > _MAX_PENDING_EFFECTS:
+            del self._pending_effects[next(iter(self._pending_effects))]
 
     def on_effect(self, effect: Any) -> None:
-        own = self._open.pop(id(effect), None)
+        own = self._pending_effects.pop(id(effect), None)
         if own is not None:
             _, operation, encoded = own
-            self._times[encoded] += 1
-            self._executions.check(self._replica, operation, encoded, self._times[encoded])
+            self._execution_counts[encoded] += 1
+            self._executions.check(self._replica, operation, encoded, self._execution_counts[encoded])
             return
         is_known, remote_operation = self._executions.find_operation(effect)
         if not is_known:  # the effect may be a rollback, so the counts are no longer reliable
             self.forget()
         elif remote_operation is not None:
-            self._times[remote_operation] = max(1, self._times[remote_operation])
+            self._execution_counts[remote_operation] = max(1, self._execution_counts[remote_operation])
 
     def forget(self) -> None:
-        self._times.clear()
-        self._open.clear()
+        self._execution_counts.clear()
+        self._pending_effects.clear()
 
 
 def _new(machine: type[Machine]) -> Machine:

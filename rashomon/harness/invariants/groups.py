@@ -14,15 +14,15 @@ Entry = Callable[[str, dict[str, Any], Any, bool], None]
 """A callback that receives a command's name, its arguments, its result, and whether it changed the state."""
 
 
-def following(invariants: type[LogInvariants], on_entry: Entry) -> type[LogInvariants]:
+def with_entry_callback(invariants: type[LogInvariants], on_entry: Entry) -> type[LogInvariants]:
     """Return a subclass of `invariants` that calls `on_entry` when a committed command is executed for the first time."""
 
     class WithEntryCallback(invariants):  # type: ignore[misc, valid-type]
-        def execute(self, place: int, client: str, sequence: int, operation: Any) -> None:
+        def execute(self, index: int, client: str, sequence: int, operation: Any) -> None:
             if self.clients.has_executed(client, sequence):
                 return
             is_new = self.state.execute(operation).effect is not None
-            super().execute(place, client, sequence, operation)
+            super().execute(index, client, sequence, operation)
             on_entry(operation["f"], operation["value"], self.results[client, sequence][1], is_new)
 
     return WithEntryCallback

@@ -11,7 +11,7 @@ from rashomon.node.observations import Agreed
 from rashomon.node.protocol import Message, Outcome, Protocol, Record, Request
 
 if TYPE_CHECKING:  # replica processes import this module along with a user's protocol, and need no checkers
-    from rashomon.harness.invariants.service import ModelJudge
+    from rashomon.harness.invariants.service import ModelVerifier
 
 CATCHES_UP = "a replica that is reachable catches up"
 
@@ -173,6 +173,6 @@ class InvariantsContext:
     """The callback that records a violation. It takes the same arguments as `Invariants.violated`."""
     on_expected_state: Callable[[str, Agreed], None]
     """The callback that records an expected state and its source, for comparison with the replicas' `Protocol.observe`."""
-    model: ModelJudge | None = None
+    model: ModelVerifier | None = None
     """Checks results against the workload's model. It is None if the workload has no model."""
     clocks: ReplicaClocks = field(default_factory=ReplicaClocks)

@@ -45,13 +45,13 @@ class LeasedPrimaryInvariants(RaftInvariants):
             self.granted[replica] = (peer, self.clocks.acted_at)
         super().on_message(replica, peer, kind, message)
 
-    def check_confirmed(self, replica: str, request: Request, came_at: float) -> None:
+    def check_confirmed(self, replica: str, request: Request, arrived_at: float) -> None:
         """Extend Raft's read check: if the primary were cut off now, it must stop serving reads when its lease expires."""
-        super().check_confirmed(replica, request, came_at)
-        responded_at = self.majority_answered_at(replica)
-        if not -math.inf < responded_at < came_at:
+        super().check_confirmed(replica, request, arrived_at)
+        responded_at = self.majority_responded_at(replica)
+        if not -math.inf < responded_at < arrived_at:
             return
-        term = self.leads_in[replica]
+        term = self.last_led_terms[replica]
         self._lease_reads[term] += 1
         count = self._lease_reads[term]
         end = responded_at + self.lease_seconds + ROUNDING_SECONDS

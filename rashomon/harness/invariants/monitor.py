@@ -13,7 +13,7 @@ from rashomon.harness.invariants.guard import GuardedInvariants, is_built_in
 from rashomon.harness.invariants.invariants import Invariants, InvariantsContext, ReplicaClocks
 from rashomon.harness.invariants.observations import InvariantChecker
 from rashomon.harness.invariants.replicated_log import LogInvariants
-from rashomon.harness.invariants.service import ModelJudge
+from rashomon.harness.invariants.service import ModelVerifier
 from rashomon.node.codec import copy, decode
 from rashomon.node.consistency import ConsistencyLevel
 from rashomon.node.describe import describe_value
@@ -21,7 +21,7 @@ from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed
 from rashomon.node.protocol import ADMINISTRATOR, Message, Outcome, Protocol, Record, Request, Status
 
-Act = tuple[str, str, Any, Any]
+RecordedAction = tuple[str, str, Any, Any]
 """One action of a replica, as a tuple in one of these forms:
 
     ("append", "", record, None)
@@ -33,10 +33,10 @@ Records and messages may be given either as JSON or as decoded values.
 """
 
 ONE_RESULT = "a request has one result for ever"
-REFUSED = "a request that was refused is never executed"
+REJECTED = "a request that was refused is never executed"
 RECOVERED = "after a restart the state is what it was"
 
-OF_ANOTHER_FORM = (KeyError, TypeError, ValueError, IndexError, AttributeError)
+FORMAT_ERRORS = (KeyError, TypeError, ValueError, IndexError, AttributeError)
 """The exceptions that built-in invariants raise when a protocol subclass has changed the format of a message or record."""
 
 
@@ -71,14 +71,14 @@ class InvariantMonitor:
             tuple(replicas if first_members is None else first_members),
             self._add_violation,
             self._add_state,
-            None if model is None else ModelJudge(model),
+            None if model is None else ModelVerifier(model),
             self.clocks,
         )
         self._guard = None if is_built_in(declared) else GuardedInvariants(declared, context)
         self.invariants = self._guard or declared(context)
         if model is None:
             checker.remark = f"{machine.name} has no model, so replicas were only compared with each other"
-        self.judges_records = declared is not Invariants
+        self.checks_records = declared is not Invariants
         """Whether the protocol declares its own invariants, so that its records and messages must be passed to this
         monitor.
         """
@@ -100,15 +100,15 @@ class InvariantMonitor:
         self.unreadable = 0
         """The number of records and messages that the invariants could not read because of an unexpected format."""
         self._is_query = machine.is_query
-        self._answers: dict[tuple[str, int], tuple[Any, str]] = {}
+        self._results: dict[tuple[str, int], tuple[Any, str]] = {}
         """The result of each write request, with the first replica that returned it, by `(client, sequence)`."""
-        self._open: Counter[tuple[str, int]] = Counter()
+        self._pending_attempts: Counter[tuple[str, int]] = Counter()
         """The number of attempts of each request that have been sent and have no outcome yet."""
         self._undecided: set[tuple[str, int]] = set()
         """The requests for which at least one attempt ended with `ok` or an unknown outcome, so they may have been
         executed.
         """
-        self._refused: dict[tuple[str, int], tuple[str, str]] = {}
+        self._rejected: dict[tuple[str, int], tuple[str, str]] = {}
         """The replica that rejected each request with `fail`, and the error that it gave."""
         self._stopped: dict[str, tuple[Status, Any]] = {}
         """The last status and client table of each stopped replica whose state was fully durable and applied."""
@@ -135,10 +135,12 @@ class InvariantMonitor:
         self._time_ns = time_ns
         try:
             self.invariants.on_start(replica, records)
-        except OF_ANOTHER_FORM:
+        except FORMAT_ERRORS:
             self.unreadable += 1
 
-    def judge(self, time_ns: int, replica: str, acts: Iterable[Act], acted_at: float = 0.0) -> None:
+    def check_actions(
+        self, time_ns: int, replica: str, actions: Iterable[RecordedAction], acted_at: float = 0.0
+    ) -> None:
         """Check the actions of one turn of a replica, in order. Call this after the turn is durable and before its
         output is sent.
 
@@ -149,7 +151,7 @@ class InvariantMonitor:
         self._time_ns = time_ns
         invariants, last = self.invariants, None
         self.clocks.acted_at = acted_at
-        for kind, peer, content, details in acts:
+        for kind, peer, content, details in actions:
             try:
                 if kind == "send":
                     if details not in self.messages:
@@ -164,18 +166,18 @@ class InvariantMonitor:
                 elif kind == "reply":
                     if content.client == ADMINISTRATOR:  # a membership change is not an operation
                         continue
-                    self._compare_answers(replica, content, details[0])
+                    self._check_same_result(replica, content, details[0])
                     invariants.on_reply(replica, content, *details)
                 else:
                     invariants.on_compact(replica, [_value(text) for text in content])
-            except OF_ANOTHER_FORM:
+            except FORMAT_ERRORS:
                 self.unreadable += 1
 
     def receive(self, replica: str, sender: str, message: Message, sent_at: float) -> None:
         """Notify the invariants that a replica is handling a message. `sent_at` is the send time on the receiver's clock."""
         try:
             self.invariants.on_receive(replica, sender, message, sent_at)
-        except OF_ANOTHER_FORM:
+        except FORMAT_ERRORS:
             self.unreadable += 1
 
     def request(self, replica: str, request: Request) -> None:
@@ -184,13 +186,13 @@ class InvariantMonitor:
         if self.executions is not None:
             self.executions.on_request(request)
 
-    def _compare_answers(self, replica: str, request: Request, outcome: Outcome) -> None:
+    def _check_same_result(self, replica: str, request: Request, outcome: Outcome) -> None:
         """Check that a retried write gets the same result as before. A different result suggests that it was executed
         twice.
         """
         if outcome.type != "ok" or self._is_query(request.operation):
             return
-        result, first = self._answers.setdefault((request.client, request.sequence), (outcome.result, replica))
+        result, first = self._results.setdefault((request.client, request.sequence), (outcome.result, replica))
         if result != outcome.result and copy(result) != copy(outcome.result):
             sentence = (
                 f"Request {request.sequence} of {request.client} got a different result when it was retried.\n"
@@ -203,14 +205,14 @@ class InvariantMonitor:
 
     def sent(self, client: str, sequence: int) -> None:
         """Record that a client has sent one attempt of a request. It may be executed unless `ended` reports a rejection."""
-        self._open[client, sequence] += 1
+        self._pending_attempts[client, sequence] += 1
 
     def ended(self, replica: str, client: str, sequence: int, outcome: Outcome) -> None:
         """Record the outcome that a client received for one attempt of a request."""
         request = (client, sequence)
-        self._open[request] -= 1
+        self._pending_attempts[request] -= 1
         if outcome.type == "fail":
-            self._refused[request] = (replica, outcome.error or "no reason")
+            self._rejected[request] = (replica, outcome.error or "no reason")
         else:
             self._undecided.add(request)
 
@@ -219,13 +221,13 @@ class InvariantMonitor:
         if self.checker.void_reason is not None:
             return
         self._time_ns, executed = time_ns, self.invariants.executed()
-        for request, (replica, reason) in self._refused.items():
-            if request in executed and request not in self._undecided and not self._open[request]:
+        for request, (replica, reason) in self._rejected.items():
+            if request in executed and request not in self._undecided and not self._pending_attempts[request]:
                 sentence = (
                     "A request was executed although the client was told that it had failed.\n"
                     f"{replica} rejected request {request[1]} of {request[0]} with this error: {reason}."
                 )
-                self._add_violation(REFUSED, sentence, replica)
+                self._add_violation(REJECTED, sentence, replica)
                 return
 
     # ---- restarts

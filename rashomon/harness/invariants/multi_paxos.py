@@ -17,8 +17,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from rashomon.harness.invariants.ballots import NO_BALLOT, Ballot, Vote, Votes, as_ballot, ballot_of_rival
-from rashomon.harness.invariants.replicated_log import LogInvariants, words
+from rashomon.harness.invariants.ballots import NO_BALLOT, Ballot, Vote, Votes, as_ballot, find_conflicting_ballot
+from rashomon.harness.invariants.replicated_log import LogInvariants, describe
 from rashomon.node.observations import Agreed
 from rashomon.node.protocol import Message, Record
 from rashomon.node.protocols.multi_paxos import (
@@ -51,7 +51,7 @@ class MultiPaxosInvariants(LogInvariants):
     catches_up = True
     broadcasts = frozenset({"prepare", "accept", "commit"})
     reads_in_log = True
-    place = "slot"
+    index_name = "slot"
 
     def setup(self) -> None:
         super().setup()
@@ -153,7 +153,9 @@ class MultiPaxosInvariants(LogInvariants):
         if vote is None:
             vote = ballots[ballot] = Vote(decree, {replica})
         elif vote.value != decree:
-            self._report_two(f"slot {slot} under {ballot_name(ballot)}", min(vote.voters), vote.value, replica, decree)
+            self._report_conflict(
+                f"slot {slot} under {ballot_name(ballot)}", min(vote.voters), vote.value, replica, decree
+            )
             return
         else:
             vote.voters.add(replica)
@@ -171,7 +173,7 @@ class MultiPaxosInvariants(LogInvariants):
                         self.later_members.append((self.decided, frozenset(operation)))
                     else:
                         self.execute(self.decided, client, sequence, operation)
-                self.finish_place(self.decided)
+                self.finish_index(self.decided)
 
     def _members_at(self, slot: int) -> frozenset[str]:
         """Return the members of the configuration that decides this slot."""
@@ -259,7 +261,9 @@ class MultiPaxosInvariants(LogInvariants):
         ballots = self.votes.get(slot, {})
         own = ballots.get(ballot)
         if own is not None and own.value != decree:
-            self._report_two(f"slot {slot} under {ballot_name(ballot)}", min(own.voters), own.value, replica, decree)
+            self._report_conflict(
+                f"slot {slot} under {ballot_name(ballot)}", min(own.voters), own.value, replica, decree
+            )
         has_no_conflict = len(ballots) <= (own is not None) or self.chosen.get(slot) == decree
         if has_no_conflict and not is_first:
             return
@@ -279,13 +283,13 @@ class MultiPaxosInvariants(LogInvariants):
                 return
         if has_no_conflict:
             return
-        rival = ballot_of_rival(ballots, ballot, decree, promised, majority)
+        rival = find_conflicting_ballot(ballots, ballot, decree, promised, majority)
         if rival is not None:
             self.violated(
                 SAFE,
                 f"{replica} proposed a decree for slot {slot} although a different decree may already be chosen.\n"
-                f"{words(ballots[rival].value, 'decree')} was accepted under {ballot_name(rival)}.\n"
-                f"{replica} proposed {words(decree, 'decree')} under {ballot_name(ballot)}.",
+                f"{describe(ballots[rival].value, 'decree')} was accepted under {ballot_name(rival)}.\n"
+                f"{replica} proposed {describe(decree, 'decree')} under {ballot_name(ballot)}.",
                 replica,
                 min(ballots[rival].voters),
             )
@@ -304,9 +308,9 @@ class MultiPaxosInvariants(LogInvariants):
 
     # ---- chosen decrees
 
-    def states_at(self, place: int) -> Iterable[Agreed]:
-        yield Agreed(SAME_STATE, f"after slot {place}", self.state.digest(), "state-digest")
-        yield Agreed(SAME_CLIENTS, f"after slot {place}", self.clients.digest(), "clients-digest")
+    def states_at(self, slot: int) -> Iterable[Agreed]:
+        yield Agreed(SAME_STATE, f"after slot {slot}", self.state.digest(), "state-digest")
+        yield Agreed(SAME_CLIENTS, f"after slot {slot}", self.clients.digest(), "clients-digest")
 
     def _check_chosen(self, replica: str, slot: int, decree: Decree) -> None:
         chosen = self.chosen.get(slot)
@@ -314,7 +318,7 @@ class MultiPaxosInvariants(LogInvariants):
             self._report_undecided(replica, slot)
         elif chosen != decree:
             voters = next((min(vote.voters) for vote in self.votes[slot].values() if vote.value == chosen), replica)
-            self._report_two(f"slot {slot}", voters, chosen, replica, decree)
+            self._report_conflict(f"slot {slot}", voters, chosen, replica, decree)
 
     def _report_undecided(self, replica: str, last: int) -> None:
         slot = self.decided + 1
@@ -331,11 +335,13 @@ class MultiPaxosInvariants(LogInvariants):
             replica,
         )
 
-    def _report_two(self, where: str, first: str, first_decree: Decree, second: str, second_decree: Decree) -> None:
+    def _report_conflict(
+        self, where: str, first: str, first_decree: Decree, second: str, second_decree: Decree
+    ) -> None:
         self.violated(
             ONE_DECREE,
             f"{first} and {second} had different decrees in {where}.\n"
-            f"{first} had {words(first_decree, 'decree')}.\n{second} had {words(second_decree, 'decree')}.",
+            f"{first} had {describe(first_decree, 'decree')}.\n{second} had {describe(second_decree, 'decree')}.",
             first,
             second,
         )

@@ -79,13 +79,13 @@ class NamedPrimaryInvariants(LogInvariants):
         if any(self.logs[name].view != view for name in members):
             return
         last = min(self.logs[name].last for name in members)
-        if last < self.last_place:
+        if last < self.last_index:
             self.violated(
                 NOTHING_LOST,
                 f"{primary} started view {view} without all committed entries.\n"
-                f"Entry {self.last_place} was already committed, but the view starts at entry {last}.",
+                f"Entry {self.last_index} was already committed, but the view starts at entry {last}.",
                 primary,
             )
-        for index in range(self.last_place + 1, last + 1):
+        for index in range(self.last_index + 1, last + 1):
             self.execute(index, "log", index, self.logs[primary].commands[index])
-            self.finish_place(index)
+            self.finish_index(index)

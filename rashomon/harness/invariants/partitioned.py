@@ -19,12 +19,12 @@ from dataclasses import replace
 from typing import Any
 
 from rashomon.harness.invariants.declaration import invariants_of
-from rashomon.harness.invariants.groups import following, group_context, records_of
+from rashomon.harness.invariants.groups import group_context, records_of, with_entry_callback
 from rashomon.harness.invariants.invariants import Invariants
 from rashomon.harness.invariants.multi_paxos import MultiPaxosInvariants
 from rashomon.harness.invariants.named_primary import NamedPrimaryInvariants
 from rashomon.harness.invariants.raft import RaftInvariants
-from rashomon.harness.invariants.replicated_log import ANSWERS, LogInvariants, describe_wrong_reply
+from rashomon.harness.invariants.replicated_log import CORRECT_REPLIES, LogInvariants, describe_wrong_reply
 from rashomon.node.codec import copy
 from rashomon.node.observations import Agreed
 from rashomon.node.protocol import Message, Outcome, Record, Request
@@ -56,7 +56,7 @@ class PartitionedInvariants(Invariants):
         self.parts: dict[str, set[str]] = {}
         """The participating groups of each transaction."""
         self.decisions: dict[str, bool] = {}
-        self.yes: dict[str, set[str]] = {}
+        self.yes_votes: dict[str, set[str]] = {}
         """The groups that have voted yes, for each transaction."""
         self.locks: dict[str, dict[str, tuple[set[str], set[str]]]] = {}
         """The keys that a transaction has locked and the subset of them that it writes, by group and transaction."""
@@ -95,7 +95,7 @@ class PartitionedInvariants(Invariants):
 
         declared = invariants_of(self.options.protocol_class_of(group))
         assert issubclass(declared, LogInvariants)
-        invariants = following(declared, on_entry)
+        invariants = with_entry_callback(declared, on_entry)
         # Use the replicas' own state machine, even if it has a seeded bug. The checks below detect such a bug from what
         # the state machine allows transactions to do.
         machine = self.context.protocol.state_class(group, self.machine, self.owners, groups)  # type: ignore[attr-defined]
@@ -185,7 +185,7 @@ class PartitionedInvariants(Invariants):
         self._check_keys(group, f"transaction {transaction}", steps)
         keys, writes = {key for _, key, _ in steps}, {key for f, key, _ in steps if f != "r"}
         self.locks[group][transaction] = (keys, writes)
-        self.yes.setdefault(transaction, set()).add(group)
+        self.yes_votes.setdefault(transaction, set()).add(group)
 
     def _check_keys(self, group: str, name: str, steps: Sequence[Any]) -> None:
         """Check that the group owns the keys of these steps, and that no other transaction holds a conflicting lock."""
@@ -212,7 +212,7 @@ class PartitionedInvariants(Invariants):
                 f"Transaction {transaction} was first {_decision(first)} and then {_decision(commit)}."
             )
             self.violated(ONE_DECISION, sentence)
-        missing = self.parts[transaction] - self.yes.get(transaction, set())
+        missing = self.parts[transaction] - self.yes_votes.get(transaction, set())
         if commit and missing:
             sentence = (
                 f"{group} committed a transaction without a yes vote from every participant.\n"
@@ -255,7 +255,9 @@ class PartitionedInvariants(Invariants):
             return
         known = self.results.get((request.client, request.sequence))
         if known is None or copy(known) != copy(outcome.result):
-            self.violated(ANSWERS, describe_wrong_reply(replica, request, outcome, known is not None, known), replica)
+            self.violated(
+                CORRECT_REPLIES, describe_wrong_reply(replica, request, outcome, known is not None, known), replica
+            )
 
 
 def share_of(key: str) -> int:

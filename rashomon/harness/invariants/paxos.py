@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from rashomon.harness.invariants.ballots import NO_BALLOT, Ballot, Vote, Votes, as_ballot, ballot_of_rival
+from rashomon.harness.invariants.ballots import NO_BALLOT, Ballot, Vote, Votes, as_ballot, find_conflicting_ballot
 from rashomon.harness.invariants.invariants import Invariants
-from rashomon.harness.invariants.replicated_log import words
+from rashomon.harness.invariants.replicated_log import describe
 from rashomon.node.protocol import Message, Record
 from rashomon.node.protocols.paxos import NEVER_BACK, ONE_VALUE
 
@@ -45,7 +45,8 @@ class PaxosInvariants(Invariants):
             if key not in self.chosen and kept.get(key, NO_BALLOT) < promised.get(replica, NO_BALLOT):
                 sentence = (
                     f"{replica} forgot a promise for {key} when it compacted its journal.\n"
-                    f"Its promise went back from {name(promised[replica])} to {name(kept.get(key, NO_BALLOT))}."
+                    f"Its promise went back from {describe_number(promised[replica])} "
+                    f"to {describe_number(kept.get(key, NO_BALLOT))}."
                 )
                 self.violated(NEVER_BACK, sentence, replica)
                 return
@@ -60,7 +61,7 @@ class PaxosInvariants(Invariants):
             if number < promised.get(replica, NO_BALLOT):
                 sentence = (
                     f"{replica} broke its promise for {key} by taking part in a lower-numbered proposal.\n"
-                    f"It went back from {name(promised[replica])} to {name(number)}."
+                    f"It went back from {describe_number(promised[replica])} to {describe_number(number)}."
                 )
                 self.violated(NEVER_BACK, sentence, replica)
             promised[replica] = max(number, promised.get(replica, NO_BALLOT))
@@ -71,11 +72,13 @@ class PaxosInvariants(Invariants):
         self.accepted.setdefault(key, {})[replica] = number
         vote = self.votes.setdefault(key, {}).setdefault(number, Vote(value, set()))
         if vote.value != value:
-            self._report_two(f"{key} under {name(number)}", min(vote.voters), vote.value, replica, value)
+            self._report_conflict(
+                f"{key} under {describe_number(number)}", min(vote.voters), vote.value, replica, value
+            )
             return
         vote.voters.add(replica)
         if len(vote.voters) >= self.majority and self.chosen.setdefault(key, value) != value:
-            self._report_two(key, "A majority", self.chosen[key], "Another majority", value)
+            self._report_conflict(key, "A majority", self.chosen[key], "Another majority", value)
 
     def on_message(self, replica: str, peer: str, kind: str, message: Message) -> None:
         key = message["key"]
@@ -90,17 +93,19 @@ class PaxosInvariants(Invariants):
             if vote is None or replica not in vote.voters:
                 sentence = (
                     f"{replica} acknowledged a proposal that was not on its disk.\n"
-                    f"It reported that it had accepted {name(number)} for {key}."
+                    f"It reported that it had accepted {describe_number(number)} for {key}."
                 )
                 self.violated(ON_DISK, sentence, replica)
         elif self.promised.get(key, {}).get(replica, NO_BALLOT) < number:
-            sentence = f"{replica} sent a promise that was not on its disk.\nIt promised {name(number)} for {key}."
+            sentence = (
+                f"{replica} sent a promise that was not on its disk.\nIt promised {describe_number(number)} for {key}."
+            )
             self.violated(ON_DISK, sentence, replica)
         elif as_ballot(message["n_a"]) != self.accepted.get(key, {}).get(replica, NO_BALLOT):
             reported, accepted = as_ballot(message["n_a"]), self.accepted.get(key, {}).get(replica, NO_BALLOT)
             sentence = (
                 f"{replica} misreported the last proposal that it had accepted for {key}.\n"
-                f"It reported {name(reported)}, but had {name(accepted)} on disk."
+                f"It reported {describe_number(reported)}, but had {describe_number(accepted)} on disk."
             )
             self.violated(ON_DISK, sentence, replica)
 
@@ -110,17 +115,17 @@ class PaxosInvariants(Invariants):
         if len(promisers) < self.majority:
             sentence = (
                 f"{replica} proposed a value for {key} without promises from a majority.\n"
-                f"Replicas that had promised {name(number)}: {', '.join(promisers) or 'none'}."
+                f"Replicas that had promised {describe_number(number)}: {', '.join(promisers) or 'none'}."
             )
             self.violated(SAFE, sentence, replica)
         elif self.chosen.get(key) != value:
-            rival = ballot_of_rival(votes, number, value, promised, self.majority)
+            rival = find_conflicting_ballot(votes, number, value, promised, self.majority)
             if rival is not None:
                 self.violated(
                     SAFE,
                     f"{replica} proposed a value for {key} although a different value may already be chosen.\n"
-                    f"{words(votes[rival].value, 'request')} was accepted under {name(rival)}.\n"
-                    f"{replica} proposed {words(value, 'request')} under {name(number)}.",
+                    f"{describe(votes[rival].value, 'request')} was accepted under {describe_number(rival)}.\n"
+                    f"{replica} proposed {describe(value, 'request')} under {describe_number(number)}.",
                     replica,
                 )
 
@@ -128,20 +133,20 @@ class PaxosInvariants(Invariants):
         if key not in self.chosen:
             sentence = (
                 f"{replica} treated a value for {key} as chosen before a majority had accepted it.\n"
-                f"No majority had accepted {words(value, 'request')} under a single proposal number."
+                f"No majority had accepted {describe(value, 'request')} under a single proposal number."
             )
             self.violated(ONE_VALUE, sentence, replica)
         elif self.chosen[key] != value:
-            self._report_two(key, "A majority", self.chosen[key], replica, value)
+            self._report_conflict(key, "A majority", self.chosen[key], replica, value)
 
-    def _report_two(self, where: str, first: str, first_value: Any, second: str, second_value: Any) -> None:
+    def _report_conflict(self, where: str, first: str, first_value: Any, second: str, second_value: Any) -> None:
         self.violated(
             ONE_VALUE,
             f"Replicas disagreed about the value of {where}.\n"
-            f"{first} had {words(first_value, 'request')}.\n{second} had {words(second_value, 'request')}.",
+            f"{first} had {describe(first_value, 'request')}.\n{second} had {describe(second_value, 'request')}.",
             second,
         )
 
 
-def name(number: Ballot) -> str:
+def describe_number(number: Ballot) -> str:
     return f"number {number[0]}.{number[1]}"

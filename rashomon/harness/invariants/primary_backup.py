@@ -18,7 +18,7 @@ class PrimaryBackupInvariants(Invariants):
     def setup(self) -> None:
         self.members: dict[str, tuple[str, ...]] = dict.fromkeys(self.replicas, ())
         """The members of the view that each replica has on disk."""
-        self.places = dict.fromkeys(self.replicas, ("", 0, 0))
+        self.positions = dict.fromkeys(self.replicas, ("", 0, 0))
         """The position on each replica's disk: the epoch's primary, the epoch's first view, and the number of the last
         update.
         """
@@ -26,20 +26,20 @@ class PrimaryBackupInvariants(Invariants):
         """The last update that each replica had on disk in each epoch. It still counts after the replica moves to a new
         epoch.
         """
-        self._shown: dict[int, tuple[str, int, int]] = {}
+        self._position_by_read: dict[int, tuple[str, int, int]] = {}
         """The position that the serving replica had on disk when a read arrived, by the token of the read request."""
         self.clients: dict[str, dict[str, int]] = {replica: {} for replica in self.replicas}
         """The sequence number of each client's last request on each replica's disk, by replica and client."""
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
-        self.clients[replica], self.places[replica] = {}, ("", 0, 0)
+        self.clients[replica], self.positions[replica] = {}, ("", 0, 0)
         for record in records:
             self.on_record(replica, record)
 
     def on_compact(self, replica: str, records: Sequence[Record]) -> None:
-        before, known = self.places[replica], self.clients[replica]
+        before, known = self.positions[replica], self.clients[replica]
         self.on_start(replica, records)
-        if self.places[replica] == before:  # otherwise the replica has installed a state transfer from a peer
+        if self.positions[replica] == before:  # otherwise the replica has installed a state transfer from a peer
             lost = next((client for client in known if self.clients[replica].get(client, -1) < known[client]), None)
             if lost is not None:
                 sentence = (
@@ -53,17 +53,17 @@ class PrimaryBackupInvariants(Invariants):
             client, sequence = record["entry"][:2]
             if client is not None:  # an entry without a client is a membership change
                 self.clients[replica][client] = sequence
-            primary, since, applied = self.places[replica]
-            self._set_place(replica, primary, since, applied + 1)
+            primary, since, applied = self.positions[replica]
+            self._set_position(replica, primary, since, applied + 1)
             return
         _, primary, since, _ = record["view"]
-        self._set_place(replica, primary, since, record.get("applied", self.places[replica][2]))
+        self._set_position(replica, primary, since, record.get("applied", self.positions[replica][2]))
         self.members[replica] = tuple(record["view"][3])
         if record["type"] == "state":
             self.clients[replica] = {client: last[0] for client, last in record["clients"].items()}
 
-    def _set_place(self, replica: str, primary: str, since: int, applied: int) -> None:
-        self.places[replica] = (primary, since, applied)
+    def _set_position(self, replica: str, primary: str, since: int, applied: int) -> None:
+        self.positions[replica] = (primary, since, applied)
         self._last_updates[replica][primary, since] = applied
 
     def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
@@ -86,15 +86,15 @@ class PrimaryBackupInvariants(Invariants):
 
     def on_request(self, replica: str, request: Request) -> None:
         if self.machine.is_query(request.operation):
-            self._shown[request.token] = self.places[replica]
+            self._position_by_read[request.token] = self.positions[replica]
 
     def _check_read(self, replica: str, request: Request, outcome: Outcome) -> None:
         """Check that all members have the updates that the primary had when the read arrived, so none can still be lost."""
-        position = self._shown.pop(request.token, None)
+        position = self._position_by_read.pop(request.token, None)
         promised = self.options.replication == "sync" and self.options.reads == "primary"
         if outcome.type != "ok" or position is None or not promised or self.machine.weakly_durable:
             return
-        if position[:2] != self.places[replica][:2]:
+        if position[:2] != self.positions[replica][:2]:
             return
         for member in self.members[replica]:
             if self._last_updates[member].get(position[:2], -1) < position[2]:

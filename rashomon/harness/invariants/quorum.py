@@ -16,7 +16,7 @@ from typing import Any
 
 from rashomon.harness.invariants.ballots import NO_BALLOT, Ballot, as_ballot
 from rashomon.harness.invariants.invariants import Invariants
-from rashomon.harness.invariants.replicated_log import words
+from rashomon.harness.invariants.replicated_log import describe
 from rashomon.node.protocol import Outcome, Record, Request
 from rashomon.node.protocols.quorum import NEVER_OLDER, ONE_VALUE
 
@@ -55,7 +55,7 @@ class QuorumInvariants(Invariants):
             if after < version:
                 sentence = (
                     f"{replica} lost a write to {key} when it compacted its journal.\n"
-                    f"Its copy went back from {name(version)} to {name(after)}."
+                    f"Its copy went back from {describe_version(version)} to {describe_version(after)}."
                 )
                 self.violated(NEVER_OLDER, sentence, replica)
                 return
@@ -69,12 +69,12 @@ class QuorumInvariants(Invariants):
         version, values = as_ballot(number), self.values.setdefault(key, {})
         if version not in values:
             values[version] = effect
-            self.versions.setdefault(key, {}).setdefault(as_text(effect and effect[1]), []).append(version)
+            self.versions.setdefault(key, {}).setdefault(as_json(effect and effect[1]), []).append(version)
         elif values[version] != effect:
             sentence = (
-                f"{replica} stored a second value under {name(version)} of {key}.\n"
-                f"The version was first stored as {words(values[version], 'effect')}.\n"
-                f"{replica} stored it as {words(effect, 'effect')}."
+                f"{replica} stored a second value under {describe_version(version)} of {key}.\n"
+                f"The version was first stored as {describe(values[version], 'effect')}.\n"
+                f"{replica} stored it as {describe(effect, 'effect')}."
             )
             self.violated(ONE_VALUE, sentence, replica)
         copies = self.copies.setdefault(key, {})
@@ -91,7 +91,7 @@ class QuorumInvariants(Invariants):
             return
         is_read = self.machine.is_query(request.operation)
         if is_read:
-            known = self.versions.get(key, {}).get(as_text(outcome.result), [])
+            known = self.versions.get(key, {}).get(as_json(outcome.result), [])
             candidates = [NO_BALLOT, *known] if outcome.result is None else known
         else:
             candidates = [self.writes.get((request.client, request.sequence), NO_BALLOT)]
@@ -107,7 +107,7 @@ class QuorumInvariants(Invariants):
             copy_count = sum(copy >= version for copy in copies) if version != NO_BALLOT else 0
             sentence = (
                 f"{replica} replied to a client before a write quorum had the value on disk.\n"
-                f"It completed {operation} with {name(version)}.\n"
+                f"It completed {operation} with {describe_version(version)}.\n"
                 f"That version was on {copy_count} of the {self.write_quorum} required disks."
             )
             self.violated(STORED, sentence, replica)
@@ -116,16 +116,16 @@ class QuorumInvariants(Invariants):
         if is_read and version < floor:
             sentence = (
                 f"{replica} served a stale read.\n"
-                f"An operation with {name(floor)} had completed before the read arrived.\n"
-                f"{replica} completed {operation} with {name(version)}."
+                f"An operation with {describe_version(floor)} had completed before the read arrived.\n"
+                f"{replica} completed {operation} with {describe_version(version)}."
             )
             self.violated(NEWEST, sentence, replica)
         self.finished[key] = max(version, self.finished.get(key, NO_BALLOT))
 
 
-def as_text(value: Any) -> str:
+def as_json(value: Any) -> str:
     return json.dumps(value, sort_keys=True)
 
 
-def name(version: Ballot) -> str:
+def describe_version(version: Ballot) -> str:
     return f"version {version[0]}.{version[1]}"

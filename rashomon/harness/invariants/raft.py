@@ -26,7 +26,7 @@ import math
 from collections.abc import Iterable, Sequence
 
 from rashomon.harness.invariants.journal_log import UNKNOWN_DISK, Disks, Entry, JournalState, name_with_disk
-from rashomon.harness.invariants.replicated_log import SNAPSHOT, LogInvariants, words
+from rashomon.harness.invariants.replicated_log import SNAPSHOT, LogInvariants, describe
 from rashomon.node.observations import Agreed
 from rashomon.node.protocol import Message, Outcome, Record, Request
 from rashomon.node.protocols.raft import MATCHING, NOTHING_LOST, ONE_ENTRY, ONE_LEADER, SAME_STATE, TERM
@@ -34,12 +34,12 @@ from rashomon.node.protocols.raft import MATCHING, NOTHING_LOST, ONE_ENTRY, ONE_
 ONE_VOTE = "a replica has one vote in a term"
 ELECTED = "a leader has the votes of a majority"
 UP_TO_DATE = "a vote is given only to a log that is at least as up to date"
-ONE_READS = "a replica answers no read after another one was elected"
+NO_READS_AFTER_ELECTION = "a replica answers no read after another one was elected"
 CONFIRMED = "a read is answered only by a leader that a majority has just answered"
 ON_DISK = "what a replica tells of its log is on its disk"
 ONE_CHANGE = "members change one at a time, each time after a commit in the leader's own term"
 CAUGHT_UP = "a replica becomes a member when it has caught up"
-GONE = "a replica that has left disturbs no leader"
+REMOVED_REPLICA = "a replica that has left disturbs no leader"
 NEW_REPLICA = "a replica without its disk is a new one"
 
 ROUNDING_SECONDS = 1e-6  # the tolerance for floating-point error when times are compared
@@ -55,7 +55,7 @@ class RaftInvariants(LogInvariants):
         super().setup()
         self.journals = {replica: JournalState(replica) for replica in self.replicas}
         self.incarnations = dict.fromkeys(self.replicas, 0)
-        self.last_lives = dict.fromkeys(self.replicas, 0)
+        self.last_wiped_incarnations = dict.fromkeys(self.replicas, 0)
         """The last incarnation of each replica that ran on a disk which has since been lost."""
         self.lost_disks: set[str] = set()
         self.votes: dict[tuple[int, str], str] = {}
@@ -68,15 +68,15 @@ class RaftInvariants(LogInvariants):
         """The leader of each term, with its incarnation number."""
         self.newest_term = 0
         """The highest term that had a leader."""
-        self.leads_in = dict.fromkeys(self.replicas, 0)
+        self.last_led_terms = dict.fromkeys(self.replicas, 0)
         """The last term in which each replica was the leader."""
         self._terms: dict[int, int] = {}
         """The highest term that had a leader when a read arrived, by the token of the read request."""
         self.lease_seconds = 0.0
         """How long a leader may serve reads after a majority has responded, on its own clock. It is 0 for plain Raft."""
-        self._came_at: dict[int, float] = {}
+        self._arrived_at: dict[int, float] = {}
         """The arrival time of each read on the serving replica's clock, by the token of the read request."""
-        self._answered_at: dict[tuple[str, int], dict[str, float]] = {}
+        self._responded_at: dict[tuple[str, int], dict[str, float]] = {}
         """The time, on the leader's clock, at which each follower sent its latest response that arrived, by leader and
         term.
         """
@@ -97,7 +97,7 @@ class RaftInvariants(LogInvariants):
     def on_wipe(self, replica: str) -> None:
         self.lost_disks.add(self.journals[replica].owner)
         self.journals[replica] = JournalState(replica, UNKNOWN_DISK)
-        self.last_lives[replica] = self.incarnations[replica]
+        self.last_wiped_incarnations[replica] = self.incarnations[replica]
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
         self.incarnations[replica] += 1
@@ -168,7 +168,7 @@ class RaftInvariants(LogInvariants):
         if first < len(self.committed) and log.last_index >= first:
             committed = self.committed[first]
             if log[first] == committed and entries and entries[0] != committed:
-                sentence = f"{replica} overwrote a committed entry.\nEntry {first} was {words(committed, 'entry')}."
+                sentence = f"{replica} overwrote a committed entry.\nEntry {first} was {describe(committed, 'entry')}."
                 self.violated(ONE_ENTRY, sentence, replica)
         previous = log.term(first - 1)
         log.replace_from(first, entries)
@@ -181,7 +181,7 @@ class RaftInvariants(LogInvariants):
             elif known[0] != entry:
                 sentence = (
                     f"{known[2]} and {replica} had different entries with the same index and term.\n"
-                    f"{known[2]} had {words(known[0], 'entry')} at index {index}.\n{replica} had {words(entry, 'entry')}."
+                    f"{known[2]} had {describe(known[0], 'entry')} at index {index}.\n{replica} had {describe(entry, 'entry')}."
                 )
                 self.violated(ONE_ENTRY, sentence, known[2], replica)
             elif known[1] != previous and None not in (known[1], previous):
@@ -231,7 +231,7 @@ class RaftInvariants(LogInvariants):
             elif entry[1] is not None:
                 client, sequence, operation = entry[1]
                 self.execute(position, client, sequence, operation)
-            self.finish_place(position)
+            self.finish_index(position)
         if self.committed_in[-1][0] == term:
             self.committed_in[-1] = (term, last)
         else:
@@ -245,7 +245,7 @@ class RaftInvariants(LogInvariants):
             return [name_with_disk(*member) for member in journal.log.members[max(journal.log.members)].items()]
         return [] if journal.disk else list(self.first_members)
 
-    def _members_named_by(self, index: int) -> Disks | None:
+    def _committed_members_at(self, index: int) -> Disks | None:
         """Return the latest committed configuration at or before `index`, or None if no membership change precedes it."""
         return self.committed_members.get(
             max((position for position in self.committed_members if position <= index), default=0)
@@ -286,7 +286,7 @@ class RaftInvariants(LogInvariants):
     def _check_candidate(self, replica: str, journal: JournalState, term: int) -> None:
         """Check that a removed replica starts an election only with pre-votes from a majority of the members it knows."""
         owner, known = journal.owner, self._members_of(journal)
-        members = self._members_named_by(len(self.committed)) or dict.fromkeys(self.first_members, 0)
+        members = self._committed_members_at(len(self.committed)) or dict.fromkeys(self.first_members, 0)
         if members.get(replica) == journal.disk:
             return
         supporters = {owner, *self.supporters.get((term, replica), ())}
@@ -295,7 +295,7 @@ class RaftInvariants(LogInvariants):
                 f"{replica} is not a member, but started an election without pre-votes from a majority.\n"
                 f"Replicas that granted it a pre-vote for term {term}: {', '.join(sorted(supporters - {owner})) or 'none'}."
             )
-            self.violated(GONE, sentence, replica)
+            self.violated(REMOVED_REPLICA, sentence, replica)
 
     # ---- messages
 
@@ -331,9 +331,10 @@ class RaftInvariants(LogInvariants):
             self._report_uncommitted(replica, index)
         elif self.committed[index][0] != term:
             self._report_log(replica, f"entry {index} has term {term}", journal)
-        elif snapshot.get("members") != self._members_named_by(index):
+        elif snapshot.get("members") != self._committed_members_at(index):
             in_snapshot, in_log = (
-                " ".join(members or ("nobody",)) for members in (snapshot.get("members"), self._members_named_by(index))
+                " ".join(members or ("nobody",))
+                for members in (snapshot.get("members"), self._committed_members_at(index))
             )
             sentence = (
                 f"{replica} had a snapshot with the wrong members.\n"
@@ -371,7 +372,7 @@ class RaftInvariants(LogInvariants):
             self.violated(ONE_LEADER, sentence, *dict.fromkeys((first[0], replica)))
             return
         self.newest_term = max(self.newest_term, term)
-        self.leads_in[replica] = term
+        self.last_led_terms[replica] = term
         members = self._members_of(self.journals[replica])
         voters = [member for member in members if self.votes.get((term, member)) == replica]
         if 2 * len(voters) <= len(members):
@@ -386,7 +387,7 @@ class RaftInvariants(LogInvariants):
             self.violated(
                 NOTHING_LOST,
                 f"{replica} became the leader of term {term} although it lacked a committed entry.\n"
-                f"The missing entry {index} was committed in term {earlier}: {words(self.committed[index], 'entry')}.",
+                f"The missing entry {index} was committed in term {earlier}: {describe(self.committed[index], 'entry')}.",
                 replica,
             )
 
@@ -397,7 +398,7 @@ class RaftInvariants(LogInvariants):
             self._report_log(replica, f"it has entry {match}", journal)
             return
         leader = self.leaders.get(term)
-        if leader is None or match <= own.last_removed or leader[1] <= self.last_lives[leader[0]]:
+        if leader is None or match <= own.last_removed or leader[1] <= self.last_wiped_incarnations[leader[0]]:
             return
         theirs = self.journals[leader[0]]
         if theirs.term == term and match > theirs.log.last_removed and own.term(match) != theirs.log.term(match):
@@ -410,9 +411,9 @@ class RaftInvariants(LogInvariants):
                 leader[0],
             )
 
-    def states_at(self, place: int) -> Iterable[Agreed]:
+    def states_at(self, index: int) -> Iterable[Agreed]:
         state = [self.state.digest(), self.clients.digest()]
-        yield Agreed(SAME_STATE, f"after entry {place}", state, "state-digest")
+        yield Agreed(SAME_STATE, f"after entry {index}", state, "state-digest")
 
     # ---- reads
 
@@ -421,33 +422,33 @@ class RaftInvariants(LogInvariants):
         if self.machine.is_query(request.operation):
             self._terms[request.token] = self.newest_term
             if self.clocks.read is not None:
-                self._came_at[request.token] = self.clocks.read(replica)
+                self._arrived_at[request.token] = self.clocks.read(replica)
 
     def on_receive(self, replica: str, sender: str, message: Message, sent_at: float) -> None:
         if message["round"]:  # a response without a round only informs an old leader of a later term
-            response_times = self._answered_at.setdefault((replica, message["term"]), {})
+            response_times = self._responded_at.setdefault((replica, message["term"]), {})
             if "disk" in message:
                 sender = name_with_disk(sender, message["disk"])
             response_times[sender] = max(sent_at, response_times.get(sender, sent_at))
 
     def on_reply(self, replica: str, request: Request, outcome: Outcome, position: int | None) -> None:
         super().on_reply(replica, request, outcome, position)
-        newest, arrived_at = self._terms.pop(request.token, 0), self._came_at.pop(request.token, None)
+        newest, arrived_at = self._terms.pop(request.token, 0), self._arrived_at.pop(request.token, None)
         if arrived_at is not None and outcome.type == "ok":
             self.check_confirmed(replica, request, arrived_at)
-        if outcome.type == "ok" and newest > self.leads_in[replica] and self.trusts_reads():
+        if outcome.type == "ok" and newest > self.last_led_terms[replica] and self.trusts_reads():
             self.violated(
-                ONE_READS,
+                NO_READS_AFTER_ELECTION,
                 f"{replica} served a read after another replica had been elected.\n"
                 f"{self.leaders[newest][0]} was the leader of term {newest} before the read of {request.client} arrived.",
                 self.leaders[newest][0],
                 replica,
             )
 
-    def check_confirmed(self, replica: str, request: Request, came_at: float) -> None:
+    def check_confirmed(self, replica: str, request: Request, arrived_at: float) -> None:
         """Check that a majority has responded to the leader since the read arrived, or within the leader's lease."""
-        responded_at = self.majority_answered_at(replica)
-        if responded_at < min(came_at, self.clocks.acted_at - self.lease_seconds) - ROUNDING_SECONDS:
+        responded_at = self.majority_responded_at(replica)
+        if responded_at < min(arrived_at, self.clocks.acted_at - self.lease_seconds) - ROUNDING_SECONDS:
             last = f"{self.clocks.acted_at - responded_at:.3f} s earlier" if responded_at > -math.inf else "never"
             sentence = (
                 f"{replica} served a read without confirming that it was still the leader.\n"
@@ -456,10 +457,10 @@ class RaftInvariants(LogInvariants):
             )
             self.violated(CONFIRMED, sentence, replica)
 
-    def majority_answered_at(self, leader: str) -> float:
+    def majority_responded_at(self, leader: str) -> float:
         """Return the time, on the leader's clock, of the latest responses that it has from a majority in its term."""
-        term = self.leads_in[leader]
-        response_times = self._answered_at.get((leader, term), {})
+        term = self.last_led_terms[leader]
+        response_times = self._responded_at.get((leader, term), {})
         members = self.members[term][1] if term in self.members else self._members_of(self.journals[leader])
         owner = self.journals[leader].owner
         times = [math.inf if member == owner else response_times.get(member, -math.inf) for member in members]

@@ -11,7 +11,7 @@ from collections.abc import Collection, Sequence
 from typing import Any
 
 from rashomon.harness.invariants.invariants import Invariants
-from rashomon.harness.invariants.replicated_log import ANSWERS, describe_wrong_reply
+from rashomon.harness.invariants.replicated_log import CORRECT_REPLIES, describe_wrong_reply
 from rashomon.node.observations import Agreed
 from rashomon.node.protocol import Outcome, Record, Request
 from rashomon.node.protocols.read_only_replicas import NEVER_BACK, ONCE, ONE_UPDATE
@@ -65,4 +65,4 @@ class ReadOnlyReplicasInvariants(Invariants):
         known = self.results.get((request.client, request.sequence))
         if known is None or known[1] != outcome.result:
             sentence = describe_wrong_reply(replica, request, outcome, known is not None, known and known[1])
-            self.violated(ANSWERS, sentence, replica)
+            self.violated(CORRECT_REPLIES, sentence, replica)

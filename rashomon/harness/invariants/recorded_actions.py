@@ -21,7 +21,7 @@ from rashomon.node.protocol import Outcome, Protocol, Request
 def check_recorded_actions(
     spec: RunSpec, protocol: type[Protocol], files: Mapping[str, Path], until_ns: int
 ) -> InvariantChecker:
-    """Replay the replicas' action logs (`rashomon.node.acts`) up to `until_ns` (monotonic clock) and check the invariants.
+    """Replay the replicas' action logs up to `until_ns` (monotonic clock) and check the invariants.
 
     `until_ns` must precede the copying of the first log. Otherwise a log that was copied later could contain the effect of an
     action that is missing from one copied earlier. Raises `InvariantsBug`.
@@ -30,14 +30,14 @@ def check_recorded_actions(
     invariants = InvariantChecker(machine.is_query, machine.weakly_durable)
     options = protocol.Options.model_validate(spec.system.options)
     model = model_of(spec.workload.name)
-    monitor = InvariantMonitor(protocol, machine, options, spec.replica_names, invariants, model, spec.first_members)
+    monitor = InvariantMonitor(protocol, machine, options, spec.replica_names, invariants, model, spec.initial_members)
     starts = itertools.count(1)
     offsets: dict[str, int] = {}  # request tokens restart at 1 with each incarnation, but must be unique here
     for time_ns, replica, line in heapq.merge(*(_lines(replica, path) for replica, path in files.items())):
         if time_ns > until_ns or "end" in line:
             break
         if "acts" in line:
-            monitor.judge(
+            monitor.check_actions(
                 time_ns, replica, [_parse_action(offsets.get(replica, 0), *action) for action in line["acts"]]
             )
         elif "request" in line:

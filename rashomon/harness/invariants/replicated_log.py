@@ -14,7 +14,7 @@ from rashomon.node.machine import Operation
 from rashomon.node.observations import Agreed, is_state_compared
 from rashomon.node.protocol import Outcome, Request
 
-ANSWERS = "what is acknowledged was executed, with that result"
+CORRECT_REPLIES = "what is acknowledged was executed, with that result"
 FRESH = "a read sees everything that was acknowledged before it came"
 SNAPSHOT = "a snapshot has the state and the clients' last requests that the log gives"
 SERVICE = "the state machine does what its model says"
@@ -33,7 +33,7 @@ class LogInvariants(Invariants):
 
     reads_in_log = False
     """Whether reads go through the log like all other requests."""
-    place = "entry"
+    index_name = "entry"
     """The word that messages use for a position in the log, such as "entry" or "slot"."""
 
     def setup(self) -> None:
@@ -41,14 +41,14 @@ class LogInvariants(Invariants):
         self.clients = LastRequests()
         self.results: dict[tuple[str, int], tuple[int, Any]] = {}
         """The log index and the result of each executed request, by `(client, sequence)`."""
-        self.last_place = 0
+        self.last_index = 0
         """The last committed log index. `state` is the state after that index."""
         self._snapshot_state = self.machine()
         self._snapshot_clients = LastRequests()
         self._snapshots = 0
         """The number of snapshots that have been compared with the log and matched it."""
         self._last_operations: deque[Operation] = deque(maxlen=_MAX_PROBE_OPERATIONS)
-        self._snapshot_place = 0
+        self._snapshot_index = 0
         """The log index of the last checked snapshot. `_snapshot_state` and `_snapshot_clients` are the expected values
         there.
         """
@@ -60,14 +60,14 @@ class LogInvariants(Invariants):
         """The highest acknowledged log index when a read arrived, and the replica that acknowledged it, by request token."""
         self._acknowledged_by = ""
 
-    def execute(self, place: int, client: str, sequence: int, operation: Any) -> None:
+    def execute(self, index: int, client: str, sequence: int, operation: Any) -> None:
         if self.clients.has_executed(client, sequence):
             return
         result = self.state.apply(operation)
-        self._compare_with_model(place, operation, result)
+        self._compare_with_model(index, operation, result)
         self.clients[client] = [sequence, result]
-        self.results[client, sequence] = (place, result)
-        self._since_snapshot.append((place, client, sequence, operation, result))
+        self.results[client, sequence] = (index, result)
+        self._since_snapshot.append((index, client, sequence, operation, result))
         self._last_operations.append(operation)
 
     def _compare_with_model(self, index: int, operation: Operation, result: Any, changes_state: bool = True) -> None:
@@ -76,22 +76,22 @@ class LogInvariants(Invariants):
             self.violated(
                 SERVICE,
                 "The state machine returned a result that its model does not allow.\n"
-                f"At {self.place} {index}, it returned {words(result)} for {words(operation)}.\n"
+                f"At {self.index_name} {index}, it returned {describe(result)} for {describe(operation)}.\n"
                 f"The model's objection: {problem}.",
             )
 
-    def finish_place(self, place: int) -> None:
-        self.last_place = place
-        if is_state_compared(place):
-            for state in self.states_at(place):
+    def finish_index(self, index: int) -> None:
+        self.last_index = index
+        if is_state_compared(index):
+            for state in self.states_at(index):
                 self.context.on_expected_state(LOG, state)
 
-    def check_snapshot(self, replica: str, place: int, machine: Any, clients: Any) -> None:
+    def check_snapshot(self, replica: str, index: int, machine: Any, clients: Any) -> None:
         """Check a snapshot that ends at a committed log index. It is skipped if a later snapshot has already been checked."""
-        if place < self._snapshot_place:
+        if index < self._snapshot_index:
             return
-        self._snapshot_place, later = place, self._since_snapshot
-        while later and later[0][0] <= place:
+        self._snapshot_index, later = index, self._since_snapshot
+        while later and later[0][0] <= index:
             _, client, sequence, operation, result = later.popleft()
             self._snapshot_state.apply(operation)
             self._snapshot_clients[client] = [sequence, result]
@@ -104,12 +104,12 @@ class LogInvariants(Invariants):
             self._snapshots += 1
             # Only the 1st, 2nd, 4th, 8th, ..., because restoring is slow.
             if self._snapshots & (self._snapshots - 1) == 0:
-                self._read_snapshot(replica, place, machine)
+                self._read_snapshot(replica, index, machine)
         if wrong_part is not None:
             self.violated(
                 SNAPSHOT,
                 f"{replica} had a snapshot with the wrong {wrong_part}.\n"
-                f"The snapshot after {self.place} {place} differs from a replay of the log up to that point.",
+                f"The snapshot after {self.index_name} {index} differs from a replay of the log up to that point.",
                 replica,
             )
 
@@ -120,12 +120,12 @@ class LogInvariants(Invariants):
         operation = first_difference(self._snapshot_state, restored, self._last_operations)
         if operation is not None:
             expected, actual = (
-                words(machine.execute(operation).result) for machine in (self._snapshot_state, restored)
+                describe(machine.execute(operation).result) for machine in (self._snapshot_state, restored)
             )
             self.violated(
                 SNAPSHOT,
                 f"A snapshot of {replica} did not restore the original state.\n"
-                f"After {self.place} {index}, a replay of the log returns {expected} for {words(operation)}.\n"
+                f"After {self.index_name} {index}, a replay of the log returns {expected} for {describe(operation)}.\n"
                 f"A state machine restored from the snapshot returns {actual}.",
                 replica,
             )
@@ -133,7 +133,7 @@ class LogInvariants(Invariants):
     def executed(self) -> Collection[tuple[str, int]]:
         return self.results
 
-    def states_at(self, place: int) -> Iterable[Agreed]:
+    def states_at(self, index: int) -> Iterable[Agreed]:
         """Return the observations that every replica must report after it has applied the log up to this index."""
         return ()
 
@@ -151,32 +151,32 @@ class LogInvariants(Invariants):
                 self.violated(
                     FRESH,
                     f"{replica} served a stale read.\n"
-                    f"{acknowledged_by} had acknowledged {self.place} {floor} before the read of {client} arrived.\n"
-                    f"{replica} served the read from its state after {self.place} {position}.",
+                    f"{acknowledged_by} had acknowledged {self.index_name} {floor} before the read of {client} arrived.\n"
+                    f"{replica} served the read from its state after {self.index_name} {position}.",
                     acknowledged_by,
                     replica,
                 )
-            elif position == self.last_place:
+            elif position == self.last_index:
                 result = self.state.execute(request.operation).result
                 self._compare_with_model(position, request.operation, result, changes_state=False)
                 if result != outcome.result and copy(result) != outcome.result:
                     sentence = (
                         f"{replica} returned a wrong result for a read.\n"
-                        f"It returned {words(outcome.result)} to {client}.\n"
-                        f"After {self.place} {position}, a replay of the log returns {words(result)}."
+                        f"It returned {describe(outcome.result)} to {client}.\n"
+                        f"After {self.index_name} {position}, a replay of the log returns {describe(result)}."
                     )
-                    self.violated(ANSWERS, sentence, replica)
+                    self.violated(CORRECT_REPLIES, sentence, replica)
             return
         known = self.results.get((client, sequence))
         if known is None:
             sentence = f"{replica} acknowledged request {sequence} of {client} before it was committed."
-            self.violated(ANSWERS, sentence, replica)
+            self.violated(CORRECT_REPLIES, sentence, replica)
             return
         index, result = known
         if index > self.acknowledged:
             self.acknowledged, self._acknowledged_by = index, replica
         if result != outcome.result and copy(result) != outcome.result:
-            self.violated(ANSWERS, describe_wrong_reply(replica, request, outcome, True, result), replica)
+            self.violated(CORRECT_REPLIES, describe_wrong_reply(replica, request, outcome, True, result), replica)
 
     def trusts_reads(self) -> bool:
         """Return whether the assumptions for up-to-date reads, such as bounded clock drift, still hold in this run."""
@@ -185,13 +185,11 @@ class LogInvariants(Invariants):
 
 def describe_wrong_reply(replica: str, request: Request, outcome: Outcome, was_executed: bool, result: Any) -> str:
     """Describe an `ok` reply to a request that was never executed, or whose execution returned a different `result`."""
-    reply = f"It replied {words(outcome.result)} to request {request.sequence} of {request.client}."
+    reply = f"It replied {describe(outcome.result)} to request {request.sequence} of {request.client}."
     if not was_executed:
         return f"{replica} acknowledged a request that was never executed.\n{reply}"
-    return (
-        f"{replica} replied with a wrong result.\n{reply}\nExecuted in log order, the request returns {words(result)}."
-    )
+    return f"{replica} replied with a wrong result.\n{reply}\nExecuted in log order, the request returns {describe(result)}."
 
 
-def words(value: Any, format: str = "") -> str:
+def describe(value: Any, format: str = "") -> str:
     return "nothing" if value is None else describe_value(value, format)

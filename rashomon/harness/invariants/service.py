@@ -42,7 +42,7 @@ class LastRequests(dict[str, list[Any]]):
         return zlib.crc32(json.dumps(self, sort_keys=True).encode())
 
 
-class ModelJudge:
+class ModelVerifier:
     """Steps a model through the operations that a state machine executes, and checks each result against the model."""
 
     def __init__(self, model: Model) -> None:

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from rashomon.harness.invariants.replicated_log import LogInvariants, words
+from rashomon.harness.invariants.replicated_log import LogInvariants, describe
 from rashomon.node.observations import Agreed
 from rashomon.node.protocol import Message, Record
 from rashomon.node.protocols.two_phase_commit import ALL_PREPARED, ONE_OPERATION, ONE_OUTCOME, SAME_STATE
@@ -22,7 +22,7 @@ IN_DOUBT = "a replica that has voted goes on only with the decision"
 
 class TwoPhaseCommitInvariants(LogInvariants):
     messages = frozenset({"vote", "decide"})
-    place = "transaction"
+    index_name = "transaction"
 
     def setup(self) -> None:
         super().setup()
@@ -30,18 +30,18 @@ class TwoPhaseCommitInvariants(LogInvariants):
         self.decisions: dict[int, tuple[bool, str]] = {}
         self.stored = dict.fromkeys(self.replicas, 0)
         """The number of the last transaction on each replica's disk."""
-        self.open: dict[str, int | None] = dict.fromkeys(self.replicas)
+        self.in_doubt: dict[str, int | None] = dict.fromkeys(self.replicas)
         """The transaction that each replica has prepared without having its decision on disk, or None."""
 
     def on_start(self, replica: str, records: Sequence[Record]) -> None:
-        self.stored[replica], self.open[replica] = 0, None
+        self.stored[replica], self.in_doubt[replica] = 0, None
         for record in records:
             self.on_record(replica, record)
 
     def on_compact(self, replica: str, records: Sequence[Record]) -> None:
-        before = self.open[replica]
+        before = self.in_doubt[replica]
         self.on_start(replica, records)
-        if before is not None and self.open[replica] != before and self.stored[replica] <= before:
+        if before is not None and self.in_doubt[replica] != before and self.stored[replica] <= before:
             sentence = f"{replica} lost prepared transaction {before} when it compacted its journal."
             self.violated(IN_DOUBT, sentence, replica)
 
@@ -53,11 +53,11 @@ class TwoPhaseCommitInvariants(LogInvariants):
             case "prepared":
                 self._on_prepared(replica, record["number"], record["request"])
             case "decision":
-                self.open[replica] = None
+                self.in_doubt[replica] = None
                 self._on_decision(replica, record["number"], record["commit"])
 
     def _on_prepared(self, replica: str, number: int, request: Any) -> None:
-        undecided = self.open[replica]
+        undecided = self.in_doubt[replica]
         if undecided not in (None, number):
             sentence = f"{replica} prepared transaction {number} while transaction {undecided} was still undecided."
             self.violated(IN_DOUBT, sentence, replica)
@@ -65,10 +65,10 @@ class TwoPhaseCommitInvariants(LogInvariants):
         if first != request:
             sentence = (
                 f"Two different requests were prepared as transaction {number}.\n"
-                f"The first was {words(first, 'request')}.\n{replica} prepared {words(request, 'request')}."
+                f"The first was {describe(first, 'request')}.\n{replica} prepared {describe(request, 'request')}."
             )
             self.violated(ONE_OPERATION, sentence, replica)
-        self.open[replica] = self.stored[replica] = number
+        self.in_doubt[replica] = self.stored[replica] = number
 
     def _on_decision(self, replica: str, number: int, commit: bool) -> None:
         if number not in self.decisions:
@@ -89,7 +89,7 @@ class TwoPhaseCommitInvariants(LogInvariants):
                 )
                 self.violated(ONCE, sentence, replica)
             self.execute(number, client, sequence, operation)
-            self.finish_place(number)
+            self.finish_index(number)
         elif self.decisions[number][0] != commit:
             first, by = self.decisions[number]
             outcomes = {True: "committed", False: "aborted"}
@@ -102,12 +102,12 @@ class TwoPhaseCommitInvariants(LogInvariants):
             if self.stored[replica] < number:
                 sentence = f"{replica} voted for transaction {number} before it had the transaction on disk."
                 self.violated(ALL_PREPARED, sentence, replica)
-        elif self.open[peer] == number:  # the reply to an outdated query is arbitrary and is ignored
+        elif self.in_doubt[peer] == number:  # the reply to an outdated query is arbitrary and is ignored
             if number in self.decisions:
                 self._on_decision(replica, number, message["commit"])
             else:
                 sentence = f"{replica} announced a decision on transaction {number} before any decision was on disk."
                 self.violated(ONE_OUTCOME, sentence, replica)
 
-    def states_at(self, place: int) -> Iterable[Agreed]:
-        yield Agreed(SAME_STATE, f"after transaction {place}", self.state.digest(), "state-digest")
+    def states_at(self, number: int) -> Iterable[Agreed]:
+        yield Agreed(SAME_STATE, f"after transaction {number}", self.state.digest(), "state-digest")

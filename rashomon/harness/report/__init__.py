@@ -18,10 +18,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from rashomon.harness.files import write_atomically
-from rashomon.harness.report.index import index_page, run_folders
-from rashomon.harness.report.junit import read_folder_names, write_junit_file
+from rashomon.harness.report.index import index_page, run_directories
+from rashomon.harness.report.junit import read_directory_names, write_junit_file
 from rashomon.harness.report.page import report_page
-from rashomon.harness.report.run_folder import is_run_folder, read_run_folder
+from rashomon.harness.report.run_directory import is_run_directory, read_run_directory
 from rashomon.harness.report.summary import Summary, read_summary
 
 __all__ = ["write_index", "write_junit", "write_report"]
@@ -40,7 +40,7 @@ def make_report(directory: Path) -> tuple[Path, Summary]:
     The inputs are `run.yaml`, `history.jsonl`, `statuses.jsonl`, `results.json` and the logs. If one of them is missing
     or damaged, the report says so. Raises `OSError` if the report cannot be written.
     """
-    run = read_run_folder(directory)
+    run = read_run_directory(directory)
     page, summary = report_page(run)
     write_junit_file(directory / "junit.xml", summary.campaign, [summary])
     return write_atomically(directory / "report.html", page), summary
@@ -49,7 +49,7 @@ def make_report(directory: Path) -> tuple[Path, Summary]:
 def write_index(campaign_directory: Path) -> Path:
     """Write `index.html`, a table of all runs of a campaign, into the campaign's directory. Return the path of the page."""
     return write_atomically(
-        campaign_directory / "index.html", index_page(campaign_directory, run_folders(campaign_directory))
+        campaign_directory / "index.html", index_page(campaign_directory, run_directories(campaign_directory))
     )
 
 
@@ -62,10 +62,10 @@ def write_junit(campaign_directory: Path, runs: Sequence[Path] | None = None) ->
     """
     path = campaign_directory / "junit.xml"
     if runs is None:
-        return write_junit_file(path, campaign_directory.name, map(read_summary, run_folders(campaign_directory)))
+        return write_junit_file(path, campaign_directory.name, map(read_summary, run_directories(campaign_directory)))
     with _locked(campaign_directory):
-        earlier = [campaign_directory / name for name in read_folder_names(path)]
-        summaries = [read_summary(directory) for directory in (*filter(is_run_folder, earlier), *runs)]
+        earlier = [campaign_directory / name for name in read_directory_names(path)]
+        summaries = [read_summary(directory) for directory in (*filter(is_run_directory, earlier), *runs)]
         newest = {(summary.case, summary.cluster): summary for summary in summaries}
         return write_junit_file(path, campaign_directory.name, newest.values())
 

@@ -28,7 +28,7 @@ from rashomon.harness.report.headline import headline, read_causes, why_lost
 from rashomon.harness.report.narration.narrator import Line
 from rashomon.harness.report.narration.overview import narrate_overview
 from rashomon.harness.report.render import policy, render, style
-from rashomon.harness.report.run_folder import read_run_folder
+from rashomon.harness.report.run_directory import read_run_directory
 from rashomon.harness.report.sequence_diagram import find_protocol, read_steps
 from rashomon.harness.report.summary import Summary, summarize
 from rashomon.harness.report.text import as_dictionary
@@ -40,14 +40,14 @@ _MAX_EVENTS = 500
 class ComparedRun:
     """One of two runs that are shown side by side, with its verdict and its narrated events."""
 
-    folder: Path
+    directory: Path
     case: str
     name: str
     """The name of the system, with its non-numeric options: `primary-backup(replication=async)`."""
     verdict: str
     headline: str
     reason: str
-    moments: Sequence[Line]
+    events: Sequence[Line]
     """The first 500 narrated events of the run."""
 
 
@@ -58,31 +58,31 @@ class ComparedStep(NamedTuple):
     second: Line | None
 
     @property
-    def moments(self) -> tuple[Line, ...]:
+    def events(self) -> tuple[Line, ...]:
         return tuple(event for event in self if event is not None)
 
     @property
     def time_ns(self) -> int:
-        return min(event.time_ns for event in self.moments)
+        return min(event.time_ns for event in self.events)
 
     @property
-    def has_other_answer(self) -> bool:
+    def has_different_replies(self) -> bool:
         """Whether both events are replies to a client, and the replies differ."""
         first, second = self
         return first is not None and second is not None and first.kind == "reply" and first.text != second.text
 
 
-def read_lane(folder: Path) -> ComparedRun:
+def read_compared_run(directory: Path) -> ComparedRun:
     """Read a run directory for a comparison. Raises `BadInput` if the directory contains symbolic links."""
-    run = read_run_folder(folder)
+    run = read_run_directory(directory)
     summary = summarize(run.results)
     causes = read_causes(run)
     protocol = find_protocol(str(as_dictionary(run.spec.get("system")).get("name")))
-    steps = read_steps(folder) or ()
+    steps = read_steps(directory) or ()
     events = narrate_overview(steps, run.events, run.statuses, protocol)
     title = headline(summary, causes)
     return ComparedRun(
-        folder=folder,
+        directory=directory,
         case=summary.case,
         name=_system(summary.case, str(as_dictionary(run.spec.get("workload")).get("name"))),
         verdict=summary.verdict,
@@ -90,7 +90,7 @@ def read_lane(folder: Path) -> ComparedRun:
         reason=summary.kept
         or (why_lost(causes.findings[0], steps) if causes.findings else "")
         or _reason(summary, title),
-        moments=events[:_MAX_EVENTS],
+        events=events[:_MAX_EVENTS],
     )
 
 
@@ -132,40 +132,40 @@ def _matching_key(line: Line) -> tuple[str, str]:
     return line.kind, "" if line.kind == "role" else line.text
 
 
-def find_parting(rows: Sequence[ComparedStep]) -> int | None:
+def find_divergence(rows: Sequence[ComparedStep]) -> int | None:
     """Return the index of the row at which two runs diverge, or None if they do not.
 
     If no pair of replies differs, this is the first request, reply, fault or leader change that only one run has.
     """
-    differing = next((index for index, row in enumerate(rows) if row.has_other_answer), None)
+    differing = next((index for index, row in enumerate(rows) if row.has_different_replies), None)
     if differing is None:
         kinds = ("request", "reply", "fault", "role")
-        return next((index for index, row in enumerate(rows) if None in row and row.moments[0].kind in kinds), None)
-    replier = rows[differing].moments[0].replica
+        return next((index for index, row in enumerate(rows) if None in row and row.events[0].kind in kinds), None)
+    replier = rows[differing].events[0].replica
     takeovers = [
         index
         for index, row in enumerate(rows[:differing])
-        if any(event.kind == "role" and event.replica == replier for event in row.moments)
+        if any(event.kind == "role" and event.replica == replier for event in row.events)
     ]
     return takeovers[-1] if takeovers else differing
 
 
-def comparison_page(title: str, runs: tuple[ComparedRun, ComparedRun], folder: Path) -> str:
+def comparison_page(title: str, runs: tuple[ComparedRun, ComparedRun], directory: Path) -> str:
     """Return the HTML page that shows two runs side by side. Its links to their reports are relative to `directory`."""
-    rows = align(runs[0].moments, runs[1].moments)
+    rows = align(runs[0].events, runs[1].events)
     return render(
         "compare.html",
         title=title,
         runs=runs,
-        links=[_link(folder, compared.folder / "report.html") for compared in runs],
+        links=[_link(directory, compared.directory / "report.html") for compared in runs],
         rows=rows,
-        divergence=find_parting(rows),
-        replies_differ=any(row.has_other_answer for row in rows),
+        divergence=find_divergence(rows),
+        replies_differ=any(row.has_different_replies for row in rows),
         style=style("base.css", "compare.css"),
         policy=policy(),
     )
 
 
-def _link(folder: Path, report: Path) -> str:
+def _link(directory: Path, report: Path) -> str:
     """Return the relative URL of a report; empty if there is none."""
-    return quote(Path(os.path.relpath(report.resolve(), folder.resolve())).as_posix()) if report.is_file() else ""
+    return quote(Path(os.path.relpath(report.resolve(), directory.resolve())).as_posix()) if report.is_file() else ""

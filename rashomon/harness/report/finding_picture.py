@@ -187,11 +187,11 @@ def _view(
         prefix_end=prefix_end,
         began=began,
         ended=ended,
-        picture=draw_picture(proof, same_key, faults) if proof else None,
+        picture=render_picture(proof, same_key, faults) if proof else None,
     )
 
 
-def draw_picture(
+def render_picture(
     proof: Sequence[DisplayedOperation], same_key: Sequence[DisplayedOperation], faults: Sequence[RecordedInjection]
 ) -> Picture:
     """Lay out a finding's picture. Operations in `proof` get labels. Those in `same_key` are gray, and shown if in range."""

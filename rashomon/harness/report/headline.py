@@ -22,8 +22,8 @@ from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report.fault_timeline import RoleInterval, read_roles
 from rashomon.harness.report.finding_picture import FindingView, read_findings
 from rashomon.harness.report.operations import DisplayedOperation, last_time, read_operations
-from rashomon.harness.report.persisted_write import stored_before_answer
-from rashomon.harness.report.run_folder import RunFolder
+from rashomon.harness.report.persisted_write import stored_before_reply
+from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.summary import Summary
 from rashomon.harness.report.text import as_dictionary, as_integer
 from rashomon.harness.run_result import RunResult
@@ -41,7 +41,7 @@ _WRITES = ("write", "cas", "put", "delete")
 
 
 @dataclass(frozen=True)
-class Accident:
+class FindingGroup:
     """A group of findings that have the same cause, possibly on different keys."""
 
     cause: str
@@ -56,12 +56,12 @@ class Causes:
     findings: list[FindingView]
     intervals: list[RoleInterval]
     faults: list[RecordedInjection]
-    gone_keys: Collection[str] = ()
+    keys_with_lost_writes: Collection[str] = ()
     """The keys on which acknowledged operations were certainly lost."""
     end: int = 0
     """The time of the run's last event, in nanoseconds."""
 
-    def of(self, finding: FindingView) -> str:
+    def describe_cause(self, finding: FindingView) -> str:
         """Describe what happened in a finding and why, or return an empty string if the cause is unknown.
 
         Findings with the same cause get exactly the same description.
@@ -73,10 +73,10 @@ class Causes:
             return f"{_LOST[finding.anomaly]} was lost: {successor} took over without it"
         if finding.anomaly in (*_LOST, "stale read"):
             write = _last_acknowledged_write(finding.operations)
-            if write and (outage := self._cut_off(write.replica, write.returned)):
+            if write and (outage := self._describe_outage(write.replica, write.returned)):
                 return f"{write.replica} acknowledged a write while it {outage}"
-            is_lost = finding.anomaly in _LOST and finding.key in self.gone_keys
-            if not is_lost and (outage := self._cut_off(last.replica, last.call)):
+            is_lost = finding.anomaly in _LOST and finding.key in self.keys_with_lost_writes
+            if not is_lost and (outage := self._describe_outage(last.replica, last.call)):
                 # Name both faults, because a lease may tolerate each of them alone.
                 if any(traits.category == "clock" for _, traits in self._active_faults(last.replica, last.call)):
                     return f"Stale read: {last.replica} {outage}, with a faulty clock"
@@ -85,12 +85,12 @@ class Causes:
                 return f"{_LOST[finding.anomaly]} was lost: {leader} stayed leader without it"
         return ""
 
-    def accidents(self) -> list[Accident]:
+    def group_by_cause(self) -> list[FindingGroup]:
         """Group the findings by cause. The groups are ordered by their first finding."""
-        groups: dict[str, Accident] = {}
+        groups: dict[str, FindingGroup] = {}
         for finding in self.findings:
-            cause = self.of(finding)
-            groups.setdefault(cause or f"finding {finding.number}", Accident(cause, [])).findings.append(finding)
+            cause = self.describe_cause(finding)
+            groups.setdefault(cause or f"finding {finding.number}", FindingGroup(cause, [])).findings.append(finding)
         return list(groups.values())
 
     def followers_that_acknowledged(self) -> list[str]:
@@ -100,7 +100,7 @@ class Causes:
         """
         followers = set()
         for finding in self.findings:
-            if finding.anomaly not in _LOST and finding.key not in self.gone_keys:
+            if finding.anomaly not in _LOST and finding.key not in self.keys_with_lost_writes:
                 continue
             lost = _last_acknowledged_write(finding.operations)
             if lost is None or lost.replica is None or lost.returned is None:
@@ -116,7 +116,7 @@ class Causes:
             followers.add(lost.replica)
         return sorted(followers)
 
-    def _cut_off(self, replica: str | None, time: int | None) -> str:
+    def _describe_outage(self, replica: str | None, time: int | None) -> str:
         """Describe how a fault isolated a replica at the given time, such as `was cut off`. Empty if no fault did."""
         for fault, traits in self._active_faults(replica, time):
             if traits.outage_phrase is None or traits.target_state == "down":  # a dead replica sends no responses
@@ -157,7 +157,7 @@ class Causes:
         ]
         times = (lost.returned or 0, last.returned or 0)
         has_led = all(any(interval.began <= time <= interval.ended for interval in leading) for time in times)
-        return last.replica if has_led and self._cut_off(last.replica, lost.returned) else None
+        return last.replica if has_led and self._describe_outage(last.replica, lost.returned) else None
 
     def _successor(self, operations: Sequence[DisplayedOperation], last: DisplayedOperation) -> str | None:
         """Return the replica that was the leader when `last` missed a write, if it took over after that write was
@@ -181,7 +181,7 @@ class Causes:
         return None
 
 
-def read_causes(run: RunFolder, operations: Sequence[DisplayedOperation] = ()) -> Causes:
+def read_causes(run: RunDirectory, operations: Sequence[DisplayedOperation] = ()) -> Causes:
     """Read the findings, faults and roles of a run. The findings' pictures also show nearby `operations`."""
     end = last_time([*run.events, *run.statuses])
     faults = find_injections(run.events)
@@ -203,7 +203,7 @@ def headline(summary: Summary, causes: Causes) -> str:
     if summary.verdict == "unknown" or not causes.findings:
         return "No verdict"
     first = causes.findings[0]  # the report shows this finding below the headline, so the two must agree
-    if cause := causes.of(first):
+    if cause := causes.describe_cause(first):
         return cause
     if summary.gone:
         return _first_clause(summary.gone)
@@ -249,7 +249,7 @@ def why_lost(finding: FindingView, steps: Iterable[Mapping[str, Any]]) -> str:
     lost = _last_acknowledged_write(finding.operations) if finding.anomaly in _LOST else None
     if lost is None or lost.replica is None:
         return ""
-    stored = stored_before_answer(steps, lost.f, lost.key, lost.value or "")
+    stored = stored_before_reply(steps, lost.f, lost.key, lost.value or "")
     return f"{lost.replica} replied before any other replica had the write on disk" if stored == (lost.replica,) else ""
 
 

@@ -8,17 +8,17 @@ from urllib.parse import quote
 
 from rashomon.harness.report.parse_results import VERDICTS
 from rashomon.harness.report.render import policy, render, style
-from rashomon.harness.report.run_folder import is_run_folder
+from rashomon.harness.report.run_directory import is_run_directory
 from rashomon.harness.report.summary import read_summary
 
 COMPARISON = "compare.html"
 """The name of the page that `rashomon compare` writes into the directory of the campaign."""
 
 
-def run_folders(campaign_directory: Path) -> list[Path]:
+def run_directories(campaign_directory: Path) -> list[Path]:
     """Return the run directories of a campaign, newest first. Their names start with a timestamp."""
     return sorted(
-        (path for path in campaign_directory.iterdir() if not path.is_symlink() and is_run_folder(path)),
+        (path for path in campaign_directory.iterdir() if not path.is_symlink() and is_run_directory(path)),
         key=lambda path: path.name,
         reverse=True,
     )
@@ -39,7 +39,7 @@ def index_page(campaign_directory: Path, directories: Sequence[Path]) -> str:
     )
 
 
-def _link(campaign_directory: Path, folder: Path) -> str | None:
+def _link(campaign_directory: Path, directory: Path) -> str | None:
     """Return the relative URL of a run's report, or None if the run has no report."""
-    report = folder / "report.html"
+    report = directory / "report.html"
     return quote(report.relative_to(campaign_directory).as_posix()) if report.is_file() else None

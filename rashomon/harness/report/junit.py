@@ -40,7 +40,7 @@ def write_junit_file(path: Path, name: str, runs: Iterable[Summary]) -> Path:
     return write_atomically(path, f'<?xml version="1.0" encoding="UTF-8"?>\n{text}\n')
 
 
-def read_folder_names(path: Path) -> list[str]:
+def read_directory_names(path: Path) -> list[str]:
     """Return the names of the run directories in a file from `write_junit_file`. Empty if the file is missing or damaged."""
     try:
         properties = ElementTree.parse(path).iter("property")

@@ -20,13 +20,13 @@ from typing import Any
 from rashomon.harness.history.events import SavedHistory
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.text import as_integer, plain_text
-from rashomon.harness.systems.death import COLOUR
+from rashomon.harness.systems.death import ANSI_COLOR
 
-MOST_LINES = 400
+MAX_LINES = 400
 _MAX_EXPANDED_LINES = 60
 _MIN_COLLAPSED_LINES = 3
 _MAX_LINE_LENGTH = 400
-MOST_BYTES = 4_000_000
+MAX_LOG_BYTES = 4_000_000
 """The maximum number of bytes that are read from each replica's log. The rest is ignored."""
 _SOON_NS = 3_000_000_000
 """A log line within this many nanoseconds after a fault begins or ends is treated as a possible consequence of the fault."""
@@ -75,7 +75,7 @@ class Entry:
     folded: tuple[LogLine, ...] = ()
 
 
-def chronicle(lines: Sequence[LogLine], events: Iterable[Entry]) -> list[Entry]:
+def merge_with_events(lines: Sequence[LogLine], events: Iterable[Entry]) -> list[Entry]:
     """Merge log lines with faults and findings in time order. Runs of less informative lines are collapsed into one entry."""
     entries: list[Entry] = []
     folded: list[LogLine] = []
@@ -98,15 +98,15 @@ def chronicle(lines: Sequence[LogLine], events: Iterable[Entry]) -> list[Entry]:
     return entries
 
 
-def read_log_lines(run: Path, faults: Sequence[RecordedInjection], most: int = MOST_LINES) -> LogLines:
+def read_log_lines(run: Path, faults: Sequence[RecordedInjection], limit: int = MAX_LINES) -> LogLines:
     """Return the most informative log lines of all replicas, with their times. Empty if the run recorded no log times."""
     result = LogLines()
     lines: list[LogLine] = []
     for file, samples in logs_with_times(run):
         lines += timed_lines(file, samples)
-        if file.stat().st_size > samples[0][0] + MOST_BYTES:
+        if file.stat().st_size > samples[0][0] + MAX_LOG_BYTES:
             result.unread.append(file.stem)
-    chosen = _most_informative(lines, faults, most)
+    chosen = _most_informative(lines, faults, limit)
     result.left_out = len(lines) - len(chosen)
     # The sort is stable, so simultaneous lines keep their order.
     result.lines = sorted(chosen, key=lambda line: line.time)
@@ -135,7 +135,7 @@ def timed_lines(
     try:
         with file.open("rb") as log:
             end = log.seek(samples[0][0])
-            for line in log.read(MOST_BYTES).splitlines(keepends=True):
+            for line in log.read(MAX_LOG_BYTES).splitlines(keepends=True):
                 end += len(line)
                 while index < len(samples) and samples[index][0] < end:
                     index += 1
@@ -149,7 +149,7 @@ def timed_lines(
 
 def readable(line: str) -> str:
     """Strip the colors and the timestamp from a log line. Format a JSON line as its message, followed by its other fields."""
-    line = COLOUR.sub("", line).strip()
+    line = ANSI_COLOR.sub("", line).strip()
     if line.startswith("{"):
         try:
             fields: dict[str, Any] = json.loads(line)
@@ -163,7 +163,7 @@ def readable(line: str) -> str:
     return plain_text(_TIMESTAMP.sub(lambda match: f"{match[2]} " if match[2] else "", line, count=1), _MAX_LINE_LENGTH)
 
 
-def kind_of(text: str) -> str:
+def line_pattern(text: str) -> str:
     """Replace the numbers and hexadecimal IDs in a log line with `#`, so that similar lines compare equal."""
     return _VARIABLE.sub("#", text)
 
@@ -178,7 +178,7 @@ def _most_informative(lines: Sequence[LogLine], faults: Sequence[RecordedInjecti
     healing come first, and among them the rarest.
     """
     fault_times = [time for fault in faults for time in (fault.began, fault.ended) if time is not None]
-    kinds = [kind_of(line.text) for line in lines]
+    kinds = [line_pattern(line.text) for line in lines]
     frequency = Counter(kinds)
     seen: Counter[tuple[str, str]] = Counter()
     keys = []

@@ -13,10 +13,17 @@ from dataclasses import replace
 from pathlib import Path
 
 from rashomon.harness.history.faults import RecordedInjection
-from rashomon.harness.report.log_lines import MOST_BYTES, LogLine, kind_of, logs_with_times, readable, timed_lines
+from rashomon.harness.report.log_lines import (
+    MAX_LOG_BYTES,
+    LogLine,
+    line_pattern,
+    logs_with_times,
+    readable,
+    timed_lines,
+)
 from rashomon.harness.report.text import as_sentences, plain_text
 from rashomon.harness.run_result import LogWarning
-from rashomon.harness.systems.death import COLOUR
+from rashomon.harness.systems.death import ANSI_COLOR
 
 _MAX_KINDS = 10
 _MAX_LINE_LENGTH = 200
@@ -47,7 +54,7 @@ _BANNER = re.compile(
 
 def is_warning(line: str) -> bool:
     """Return whether a log line has the severity of a warning or higher, or names an exception."""
-    level = _LEVEL.search(COLOUR.sub("", line[:_LEVEL_CHARACTERS]))
+    level = _LEVEL.search(ANSI_COLOR.sub("", line[:_LEVEL_CHARACTERS]))
     return level is not None and level["minor"] is None and not _BANNER.search(line[:_LEVEL_CHARACTERS])
 
 
@@ -58,14 +65,14 @@ def new_warnings(run: Path, faults: Sequence[RecordedInjection], first_success: 
     because a replica may still have been starting then.
     """
     logs = logs_with_times(run)
-    usual = {kind_of(readable(line)) for line in _lines_before(logs) if is_warning(line)}
+    usual = {line_pattern(readable(line)) for line in _lines_before(logs) if is_warning(line)}
     kinds: dict[str, list[LogLine]] = {}
     for file, samples in logs:
         for line in timed_lines(file, samples, is_warning):
             text = line.text.partition(_TRACEBACK)[0]
-            if (kind := kind_of(text)) not in usual:
+            if (kind := line_pattern(text)) not in usual:
                 kinds.setdefault(kind, []).append(replace(line, text=text))
-    truncated = {file.stem for file, samples in logs if samples[-1][0] - samples[0][0] > MOST_BYTES}
+    truncated = {file.stem for file, samples in logs if samples[-1][0] - samples[0][0] > MAX_LOG_BYTES}
 
     def rank(lines: list[LogLine]) -> tuple[bool, int]:
         return min(line.time for line in lines) < first_success, -len(lines)
@@ -104,17 +111,19 @@ def warning_sentences(warnings: Iterable[LogWarning]) -> list[str]:
     return sentences
 
 
-def line_of_stall(run: Path, replicas: Collection[str], last_success: int) -> str | None:
+def describe_stall_from_logs(run: Path, replicas: Collection[str], last_success: int) -> str | None:
     """Return a sentence that quotes a line that every replica began to log when operations stopped succeeding.
 
     If there are several such lines, the first warning is preferred. Returns None if there is no such line.
     """
     logs = logs_with_times(run)
     lines = sorted((line for log in logs for line in timed_lines(*log)), key=lambda line: line.time)
-    usual = {kind_of(readable(line)) for line in _lines_before(logs)}
-    usual |= {kind_of(line.text) for line in lines if line.time < last_success - _BEFORE_STALL_NS}
-    writers = Counter(kind for kind, _ in {(kind_of(line.text), line.replica) for line in lines})
-    common = [line for line in lines if (kind := kind_of(line.text)) not in usual and writers[kind] >= len(replicas)]
+    usual = {line_pattern(readable(line)) for line in _lines_before(logs)}
+    usual |= {line_pattern(line.text) for line in lines if line.time < last_success - _BEFORE_STALL_NS}
+    writers = Counter(kind for kind, _ in {(line_pattern(line.text), line.replica) for line in lines})
+    common = [
+        line for line in lines if (kind := line_pattern(line.text)) not in usual and writers[kind] >= len(replicas)
+    ]
     if not common:
         return None
     warnings = {line.text for log in logs for line in timed_lines(*log, is_warning)}
@@ -130,4 +139,4 @@ def _lines_before(logs: Sequence[tuple[Path, Sequence[tuple[int, int]]]]) -> Ite
     """Yield the lines that the replicas had logged before the clients started."""
     for file, samples in logs:
         with file.open("rb") as log:
-            yield from log.read(min(samples[0][0], MOST_BYTES)).decode("utf-8", "replace").splitlines()
+            yield from log.read(min(samples[0][0], MAX_LOG_BYTES)).decode("utf-8", "replace").splitlines()

@@ -85,7 +85,7 @@ def operation_of_finding(operation: dict[str, Any]) -> DisplayedOperation:
         call=as_integer(operation.get("call")) or 0,
         returned=as_integer(operation.get("return")),
         value=_value(operation.get("value")) if steps is None else steps,
-        result=value_text(result) if steps is None and (result is not None or _reads(operation)) else None,
+        result=value_text(result) if steps is None and (result is not None or _is_successful_read(operation)) else None,
         error=_optional(operation.get("error"), 300),
         replica=_optional(operation.get("replica"), 40),
         index=as_integer(operation.get("index")),
@@ -94,7 +94,7 @@ def operation_of_finding(operation: dict[str, Any]) -> DisplayedOperation:
     )
 
 
-def _reads(operation: dict[str, Any]) -> bool:
+def _is_successful_read(operation: dict[str, Any]) -> bool:
     # In a finding, a null `result` can mean a read of null or no result at all. A successful operation without a value
     # is a read.
     return operation.get("type") == "ok" and operation.get("value") is None

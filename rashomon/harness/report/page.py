@@ -15,13 +15,13 @@ from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.fault_timeline import read_notes, replica_order
 from rashomon.harness.report.finding_picture import FindingView, read_findings
 from rashomon.harness.report.headline import headline, read_causes, why_lost
-from rashomon.harness.report.log_lines import Entry, chronicle, read_log_lines
+from rashomon.harness.report.log_lines import Entry, merge_with_events, read_log_lines
 from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.narration.narrator import VIOLATION_PREFIX
 from rashomon.harness.report.operations import DisplayedOperation, read_operations
 from rashomon.harness.report.page_data import page_data, script_json
 from rashomon.harness.report.render import policy, render, scripts, style
-from rashomon.harness.report.run_folder import RunFolder
+from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.sequence_diagram import Diagram, read_diagram, read_steps
 from rashomon.harness.report.summary import Summary, summarize
 from rashomon.harness.report.text import (
@@ -37,13 +37,13 @@ from rashomon.harness.report.text import (
 )
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.sources import is_described
-from rashomon.harness.systems.described import SHIPPED_SYSTEMS, BadDescription, described_system
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, BadDescription, load_external_system
 
 _MAX_FINDINGS_IN_LOG = 5
 _TIME_COLUMN_WIDTH = 8
 """The width of the time at the beginning of a line of `story.txt`."""
 
-MOST_OPERATIONS = 200_000
+MAX_OPERATIONS = 200_000
 """The maximum number of operations in a report. More would slow the browser down, so a longer run is shown only in part."""
 
 _SHOWN_ELSEWHERE = {
@@ -67,14 +67,14 @@ class _Figure:
     hint: str = ""
 
 
-def report_page(run: RunFolder, most_operations: int = MOST_OPERATIONS) -> tuple[str, Summary]:
+def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tuple[str, Summary]:
     """Return the HTML of a run's report, and the run's summary."""
-    operations = _operations_to_show(run, most_operations)
+    operations = _operations_to_show(run, max_operations)
     summary = summarize(run.results, operations)
     notes = read_notes(run.events)
     causes = read_causes(run, operations)
     findings, intervals, faults = causes.findings, causes.intervals, causes.faults
-    question = ask_about_client(run.results, causes.followers_that_acknowledged())
+    question = client_advice(run.results, causes.followers_that_acknowledged())
     summary = replace(summary, headline=headline(summary, causes), question=question)
     log = read_log_lines(run.path, faults)
     replicas = sorted({interval.replica for interval in intervals}, key=replica_order)
@@ -98,7 +98,7 @@ def report_page(run: RunFolder, most_operations: int = MOST_OPERATIONS) -> tuple
         data=script_json(data),
         run=summary,
         why=summary.kept or (why_lost(findings[0], read_steps(run.path) or ()) if findings else ""),
-        accidents=causes.accidents(),
+        accidents=causes.group_by_cause(),
         figures=[*_strongest_model(run.results), *_figures(summary)],
         setup=_setup(run.results, faults),
         warnings=_warnings(run, summary),
@@ -117,7 +117,7 @@ def report_page(run: RunFolder, most_operations: int = MOST_OPERATIONS) -> tuple
         written_notes=[*as_sentences(run.results.notes), *notes_on_client(run.results)],
         logs=run.logs,
         log=log,
-        chronicle=chronicle(log.lines, _events(faults, findings)),
+        chronicle=merge_with_events(log.lines, _events(faults, findings)),
         spec_text=run.spec_text,
         versions=run.results.versions,
         errors=_errors(run.results),
@@ -129,7 +129,7 @@ def report_page(run: RunFolder, most_operations: int = MOST_OPERATIONS) -> tuple
     return html, summary
 
 
-def _operations_to_show(run: RunFolder, limit: int) -> list[DisplayedOperation]:
+def _operations_to_show(run: RunDirectory, limit: int) -> list[DisplayedOperation]:
     """Return all operations of the run. If there are more than `limit`, return those around the first finding."""
     if len(run.events) <= 2 * limit:
         return read_operations(run.events)
@@ -146,7 +146,7 @@ def _operations_to_show(run: RunFolder, limit: int) -> list[DisplayedOperation]:
     ]
 
 
-def _sequence_diagram(run: RunFolder, faults: list[RecordedInjection]) -> Diagram | None:
+def _sequence_diagram(run: RunDirectory, faults: list[RecordedInjection]) -> Diagram | None:
     """Build the sequence diagram of the messages before the first finding. For a scenario, it extends to the last
     finding.
 
@@ -166,7 +166,7 @@ def _sequence_diagram(run: RunFolder, faults: list[RecordedInjection]) -> Diagra
     return diagram
 
 
-def _narrative(run: RunFolder) -> list[str]:
+def _narrative(run: RunDirectory) -> list[str]:
     """Return the step-by-step description that `rashomon shrink` saved for this run. It is empty for other runs.
 
     Among steps with the same time, a violated invariant is moved to the end, because one of the other steps caused it.
@@ -267,7 +267,7 @@ def _setup(result: RunResult, faults: list[RecordedInjection]) -> list[tuple[str
     return rows
 
 
-def _warnings(run: RunFolder, summary: Summary) -> list[str]:
+def _warnings(run: RunDirectory, summary: Summary) -> list[str]:
     """Return the warnings for the top of a report: reasons to doubt the rest of the page, which readers must see first."""
     warnings = []
     if summary.error:
@@ -310,7 +310,7 @@ def _errors(result: RunResult) -> list[_Error]:
     ]
 
 
-def ask_about_client(result: RunResult, followers: Sequence[str] = ()) -> str:
+def client_advice(result: RunResult, followers: Sequence[str] = ()) -> str:
     """Return advice on what users should check in their own client before they blame the system. Empty if there is
     none.
 
@@ -318,7 +318,7 @@ def ask_about_client(result: RunResult, followers: Sequence[str] = ()) -> str:
     """
     system = Path(result.system.name)
     findings = result.findings
-    is_user_system = is_described(system.name) and system.parent.resolve() != SHIPPED_SYSTEMS.resolve()
+    is_user_system = is_described(system.name) and system.parent.resolve() != BUILTIN_SYSTEMS_DIRECTORY.resolve()
     if result.verdict != "violation" or not findings or not is_user_system:
         return ""
     if observed := plain_text(result.statistics(ClientErrors.name).get("question") or ""):
@@ -334,7 +334,7 @@ def ask_about_client(result: RunResult, followers: Sequence[str] = ()) -> str:
 def is_http(system: str) -> bool:
     """Return whether a system description defines HTTP requests rather than a client class. False if it cannot be read."""
     try:
-        return described_system(system).description.http is not None
+        return load_external_system(system).description.http is not None
     except BadDescription:
         return False
 

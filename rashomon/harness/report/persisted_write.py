@@ -8,7 +8,7 @@ from typing import Any
 from rashomon.harness.report.text import value_text
 
 
-def stored_before_answer(steps: Iterable[Mapping[str, Any]], f: str, key: str | None, value: str) -> tuple[str, ...]:
+def stored_before_reply(steps: Iterable[Mapping[str, Any]], f: str, key: str | None, value: str) -> tuple[str, ...]:
     """Return the replicas that synced a journal record between an operation's request and its reply.
 
     `f`, `key` and `value` (as JSON text) identify the operation. The result is empty if another request arrived in

@@ -27,7 +27,7 @@ from rashomon.node.protocol import Protocol, replica_number
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import imported_class
 
-MOST_ARROWS = 70
+MAX_MESSAGES = 70
 """The maximum number of messages in a sequence diagram. If there are more, the last ones before the finding are shown."""
 _MAX_STEPS = 6_000
 _TOP, _ROW, _GAP = 44, 17, 22
@@ -114,13 +114,13 @@ def read_diagram(
     # cause.
     all_steps = sorted([*steps, *fault_steps], key=lambda step: (int(step["time"]), step["what"] == "broken"))
     builder = _DiagramBuilder(all_steps, find_protocol(protocol), lanes)
-    return builder.draw() if lanes and builder.steps else None
+    return builder.build() if lanes and builder.steps else None
 
 
-def read_steps(folder: Path, until_ns: int | None = None) -> Sequence[Step] | None:
+def read_steps(directory: Path, until_ns: int | None = None) -> Sequence[Step] | None:
     """Return the last steps of the run's trace, up to `until_ns`; None if it has no trace."""
     try:
-        with (folder / "trace.jsonl").open(encoding="utf-8", errors="replace") as file:
+        with (directory / "trace.jsonl").open(encoding="utf-8", errors="replace") as file:
             return deque(_parse_steps(file, until_ns), _MAX_STEPS)
     except OSError:
         return None
@@ -193,8 +193,8 @@ class _DiagramBuilder:
         }
         """The names of requests that carry no value, such as reads. A `null` in their replies is a result, and is shown."""
         sent = [position for position, step in enumerate(relevant) if step["what"] == "send"]
-        first = sent[-MOST_ARROWS] if len(sent) > MOST_ARROWS else 0
-        self.left_out = max(0, len(sent) - MOST_ARROWS)
+        first = sent[-MAX_MESSAGES] if len(sent) > MAX_MESSAGES else 0
+        self.left_out = max(0, len(sent) - MAX_MESSAGES)
         self.steps = relevant[first:]
         self.earlier_steps = relevant[:first]
 
@@ -205,7 +205,7 @@ class _DiagramBuilder:
             return known and not is_background(step["message"], self.protocol)
         return kind in ("lost", "broken", "fault") or (is_replica_event(step) and step["replica"] in self.lane)
 
-    def draw(self) -> Diagram:
+    def build(self) -> Diagram:
         lanes = [(float(x), "clients" if name == CLIENT else name) for name, x in self.lane.items()]
         width = _FIRST_LANE + self.lane_distance * (len(lanes) - 1) + _LAST_LANE
         self.diagram = Diagram(width, 0, lanes, [_NAMES_AT], left_out=self.left_out)

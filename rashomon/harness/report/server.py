@@ -8,7 +8,7 @@ from pathlib import Path
 from flask import Flask, Response, redirect, render_template_string, send_from_directory
 from werkzeug.security import safe_join
 
-from rashomon.node.server import refuse_web_pages
+from rashomon.node.server import reject_browser_requests
 
 _LISTING = """<!doctype html><html lang="en"><meta charset="utf-8"><title>{{ title }}</title>
 <style>body{font:16px/1.6 system-ui,sans-serif;max-width:50rem;margin:3rem auto;padding:0 1rem}
@@ -20,7 +20,7 @@ _LISTING = """<!doctype html><html lang="en"><meta charset="utf-8"><title>{{ tit
 def make_app(results: Path) -> Flask:
     """Create the web application. For a directory, it serves `index.html`, or `report.html`, or else a file listing."""
     app = Flask(__name__)
-    refuse_web_pages(app)
+    reject_browser_requests(app)
     root = results.resolve()
 
     @app.get("/")

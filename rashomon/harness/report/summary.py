@@ -11,7 +11,7 @@ from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.finding_lines import is_same_sentence
 from rashomon.harness.checkers.result import Finding, Verdict
 from rashomon.harness.report.operations import OUTCOMES, DisplayedOperation
-from rashomon.harness.report.run_folder import read_results, read_spec
+from rashomon.harness.report.run_directory import read_results, read_spec
 from rashomon.harness.report.text import as_number, as_sentences, name_with_options, plain_text
 from rashomon.harness.run_result import Durations, RunResult
 
@@ -84,9 +84,9 @@ class Summary:
         return [line for line in self.reason.split("\n") if not is_same_sentence(line, headline)]
 
 
-def read_summary(folder: Path) -> Summary:
+def read_summary(directory: Path) -> Summary:
     """Summarize a stored run, even if it is incomplete."""
-    return summarize(read_results(folder, [], read_spec(folder, [])[0]))
+    return summarize(read_results(directory, [], read_spec(directory, [])[0]))
 
 
 def summarize(result: RunResult, operations: Iterable[DisplayedOperation] = ()) -> Summary:

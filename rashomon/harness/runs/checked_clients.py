@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from rashomon.harness.clusters.records import state_folder
+from rashomon.harness.clusters.records import state_directory
 from rashomon.harness.files import write_atomically
 from rashomon.harness.sources import is_described, source_of
 from rashomon.harness.spec import Named
@@ -20,25 +20,25 @@ FAILED = f"{PASSED}-failed"
 """The name of the directory with a JSON file for each client that failed the check: `[workload, bug description]`."""
 
 
-def mark_of(system: str, directory: str = PASSED) -> Path:
+def marker_file(system: str, directory: str = PASSED) -> Path:
     """Return the path of the file that records a client's check. Pass `FAILED` to get the file that records a failure.
 
     The file is named after a hash of the system's files, so a changed client has no marker.
     """
     source = source_of(system).find()
     assert source is not None  # the campaign that names this system was already loaded
-    path = state_folder() / directory
+    path = state_directory() / directory
     path.mkdir(exist_ok=True)
     return path / source[1]
 
 
 def mark_passed(system: str) -> None:
-    mark_of(system).touch()
-    mark_of(system, FAILED).unlink(missing_ok=True)
+    marker_file(system).touch()
+    marker_file(system, FAILED).unlink(missing_ok=True)
 
 
 def mark_failed(system: str, workload: Named, sentence: str) -> None:
-    write_atomically(mark_of(system, FAILED), json.dumps([_workload_key(workload), sentence]))
+    write_atomically(marker_file(system, FAILED), json.dumps([_workload_key(workload), sentence]))
 
 
 def known_failure(system: str, workload: Named) -> str | None:
@@ -47,7 +47,7 @@ def known_failure(system: str, workload: Named) -> str | None:
     The result is also None if that check used a different workload, or if the system's files have changed since.
     """
     try:
-        stated, sentence = json.loads(mark_of(system, FAILED).read_text("utf-8"))
+        stated, sentence = json.loads(marker_file(system, FAILED).read_text("utf-8"))
     except (OSError, ValueError):
         return None
     return str(sentence) if stated == _workload_key(workload) else None
@@ -58,4 +58,4 @@ def _workload_key(workload: Named) -> str:
 
 
 def has_passed(system: str) -> bool:
-    return is_described(system) and source_of(system).find() is not None and mark_of(system).exists()
+    return is_described(system) and source_of(system).find() is not None and marker_file(system).exists()

@@ -14,7 +14,7 @@ from typing import Any, Literal, NamedTuple
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import HARNESS, NEMESIS
-from rashomon.harness.report.run_folder import read_results
+from rashomon.harness.report.run_directory import read_results
 
 Label = Literal["same", "differs", "note"]
 

@@ -20,7 +20,7 @@ _MAX_COPIED_FILE_BYTES = 1_000_000
 _MAX_NAME_LENGTH = 80
 
 
-def files_beside(description: Path) -> list[Path]:
+def referenced_files(description: Path) -> list[Path]:
     """Return the files that the scripts of a system description refer to through `$HERE`, as in `$HERE/store.py`."""
     return sorted({description.parent / name for name in _REFERENCED_FILE.findall(description.read_text("utf-8"))})
 
@@ -34,31 +34,33 @@ def save_system(spec: RunSpec, directory: Path) -> None:
     if (description := source_of(spec.system.name).copied_file) is None:
         return
     directory.mkdir(exist_ok=True)
-    referenced = [file for file in files_beside(description) if file.parent == description.parent and file.is_file()]
+    referenced = [
+        file for file in referenced_files(description) if file.parent == description.parent and file.is_file()
+    ]
     for file in files_of_system(description) + [
         path for path in referenced if path.stat().st_size <= _MAX_COPIED_FILE_BYTES
     ]:
         shutil.copy(file, directory)
 
 
-def make_run_folder(results: Path, spec: RunSpec) -> Path:
+def make_run_directory(results: Path, spec: RunSpec) -> Path:
     """Create the run directory `results/<campaign>/<timestamp>-<case>/`, and point the link `results/latest` to it.
 
     Raises `RunFailed` if the directory cannot be created.
     """
-    directory = make_results_folder(results, spec.campaign, spec.case)
+    directory = make_results_directory(results, spec.campaign, spec.case)
     _update_latest_link(results, directory)
     return directory
 
 
-def campaign_folder(results: Path, campaign: str) -> Path:
+def campaign_directory(results: Path, campaign: str) -> Path:
     return results / _file_name(campaign)
 
 
-def make_results_folder(results: Path, campaign: str, name: str) -> Path:
+def make_results_directory(results: Path, campaign: str, name: str) -> Path:
     """Create the directory `results/<campaign>/<timestamp>-<name>/`. Raises `RunFailed` if that fails."""
     stamp = datetime.now(UTC).strftime("%Y%m%dT%H%M%S")
-    parent = campaign_folder(results, campaign)
+    parent = campaign_directory(results, campaign)
     try:
         parent.mkdir(parents=True, exist_ok=True)
         return _make_unique(parent, f"{stamp}-{_file_name(name)}")

@@ -21,10 +21,10 @@ from rashomon.harness.clusters.process_ids import allow_open_files
 from rashomon.harness.engine.monitor import (
     Leaders,
     append_samples,
-    leaders_at_once,
     log_samples,
     monitor_replicas,
-    time_logs,
+    sample_log_sizes,
+    simultaneous_leaders,
 )
 from rashomon.harness.engine.ordering import step_order
 from rashomon.harness.engine.phases import Phases, ProgressDisplay, show_phase
@@ -32,10 +32,10 @@ from rashomon.harness.engine.runtime import ThreadRuntime
 from rashomon.harness.fault_catalogue import fault_traits
 from rashomon.harness.history.events import HARNESS, HistoryWriter
 from rashomon.harness.invariants.recorded_actions import check_recorded_actions
-from rashomon.harness.report.log_summary import line_of_stall
+from rashomon.harness.report.log_summary import describe_stall_from_logs
+from rashomon.harness.runs.client_probes import probe_clients
 from rashomon.harness.runs.results import RunRecord
 from rashomon.harness.runs.triggers import triggered_streams
-from rashomon.harness.runs.try_clients import try_clients
 from rashomon.harness.runs.violation_watch import ViolationWatch
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
@@ -70,7 +70,7 @@ class RealRun:
         observe: Observe | None,
     ) -> None:
         self.spec = record.spec
-        self.folder = record.folder
+        self.directory = record.directory
         self.progress = progress
         self.interrupt = interrupt
         self._record = record
@@ -83,7 +83,7 @@ class RealRun:
         show_phase(self.progress, "setting up")
         spec, protocol = self.spec, self.spec.system
         system = make_system(protocol.name, protocol.options, spec.machine, protocol.bugs)
-        system.parts = spec.part_of if spec.parts else {}
+        system.parts = spec.part_by_replica if spec.parts else {}
         checks_invariants = spec.cluster_kind.runs_on_this_machine and "invariants" in checker_names(spec)
         if checks_invariants:
             system.enable_action_log()
@@ -115,9 +115,9 @@ class RealRun:
         cluster.begin_run(secrets.token_hex(8), spec.seed)
         runtime = ThreadRuntime(self.interrupt, partial(cluster.connect, spec.clients.timeout_seconds))
         leaders = Leaders(cluster) if _must_follow_leader(spec, system, cluster) else None
-        write_samples = partial(append_samples, self.folder / "statuses.jsonl")
+        write_samples = partial(append_samples, self.directory / "statuses.jsonl")
         monitoring = monitor_replicas(cluster, history, write_samples, leaders=leaders)
-        watch = ViolationWatch(spec, self.folder / "history.jsonl")
+        watch = ViolationWatch(spec, self.directory / "history.jsonl")
         order = step_order(spec, cluster)
 
         def is_enough() -> bool:
@@ -143,16 +143,16 @@ class RealRun:
         try:
             if not self.interrupt.is_set():
                 history.start_clock()
-                write_times = partial(append_samples, self.folder / "log-times.jsonl")
-                observers.start("log times", time_logs(cluster, history, write_times))
+                write_times = partial(append_samples, self.directory / "log-times.jsonl")
+                observers.start("log times", sample_log_sizes(cluster, history, write_times))
                 if self._observe is not None:
                     observers.start("observer", self._observe(cluster))
                 phases.run(triggered_streams(spec, cluster, history))
             with suppress(NetworkError):  # the network has failed, and the run will be marked as tainted
-                if (requests := cluster.most_requests()) is not None:
+                if (requests := cluster.max_requests()) is not None:
                     history.append(requests_sent(requests))
-                if system.has_own_client and self._must_try_clients(phases, watch):
-                    for event in try_clients(cluster, functions_of(spec.workload.name), spec.clients.timeout_seconds):
+                if system.has_own_client and self._should_probe_clients(phases, watch):
+                    for event in probe_clients(cluster, functions_of(spec.workload.name), spec.clients.timeout_seconds):
                         history.append(event)
         finally:
             watch.stop()
@@ -167,7 +167,7 @@ class RealRun:
             first_operation = None if first is None else round(setup + first / 1e9, 3)
             self._record.seconds.update(phases.seconds, setup=setup, first_operation=first_operation)
 
-    def _must_try_clients(self, phases: Phases, watch: ViolationWatch) -> bool:
+    def _should_probe_clients(self, phases: Phases, watch: ViolationWatch) -> bool:
         """Return whether to probe the user's client: each client should use a single replica, and the cluster is
         responding.
         """
@@ -177,8 +177,8 @@ class RealRun:
 
     def _note_leaders(self) -> None:
         """Add a note if several replicas claimed to be the leader at once. A fault may then have hit the wrong leader."""
-        with suppress(OSError), (self.folder / "statuses.jsonl").open(encoding="utf-8") as samples:
-            if leaders := leaders_at_once(map(json.loads, samples)):
+        with suppress(OSError), (self.directory / "statuses.jsonl").open(encoding="utf-8") as samples:
+            if leaders := simultaneous_leaders(map(json.loads, samples)):
                 self._record.note(
                     f"{', '.join(leaders)} reported being the leader at the same time, as in a sharded system, so a fault that "
                     "targets the leader may hit any of them; if there can be only one leader, fix the client's `role` method"
@@ -186,13 +186,13 @@ class RealRun:
 
     def _save_logs(self, cluster: RealCluster, history: HistoryWriter) -> None:
         """Save the replicas' logs and the state of the network, which are lost when the cluster stops."""
-        logs = self.folder / "logs"
+        logs = self.directory / "logs"
         try:
             self._record.tainted = cluster.network.tainted
             logs.mkdir(exist_ok=True)
             written = cluster.save_logs(logs)
             if times := {replica: written[replica] for replica in cluster.replicas if replica in written}:
-                append_samples(self.folder / "log-times.jsonl", log_samples(times, history))
+                append_samples(self.directory / "log-times.jsonl", log_samples(times, history))
         except (OSError, ClusterError) as error:
             self._record.note(f"the replicas' logs could not be saved: {error}")
 
@@ -201,9 +201,9 @@ class RealRun:
         if self._stalled_since is None:
             return
         with suppress(OSError):
-            if line := line_of_stall(self.folder, cluster.known_members, self._stalled_since):
+            if line := describe_stall_from_logs(self.directory, cluster.known_members, self._stalled_since):
                 history.append(observation(STALL_IN_LOGS, line))
-            if directory := cluster.full_folder():
+            if directory := cluster.directory_on_full_disk():
                 size = f"the logs have {sum(cluster.log_sizes().values()) / 1e6:,.0f} MB"
                 history.append(
                     observation(STALL_IN_LOGS, size, doubt=f"the disk of {directory} is full: free some space")
@@ -211,7 +211,7 @@ class RealRun:
 
     def _check_recorded_actions(self, history: HistoryWriter, until_ns: int) -> None:
         """Check the replicas' action logs against the protocol's invariants, and append the result to the history."""
-        files = {replica: self.folder / "logs" / f"{replica}.acts.jsonl" for replica in self.spec.replica_names}
+        files = {replica: self.directory / "logs" / f"{replica}.acts.jsonl" for replica in self.spec.replica_names}
         if not all(path.exists() for path in files.values()):
             return
         streams, scenario = self.spec.nemesis.streams, self.spec.scenario

@@ -16,7 +16,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory, Event, read_history
 from rashomon.harness.history.validate import validate
 from rashomon.harness.runs.earlier_formats import translate_event
-from rashomon.harness.runs.replay import find_code_again, read_spec_of_any_format
+from rashomon.harness.runs.replay import read_spec_of_any_format, verify_custom_code
 from rashomon.harness.spec import FORMAT, RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.workload import Workload
@@ -79,7 +79,7 @@ def _import_code(spec: RunSpec, directory: Path, trust: bool) -> None:
     for name, registry, base in named:
         if ":" not in name or imported_class(name, base) is not None:
             continue
-        find_code_again(spec, directory, [name], trust)
+        verify_custom_code(spec, directory, [name], trust)
         try:
             registry[name]
         except UnknownName as error:

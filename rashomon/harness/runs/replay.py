@@ -22,13 +22,13 @@ from rashomon.faults.targets import names_role
 from rashomon.harness.campaign.validate import check_case
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput
-from rashomon.harness.files import refuse_links
+from rashomon.harness.files import reject_links
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, BadHistory, Event, read_history
 from rashomon.harness.runs.compare_simulated import Label, compare_simulated
 from rashomon.harness.runs.earlier_formats import ADDED_KEYS, translate_spec
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec import FORMAT, CodeFile, RunSpec
-from rashomon.harness.systems.described import SHIPPED_SYSTEMS
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.workloads import make_workload
 from rashomon.harness.workloads.pacing import client_of
 from rashomon.harness.yaml_document import explain, read_document
@@ -38,22 +38,23 @@ from rashomon.node.registry import find_code
 _MARGIN_NS = 2_000_000_000  # a run may miss an injection that is planned this close to its end
 
 
-def read_spec(folder: Path) -> RunSpec:
+def read_spec(directory: Path) -> RunSpec:
     """Read the spec of a stored run in order to replay it.
 
     Raises `BadInput` if `run.yaml` is missing, invalid or incomplete, because filling in defaults could produce a
     different run. A run in an older format is rejected too, unless it is a scenario, which lists its operations
     explicitly.
     """
-    spec, format, missing = read_spec_of_any_format(folder)
+    spec, format, missing = read_spec_of_any_format(directory)
     if format != FORMAT and spec.scenario is None:
         raise BadInput(
-            f"{folder / 'run.yaml'}: the run has format {format}, and this version would generate different operations from "
+            f"{directory / 'run.yaml'}: the run has format {format}, and this version would generate different operations from "
             "its seed: run its campaign again"
         )
     if missing:
         raise BadInput(
-            f"{folder / 'run.yaml'}: {missing[0]!r} is missing, so the run can't be repeated: the file was truncated or edited"
+            f"{directory / 'run.yaml'}: {missing[0]!r} is missing, so the run can't be repeated: "
+            "the file was truncated or edited"
         )
     return spec
 
@@ -63,7 +64,7 @@ def read_spec_of_any_format(directory: Path) -> tuple[RunSpec, int, list[str]]:
 
     Raises `BadInput` if `run.yaml` is missing or invalid, or if a newer version of Rashomon wrote it.
     """
-    refuse_links(directory)
+    reject_links(directory)
     document = read_document(directory / "run.yaml")
     if not isinstance(document.data, dict):
         raise document.error("this is not the specification of a run: name a run directory, such as results/latest")
@@ -107,14 +108,14 @@ def check_replayable(directory: Path, trust: bool) -> None:
             f"{directory}: the system description {system} no longer exists. The run has copies of its files in "
             f"{directory / 'system'}: review them, copy them to {system.parent}, and repeat this command"
         )
-    find_code_again(spec, directory, spec.code_of_others(), trust)
+    verify_custom_code(spec, directory, spec.external_code_names(), trust)
     try:
         check_case(spec)
     except ValidationError as error:
         raise BadInput(f"{directory / 'run.yaml'}: {explain(error, RunSpec)[0]}") from error
 
 
-def find_code_again(spec: RunSpec, directory: Path, names: Iterable[str], trust: bool = False) -> None:
+def verify_custom_code(spec: RunSpec, directory: Path, names: Iterable[str], trust: bool = False) -> None:
     """Raise `BadInput` unless the named custom code has the same path and hash as when the run was recorded.
 
     This check keeps a run directory from someone else from executing its own code. `trust` disables it. If Python
@@ -130,7 +131,7 @@ def find_code_again(spec: RunSpec, directory: Path, names: Iterable[str], trust:
         if location is None or trust:
             continue  # if the file is missing, the later import reports that
         path, sha256 = location
-        if source.copied_file is not None and source.copied_file.parent == SHIPPED_SYSTEMS.resolve():
+        if source.copied_file is not None and source.copied_file.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve():
             continue  # a built-in description is part of Rashomon, and may change with its version
         if (
             recorded is None

@@ -28,7 +28,7 @@ from rashomon.harness.history.operations import OperationCounts, count_operation
 from rashomon.harness.report.log_summary import new_warnings
 from rashomon.harness.run_result import Durations, FaultCounts, LogWarning, RunResult, SurvivingWrite
 from rashomon.harness.runs.checked_clients import has_passed
-from rashomon.harness.runs.rests_on import CRASH, LEADER, NETWORK, caveats, rests_on
+from rashomon.harness.runs.evidence_summary import CRASH, LEADER, NETWORK, caveats, summarize_evidence
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
 
@@ -36,7 +36,7 @@ _log = logging.getLogger(__name__)
 
 SECONDS = tuple(duration.name for duration in fields(Durations))
 _MAX_ERROR_KINDS = 20
-MANY = 20
+MIN_FAILED_ATTEMPTS = 20
 """If this many operations of one type are attempted and none succeeds, that is treated as a problem rather than bad luck."""
 _PACKAGES = ("rashomon", "flask", "requests", "urllib3", "waitress", "toxiproxy-python")
 
@@ -46,14 +46,14 @@ class RunRecord:
     """Everything that goes into `results.json`, collected during the run."""
 
     spec: RunSpec
-    folder: Path
+    directory: Path
     started: datetime
     operations: OperationCounts = field(default_factory=OperationCounts)
     errors: list[ErrorCount] = field(default_factory=list)
     """The kinds of errors that operations ended with, the most frequent first."""
     log_warnings: list[LogWarning] = field(default_factory=list)
     injections: list[RecordedInjection] = field(default_factory=list)
-    rests_on: str | None = None
+    evidence_summary: str | None = None
     """A sentence about the operations and faults that the run tested. It is shown if the verdict is `valid`."""
     caveats: list[str] = field(default_factory=list)
     headline: str = ""
@@ -82,7 +82,7 @@ class RunRecord:
 
     def saved_history(self) -> Sequence[Event]:
         """Open the history file. If it is damaged, the reason is recorded in `audit`."""
-        path = self.folder / "history.jsonl"
+        path = self.directory / "history.jsonl"
         if not path.exists():
             return ()
         history = SavedHistory(path)
@@ -103,22 +103,22 @@ class RunRecord:
                 non_client_events.append(event)
             elif event.get("type") == "ok":
                 successes.append(event["time"])
-        self.rests_on = self._rests_on(successes, non_client_events)
+        self.evidence_summary = self._summarize_evidence(successes, non_client_events)
         self.caveats = caveats(history)
         self.injections = find_injections(non_client_events)
         with suppress(OSError):
-            self.log_warnings = new_warnings(self.folder, self.injections, min(successes, default=0))
+            self.log_warnings = new_warnings(self.directory, self.injections, min(successes, default=0))
         self.notes = [*notes_in(non_client_events), *self.notes]
 
     def results(self) -> RunResult:
         """Return the result of the run so far."""
         spec = self.spec
         verdict, reason = self._verdict(self.operations.ok)
-        expectation = Expectation.of(spec)
+        expectation = Expectation.from_spec(spec)
         anomalies = anomalies_of(self.checks) if verdict == "violation" else []
         liveness = next((check.statistics for check in self.checks if check.checker == Liveness.name), {})
         return RunResult(
-            directory=self.folder,
+            directory=self.directory,
             campaign=spec.campaign,
             case=spec.case,
             seed=spec.seed,
@@ -137,7 +137,7 @@ class RunRecord:
             mismatch=expectation.mismatch(anomalies),
             silent_replicas=list(liveness.get("silent_replicas", ())),
             reason=reason,
-            rests_on=self.rests_on if verdict == "valid" else None,
+            rests_on=self.evidence_summary if verdict == "valid" else None,
             caveats=self.caveats if verdict != "violation" else [],
             headline=self.headline,
             question=self.question,
@@ -157,12 +157,12 @@ class RunRecord:
             faults=count_faults(self.injections),
             audit=self.audit,
             notes=self.notes,
-            replay=shlex.join(["rashomon", "replay", str(self.folder)]),
+            replay=shlex.join(["rashomon", "replay", str(self.directory)]),
             versions=versions(),
             injections=self.injections,
         )
 
-    def _rests_on(self, successes: Sequence[int], non_client_events: Sequence[Event]) -> str:
+    def _summarize_evidence(self, successes: Sequence[int], non_client_events: Sequence[Event]) -> str:
         spec = self.spec
         leader_role = make_system(spec.system.name, spec.system.options, spec.machine).leader_role
         network, tried = spec.simulation, set()
@@ -170,7 +170,7 @@ class RunRecord:
             tried.add(NETWORK)
         if spec.cluster_kind.has_virtual_time and network.liveness_seconds:  # the liveness test kills replicas
             tried |= {CRASH, LEADER}
-        return rests_on(successes, non_client_events, leader_role, tried)
+        return summarize_evidence(successes, non_client_events, leader_role, tried)
 
     def _verdict(self, succeeded: int) -> tuple[Verdict, str]:
         """Return the verdict and its reason. If the history cannot be trusted, the verdict is `unknown` despite any
@@ -192,7 +192,7 @@ class RunRecord:
             return "unknown", f"{early}only {succeeded} operations succeeded, but a verdict needs at least {minimum}"
         for f, counts in self.operations.by_function.items():
             tried = counts.unsuccessful
-            if self.spec.minimum_operations and not counts.ok and tried >= MANY:
+            if self.spec.minimum_operations and not counts.ok and tried >= MIN_FAILED_ATTEMPTS:
                 why = next((f" ({error.text})" for error in self.errors if error.f == f), "")
                 return "unknown", f"none of {tried:,} {f} operations succeeded{why}, so the run proves little"
         if not decisive:

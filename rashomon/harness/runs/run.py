@@ -68,7 +68,7 @@ class NoProgress:
 
 def run(
     spec: RunSpec,
-    folder: Path,
+    directory: Path,
     progress: ProgressDisplay,
     interrupt: threading.Event,
     create: CreateCluster = create_cluster,
@@ -84,15 +84,15 @@ def run(
     If the run itself fails, this function writes as many files as it can, and then raises `RunFailed` or `BadInput`.
     """
     try:
-        folder.mkdir(parents=True, exist_ok=True)
-        spec.save(folder / "run.yaml")
-        save_system(spec, folder / "system")
+        directory.mkdir(parents=True, exist_ok=True)
+        spec.save(directory / "run.yaml")
+        save_system(spec, directory / "system")
     except OSError as error:
         raise RunFailed(
-            f"cannot write in {folder} ({error.strerror}): free some space, or choose another directory"
+            f"cannot write in {directory} ({error.strerror}): free some space, or choose another directory"
         ) from error
-    execution = _Run(spec, folder, progress, interrupt, create, simulate, observe)
-    with logging_to(folder / "harness.log"):
+    execution = _Run(spec, directory, progress, interrupt, create, simulate, observe)
+    with logging_to(directory / "harness.log"):
         _execute_in_thread(execution, interrupt)
     if execution.failure is not None:
         raise execution.failure
@@ -113,7 +113,7 @@ class _Run:
         observe: Observe | None,
     ) -> None:
         self.spec = spec
-        self.folder = directory
+        self.directory = directory
         self.progress = progress
         self.interrupt = interrupt
         self.cancel_checks = threading.Event()
@@ -126,7 +126,7 @@ class _Run:
         self._history: HistoryWriter | None = None
 
     def execute(self) -> None:
-        _log.info("case %s, seed %d, directory %s", self.spec.case, self.spec.seed, self.folder)
+        _log.info("case %s, seed %d, directory %s", self.spec.case, self.spec.seed, self.directory)
         checkers: list[Checker] = []
         options = CheckOptions()
         simulated: SimulatedRun | None = None
@@ -137,7 +137,7 @@ class _Run:
                 simulated = SimulatedRun(self._record, self.progress, self.interrupt, self._simulate)
                 simulated.execute()
             else:
-                self._history = HistoryWriter(self.folder / "history.jsonl")
+                self._history = HistoryWriter(self.directory / "history.jsonl")
                 real = RealRun(self._record, self.progress, self.interrupt, self._create, self._observe)
                 real.execute(workload, self._history)
         if self._history is not None:
@@ -166,7 +166,7 @@ class _Run:
             self._fail(RunFailed(f"operating system error: {error.strerror or error}{path}"))
         except Exception as error:
             _log.exception("the run failed")
-            log = self.folder / "harness.log"
+            log = self.directory / "harness.log"
             self._fail(
                 RunFailed(f"a bug in the harness ({type(error).__name__}: {error}): please report it with {log}")
             )
@@ -223,7 +223,7 @@ class _Run:
         try:
             from rashomon.harness.report import make_report
 
-            summary = make_report(self.folder)[1]
+            summary = make_report(self.directory)[1]
             record.headline, record.question = summary.headline, summary.question
         except Exception as error:  # the results are already saved
             _log.exception("no report")

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from rashomon.harness.checkers.result import worst
 from rashomon.harness.engine.phases import ProgressDisplay
 from rashomon.harness.run_result import SurvivingWrite
-from rashomon.harness.runs.kept_write import find_kept_write
 from rashomon.harness.runs.results import RunRecord
+from rashomon.harness.runs.surviving_write import find_kept_write
 from rashomon.harness.simulator.run import SimulationResult, simulate, write_result, write_trace
 from rashomon.harness.spec import RunSpec
 
@@ -31,7 +31,7 @@ class SimulatedRun:
         self, record: RunRecord, progress: ProgressDisplay, interrupt: threading.Event, simulate: Simulate
     ) -> None:
         self.spec = record.spec
-        self.folder = record.folder
+        self.directory = record.directory
         self.progress = progress
         self.interrupt = interrupt
         self._record = record
@@ -39,7 +39,7 @@ class SimulatedRun:
 
     def execute(self) -> None:
         simulated = self._simulate(self.spec, self.progress, self.interrupt)
-        write_result(self.folder, simulated)
+        write_result(self.directory, simulated)
         self._record.seconds.update(simulated.seconds)
         self._record.notes.append(
             f"{simulated.virtual_seconds:.1f} s of virtual time took {self._record.elapsed():.1f} s"
@@ -65,7 +65,7 @@ class SimulatedRun:
         until = min if scenario is None else max
         until_ns = until(known) + _TRACE_AFTER_NS if known else None
         trace = simulate(self.spec, trace=True, until_ns=until_ns).trace or []
-        write_trace(self.folder, trace)
+        write_trace(self.directory, trace)
         if scenario is not None and worst(check.verdict for check in record.checks) == "valid":
             kept = find_kept_write(self.spec, history, trace)
             record.kept = SurvivingWrite(list(kept.kept_by), kept.sentence) if kept else None

@@ -22,13 +22,13 @@ from rashomon.faults.schedule import MIN_INJECTION_SECONDS, PlannedInjection, na
 from rashomon.faults.targets import names_role
 from rashomon.harness.checkers.fault_evidence import never_triggered
 from rashomon.harness.clusters.cluster import RealCluster
-from rashomon.harness.clusters.watches import FolderWatch, LogWatch
+from rashomon.harness.clusters.watches import DirectoryWatch, LogWatch
 from rashomon.harness.engine.nemesis import Cause, Nemesis
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.fault_catalogue import fault_traits
-from rashomon.harness.report.log_lines import kind_of, readable
+from rashomon.harness.report.log_lines import line_pattern, readable
 from rashomon.harness.spec import FaultStream, RunSpec
-from rashomon.harness.systems.death import COLOUR
+from rashomon.harness.systems.death import ANSI_COLOR
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.workloads.client_process import Task, Wait
 
@@ -49,7 +49,7 @@ def triggered_streams(spec: RunSpec, cluster: RealCluster, history: History) -> 
     return [
         _TriggeredStream(name, stream, spec, cluster, history).run
         for name, stream in named_streams(spec.nemesis.streams)
-        if stream.trigger is not None and stream.trigger.is_of_real_replicas and spec.scenario is None
+        if stream.trigger is not None and stream.trigger.watches_real_replicas and spec.scenario is None
     ]
 
 
@@ -78,9 +78,9 @@ class _TriggeredStream:
         self._injected = 0
         self._unused = 0
         """The number of events that matched the trigger, but did not cause a fault."""
-        self._others: dict[str, str] = {}
+        self._unmatched_by_kind: dict[str, str] = {}
         """One example of each kind of event that did not match the trigger."""
-        self._looked_at = 0
+        self._examined = 0
         self._follows_until: dict[str, float] = {}
 
     def run(self, nemesis: Nemesis) -> Task[None]:
@@ -106,11 +106,11 @@ class _TriggeredStream:
     def _now(self) -> float:
         return self._history.now() / 1e9
 
-    def _watch(self, replica: str) -> LogWatch | FolderWatch:
+    def _watch(self, replica: str) -> LogWatch | DirectoryWatch:
         log, directory = self._cluster.host.paths(replica)
-        return LogWatch(log) if self._trigger.log else FolderWatch(directory)
+        return LogWatch(log) if self._trigger.log else DirectoryWatch(directory)
 
-    def _wait_for_event(self, watches: dict[str, LogWatch | FolderWatch]) -> Task[tuple[str, str, int] | None]:
+    def _wait_for_event(self, watches: dict[str, LogWatch | DirectoryWatch]) -> Task[tuple[str, str, int] | None]:
         """Wait for a trigger event. Return None if the run ends first.
 
         Otherwise, return the replica, a description of the event, and the latest time that is known to precede the
@@ -121,21 +121,21 @@ class _TriggeredStream:
             for replica, watch in watches.items():
                 now = self._history.now()
                 for event in self._matching(watch):
-                    if self._counts(replica):
+                    if self._should_trigger(replica):
                         return replica, event, polled_at[replica]
                     self._unused += 1
                 if not watch.is_behind:
                     polled_at[replica] = now
         return None
 
-    def _matching(self, watch: LogWatch | FolderWatch) -> Iterator[str]:
+    def _matching(self, watch: LogWatch | DirectoryWatch) -> Iterator[str]:
         """Yield a description of each new event that matches the trigger, such as `wrote "snapshot"` or
         `replaced data/dump`.
         """
         trigger = self._trigger
         if isinstance(watch, LogWatch):
             for line in watch.poll():
-                if contains(COLOUR.sub("", line), trigger.log):
+                if contains(ANSI_COLOR.sub("", line), trigger.log):
                     yield f'wrote "{_for_display(line)}"'
                 else:
                     self._remember(line)
@@ -147,20 +147,24 @@ class _TriggeredStream:
                 self._remember(f"{path} is {change}")
 
     def _remember(self, event: str) -> None:
-        self._looked_at += 1
-        if not self._injected and len(self._others) < _MAX_REMEMBERED_KINDS and self._looked_at <= _MAX_EXAMINED_EVENTS:
+        self._examined += 1
+        if (
+            not self._injected
+            and len(self._unmatched_by_kind) < _MAX_REMEMBERED_KINDS
+            and self._examined <= _MAX_EXAMINED_EVENTS
+        ):
             shown = _for_display(event)
-            self._others.setdefault(kind_of(shown), shown)
+            self._unmatched_by_kind.setdefault(line_pattern(shown), shown)
 
-    def _counts(self, replica: str) -> bool:
+    def _should_trigger(self, replica: str) -> bool:
         """Return whether an event of this replica triggers the fault."""
         if self._cluster.state(replica) == "down":  # the replica is down, so another fault changed its files
             return False
-        if self._trigger.of == "leader" and not self._leads(replica):
+        if self._trigger.of == "leader" and not self._is_leader(replica):
             return False
         return self._rng.random() < self._trigger.share
 
-    def _leads(self, replica: str) -> bool:
+    def _is_leader(self, replica: str) -> bool:
         """Return whether a replica is the leader.
 
         If its last status says that it is not, query it again, because the trigger event may be its election.
@@ -208,14 +212,14 @@ class _TriggeredStream:
             reasons += ["not on the leader"] * (trigger.of == "leader") + ["skipped by `share`"] * (trigger.share < 1)
             times = f"{self._unused:,} time{'s' * (self._unused != 1)}"
             return f"{sentence}: the event occurred {times}, but was {' or '.join(reasons)}"
-        if trigger.log and self._came_at_other_times():
+        if trigger.log and self._is_line_in_any_log():
             return f"{sentence}: the line was logged only while the trigger was inactive, such as before the clients started"
-        if not self._others:
+        if not self._unmatched_by_kind:
             return f"{sentence}: no replica {'logged a line' if trigger.log else 'changed a file'} while clients were running"
-        similar = _most_similar(trigger.log or trigger.file, list(self._others.values()))
+        similar = _most_similar(trigger.log or trigger.file, list(self._unmatched_by_kind.values()))
         return f"{sentence}; the most similar events were: " + ", ".join(f'"{event}"' for event in similar)
 
-    def _came_at_other_times(self) -> bool:
+    def _is_line_in_any_log(self) -> bool:
         for replica in self._cluster.replicas:
             with suppress(OSError), self._cluster.host.paths(replica)[0].open("rb") as log:
                 lines = log.read(1_000_000).decode("utf-8", "replace").splitlines()

@@ -32,10 +32,10 @@ from rashomon.harness.simulator.requests import RequestSender
 from rashomon.harness.simulator.world import World
 from rashomon.harness.systems.death import Death
 from rashomon.harness.systems.member_changes import (
-    ASK_SECONDS,
+    CHANGE_REQUEST_TIMEOUT_SECONDS,
     SendChangeRequest,
-    ask_until_confirmed,
     change_operation,
+    request_until_confirmed,
 )
 from rashomon.node.codec import copy
 from rashomon.node.protocol import Outcome
@@ -54,21 +54,26 @@ class _MembershipChangeClient:
         self._loop = cluster.world.loop
         self._requests = cluster.requests
         self._change = change
-        self._questions = attempts
+        self._attempts = attempts
         self._loop.call_later(round(timeout_seconds * SECOND), self._end)
-        self._ask(next(attempts))
+        self._send(next(attempts))
 
-    def _ask(self, attempt: SendChangeRequest) -> None:
+    def _send(self, attempt: SendChangeRequest) -> None:
         delay = round(attempt.delay_seconds * SECOND)
         operation = change_operation(self._change.f, self._change.replica)
         self._loop.call_later(
-            delay, self._requests.ask_for_change, attempt.replica, operation, ASK_SECONDS, self._answer
+            delay,
+            self._requests.request_membership_change,
+            attempt.replica,
+            operation,
+            CHANGE_REQUEST_TIMEOUT_SECONDS,
+            self._on_outcome,
         )
 
-    def _answer(self, outcome: Outcome) -> None:
+    def _on_outcome(self, outcome: Outcome) -> None:
         if self._change.outcome is None:
             with suppress(StopIteration):
-                self._ask(self._questions.send(outcome))
+                self._send(self._attempts.send(outcome))
 
     def _end(self) -> None:
         if self._change.outcome is None:
@@ -87,7 +92,7 @@ class SimulatedCluster:
         world.use_clocks(
             lambda name, peer: self.hosts[name].silence(peer),
             lambda name: self.hosts[name].elapsed_seconds(),
-            lambda name, query, at: self.hosts[name].answers_alone(query, at),
+            lambda name, query, at: self.hosts[name].replies_when_isolated(query, at),
         )
         self.requests = RequestSender(world, self.hosts, client_timeout_seconds)
         self.network: VirtualNetwork = world.network
@@ -171,7 +176,7 @@ class SimulatedCluster:
         change = MemberChange(f, replica)
         members = self.members()
         others = [other for other in self.replicas if other not in members]
-        _MembershipChangeClient(self, change, ask_until_confirmed(change, [*members, *others]), timeout_seconds)
+        _MembershipChangeClient(self, change, request_until_confirmed(change, [*members, *others]), timeout_seconds)
         return change
 
     @property

@@ -63,10 +63,10 @@ class VirtualDisk:
         if self.outcome != "ok":
             why = "no space is left on the disk" if self.state.full else "the disk reports an error"
             raise SyncFailed(f"cannot write the journal ({why})")
-        self.tear(1.0)
+        self.write_prefix(1.0)
         self.syncs += 1
 
-    def tear(self, share: float) -> None:
+    def write_prefix(self, share: float) -> None:
         """Make the first `share` (0 to 1) of the pending records durable, and discard the rest. A compaction needs a
         share of 1.
         """

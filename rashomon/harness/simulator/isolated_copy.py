@@ -53,7 +53,9 @@ class IsolatedIo:
     append = compact = log = send
 
 
-def answers_alone(protocol: Protocol, clock: Any, timers: Mapping[str, float], operation: Any, at: float) -> bool:
+def replies_when_isolated(
+    protocol: Protocol, clock: Any, timers: Mapping[str, float], operation: Any, at: float
+) -> bool:
     """Return whether the replica would reply `ok` to a query at time `at` on its clock, if it received no messages
     until then.
 
@@ -76,7 +78,7 @@ def answers_alone(protocol: Protocol, clock: Any, timers: Mapping[str, float], o
     return False
 
 
-def answer_from_old_messages(
+def reply_from_stale_messages(
     protocol: Protocol,
     clock: Any,
     timers: Mapping[str, float],

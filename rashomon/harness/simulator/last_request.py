@@ -36,7 +36,7 @@ _ATTEMPTS = 2
 _MAX_PLANNED_OPERATIONS = 200  # how many of the workload's operations to search for writes
 
 
-class Unanswered(NamedTuple):
+class TimedOutRequest(NamedTuple):
     """A request of the final liveness check that got no response."""
 
     sentence: str
@@ -46,7 +46,7 @@ class Unanswered(NamedTuple):
 
 def send_last_requests(
     cluster: SimulatedCluster, runtime: SimulatedRuntime, workload: Workload, process: int, replicas: Sequence[str]
-) -> Unanswered | None:
+) -> TimedOutRequest | None:
     """Send a write to each replica in turn. Returns the first request that gets no response in time, or None.
 
     `process` is the client's process number, which no other client may have used.
@@ -55,7 +55,7 @@ def send_last_requests(
     changes = _changes(cluster.world, workload, process)
     for number, (replica, change) in enumerate(zip(rng.sample(replicas, len(replicas)), changes, strict=False)):
         request = _LastRequest(cluster, runtime, replica, f"p{process}", number, change)
-        if (timed_out := request.wait_for_answer(rng)) is not None:
+        if (timed_out := request.wait_for_response(rng)) is not None:
             return timed_out
     return None
 
@@ -84,11 +84,11 @@ class _LastRequest:
         self._number = number
         self._operation = operation
         self._attempts = 0
-        self._is_answered = False
+        self._has_response = False
         # Long enough for protocols that reply `info` only after several seconds.
         self._timeout_seconds = cluster.world.settings.liveness_seconds / _ATTEMPTS
 
-    def wait_for_answer(self, rng: random.Random) -> Unanswered | None:
+    def wait_for_response(self, rng: random.Random) -> TimedOutRequest | None:
         """Send the request over a lossy network, and retry it once. Returns None if it gets a response, or else a
         description.
         """
@@ -96,29 +96,29 @@ class _LastRequest:
         lost_before = network.counts()["lost"].copy()
         lossy_seconds = math.exp(rng.uniform(*map(math.log, _LOSSY_SECONDS)))
         network.lose_messages(_LOST_SHARE, "last request", self._number)
-        self._ask()
-        self._runtime.run_loop(lossy_seconds, lambda: self._is_answered, every_ms=1)
+        self._send()
+        self._runtime.run_loop(lossy_seconds, lambda: self._has_response, every_ms=1)
         network.stop_baseline_faults()
         lost = sorted((network.counts()["lost"] - lost_before).items())
         seconds = _ATTEMPTS * self._timeout_seconds
-        if self._runtime.run_loop(seconds, lambda: self._is_answered, every_ms=10):
+        if self._runtime.run_loop(seconds, lambda: self._has_response, every_ms=10):
             return None
         sentence = (
             f"a lone client got no response from {self._replica} within {seconds:g} s, although it sent "
             f"{describe_operation(self._operation)!r} twice; messages between replicas were lost only in "
             f"the first {lossy_seconds:.2f} s (lost: {', '.join(f'{count} {kind!r}' for kind, count in lost) or 'none'})"
         )
-        return Unanswered(sentence, began_ns)
+        return TimedOutRequest(sentence, began_ns)
 
-    def _ask(self) -> None:
+    def _send(self) -> None:
         self._attempts += 1
         deadline = self._world.loop.now + round(self._timeout_seconds * SECOND)
 
         def on_outcome(outcome: Outcome) -> None:
             if self._world.loop.now < deadline:
-                self._is_answered = True
+                self._has_response = True
             elif self._attempts < _ATTEMPTS:
-                self._ask()
+                self._send()
 
         self._requests.send(
             self._replica, self._client, self._number, self._operation, on_outcome, self._timeout_seconds

@@ -126,7 +126,7 @@ class _Exchange:
     """A message with an ID, and its presumed response: a later message in the opposite direction with the same ID."""
 
     sent_at: int
-    answer: _OldCopy | None
+    response: _OldCopy | None
 
 
 class LinkDirection:
@@ -200,12 +200,12 @@ class VirtualNetwork:
         chosen as frequent types.
         """
         self._old_copies_rng = rng_for(seed, "old copies")
-        self._has_old_answers = settings.old_answers
-        self._questions: dict[tuple[str, str, str, int | str], dict[str, _Exchange]] = {}
+        self._repeats_old_responses = settings.old_answers
+        self._exchanges: dict[tuple[str, str, str, int | str], dict[str, _Exchange]] = {}
         """The exchanges seen so far, keyed by (sender, receiver, field, value) and then by message type, with the most
         recent last.
         """
-        self._old_answers_rng = rng_for(seed, "old answers")
+        self._old_responses_rng = rng_for(seed, "old answers")
         self.baseline_packet_faults = PacketFaults(settings.lost, settings.duplicated, settings.late, settings.late_ms)
         for link in self._conditions:
             self._set_packet_faults(link, NO_PACKET_FAULTS)
@@ -260,7 +260,7 @@ class VirtualNetwork:
         for link, direction in self.requests.items():
             if link.source != CLIENT:
                 for kind, message_type in direction.message_types.items():
-                    self._draw_anew(direction, kind, message_type)
+                    self._reseed_lazily(direction, kind, message_type)
                 self._set_packet_faults(link, direction.packet_faults)
 
     def stop_baseline_faults(self) -> None:
@@ -271,7 +271,7 @@ class VirtualNetwork:
         """
         self.baseline_packet_faults = PacketFaults(late_ms=self.baseline_packet_faults.late_ms)
         self._old_copies_share = 0.0
-        self._has_old_answers = False
+        self._repeats_old_responses = False
         for copies in self._old_copies.values():
             copies.clear()
         for link, direction in self.requests.items():
@@ -398,9 +398,9 @@ class VirtualNetwork:
             if delivery == "on time" and self._old_copies_rng.random() < self._old_copies_share:
                 step = None if self._trace is None else self._trace.steps[-1]
                 self._keep_copy(_OldCopy(direction, kind, name, text, deliver, arguments, arrival, step))
-        if self._has_old_answers and self.begun and direction.link.source != CLIENT and delivery == "on time":
+        if self._repeats_old_responses and self.begun and direction.link.source != CLIENT and delivery == "on time":
             step = None if self._trace is None else self._trace.steps[-1]
-            self._compare_numbers(_OldCopy(direction, kind, name, text, deliver, arguments, arrival, step))
+            self._track_request_ids(_OldCopy(direction, kind, name, text, deliver, arguments, arrival, step))
         if delivery == "duplicated":
             self._loop.call_at(arrival + late_ns, self._arrive_named, direction, name, text, deliver, arguments)
         return mode
@@ -435,7 +435,7 @@ class VirtualNetwork:
             arrival, self._arrive_named, copy.direction, copy.name, copy.text, copy.deliver, copy.arguments
         )
 
-    def _compare_numbers(self, message: _OldCopy) -> None:
+    def _track_request_ids(self, message: _OldCopy) -> None:
         """Record the IDs in a message, which may be a request, a response to an earlier request, or both.
 
         Any integer or string field may be an ID. If the message reuses the ID of a much earlier request, the response
@@ -446,15 +446,15 @@ class VirtualNetwork:
         for field, value in content.items() if isinstance(content, dict) else ():
             if type(value) not in (int, str) or field == "type":
                 continue
-            reverse_exchanges = self._questions.get((target, source, field, value))
+            reverse_exchanges = self._exchanges.get((target, source, field, value))
             if reverse_exchanges:
-                next(reversed(reverse_exchanges.values())).answer = message
-            exchanges = self._questions.setdefault((source, target, field, value), {})
+                next(reversed(reverse_exchanges.values())).response = message
+            exchanges = self._exchanges.setdefault((source, target, field, value), {})
             earlier = exchanges.pop(message.kind, None)
-            if earlier and earlier.answer and now - earlier.sent_at > _SAME_REQUEST_NS:
-                self._deliver_again(earlier.answer, self._old_answers_rng)
+            if earlier and earlier.response and now - earlier.sent_at > _SAME_REQUEST_NS:
+                self._deliver_again(earlier.response, self._old_responses_rng)
                 earlier = None
-            exchanges[message.kind] = _Exchange(now, earlier.answer if earlier else None)
+            exchanges[message.kind] = _Exchange(now, earlier.response if earlier else None)
 
     def _override(self, direction: LinkDirection, kind: str, name: str) -> Override | None:
         timed = self._timed_overrides.get(f"{direction.name} {kind}")
@@ -501,7 +501,7 @@ class VirtualNetwork:
         deliver(*arguments, text)
 
     def _add_type(self, direction: LinkDirection, kind: str) -> _MessageType:
-        next_random = self._draw_of(direction, kind)
+        next_random = self._random_stream(direction, kind)
         extra_ns = 0
         if self._uneven_ms and direction.link.source != CLIENT and kind not in (_PING, _TEST_MESSAGE):
             share = random_share_for(self._seed, "uneven", direction.name, kind)
@@ -509,7 +509,7 @@ class VirtualNetwork:
         message_type = direction.message_types[kind] = _MessageType(next_random, extra_ns)
         return message_type
 
-    def _draw_anew(self, direction: LinkDirection, kind: str, message_type: _MessageType) -> None:
+    def _reseed_lazily(self, direction: LinkDirection, kind: str, message_type: _MessageType) -> None:
         """Give the message type a new random stream when its next message is sent. Creating streams is slow, and most
         are never used.
         """
@@ -518,12 +518,12 @@ class VirtualNetwork:
         def next_random() -> float:
             nonlocal stream
             if stream is None:
-                stream = message_type.next_random = self._draw_of(direction, kind)
+                stream = message_type.next_random = self._random_stream(direction, kind)
             return stream()
 
         message_type.next_random = next_random
 
-    def _draw_of(self, direction: LinkDirection, kind: str) -> Callable[[], float]:
+    def _random_stream(self, direction: LinkDirection, kind: str) -> Callable[[], float]:
         name = kind.encode(errors="backslashreplace").decode()  # JSON allows lone surrogates, but a seed doesn't
         return rng_for(self._seed, "message", direction.name, name, *self._seed_names).random
 

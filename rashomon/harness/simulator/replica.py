@@ -18,11 +18,11 @@ from typing import Any, Literal, NamedTuple
 
 from rashomon.faults.cluster import CLIENT, Link, ReplicaState
 from rashomon.faults.randomness import random_share_for, rng_for
-from rashomon.harness.invariants.monitor import RECOVERED, Act
+from rashomon.harness.invariants.monitor import RECOVERED, RecordedAction
 from rashomon.harness.simulator.clock import VirtualClock
 from rashomon.harness.simulator.disk import SyncFailed, VirtualDisk
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND
-from rashomon.harness.simulator.isolated_copy import answer_from_old_messages, answers_alone
+from rashomon.harness.simulator.isolated_copy import replies_when_isolated, reply_from_stale_messages
 from rashomon.harness.simulator.world import World
 from rashomon.harness.systems.death import Death
 from rashomon.node.codec import copy, decode, encode
@@ -37,7 +37,7 @@ CONNECTION_CLOSED = Outcome.info("connection closed before the answer")
 
 _OK = encode({"type": "ok"})[:-1]  # the prefix of every encoded `ok` outcome
 
-READ_FROM_NEWS = "a read is answered only from what was learned after it came"
+READS_USE_FRESH_MESSAGES = "a read is answered only from what was learned after it came"
 
 _LAST_MESSAGES = 30
 _NEVER = float("inf")
@@ -78,14 +78,14 @@ class ReplicaIo(Io):
             raise ValueError(f"{self.id} has no peer {peer!r} to send to")
         replica, kind, text = self._replica, str(message.get("type", "message")), encode(message)
         replica.outgoing.append((peer, kind, text))
-        if kind in replica.judged_messages:
-            replica.acts.append(("send", peer, text, kind))
+        if kind in replica.checked_messages:
+            replica.actions.append(("send", peer, text, kind))
 
     def append(self, record: Record) -> None:
         replica = self._replica
         text = replica.disk.append(record)
-        if replica.judges_records:
-            replica.acts.append(("append", "", text, None))
+        if replica.checks_records:
+            replica.actions.append(("append", "", text, None))
         if replica.world.on_replica_event is not None:
             replica.world.on_replica_event("append", str(record.get("type", "record")), self.id, self.id)
         if replica.trace is not None:
@@ -93,19 +93,19 @@ class ReplicaIo(Io):
 
     def compact(self, records: Sequence[Record]) -> None:
         texts = self._replica.disk.compact(records)
-        if self._replica.judges_records:
-            self._replica.acts.append(("compact", "", texts, None))
+        if self._replica.checks_records:
+            self._replica.actions.append(("compact", "", texts, None))
         self._replica.world.network.deliver_old_copies(self.id)
         if self._replica.trace is not None:
             self._replica.add_step("compact", records=list(records))
 
     def reply(self, request: Request, outcome: Outcome) -> None:
         replica = self._replica
-        replica.answers.append((request, encode_outcome(outcome)))
+        replica.replies.append((request, encode_outcome(outcome)))
         if is_change(request):
             return
         position = None if replica.protocol is None else replica.protocol.position()
-        replica.acts.append(("reply", "", request, (outcome, position)))
+        replica.actions.append(("reply", "", request, (outcome, position)))
 
     def set_timer(self, name: str, seconds: float) -> None:
         self._replica.set_timer(name, seconds)
@@ -168,15 +168,15 @@ class SimulatedReplica:
         """The times that this replica exited without being killed, such as after an exception or a failed sync."""
         self.outgoing: list[tuple[str, str, bytes]] = []
         """The messages to send after the next sync, as (peer, message type, encoded message)."""
-        self.answers: list[tuple[Request, bytes]] = []
+        self.replies: list[tuple[Request, bytes]] = []
         """The replies to release after the next sync, as (request, encoded outcome)."""
-        self.acts: list[Act] = []
+        self.actions: list[RecordedAction] = []
         """The replica's actions since its last sync, limited to the kinds of action that invariants check."""
         self._compactions = 0
         """The disk's count of compactions as of the last sync."""
-        self.judges_records = world.judge.judges_records
-        self.judged_messages = world.judge.messages
-        self._judged_answers = world.judge.received_messages
+        self.checks_records = world.monitor.checks_records
+        self.checked_messages = world.monitor.messages
+        self._checked_received_messages = world.monitor.received_messages
         self.timers: dict[str, tuple[float, int, str]] = {}
         """Maps each timer's name to (expiry time on the replica's clock, unique timer ID, name)."""
         self._timer_number = 0
@@ -185,7 +185,7 @@ class SimulatedReplica:
         self._heard_at: dict[str, float] = {}
         """Maps each peer to the time, on the replica's clock, at which this incarnation last handled a message from it."""
         self._started_at = 0.0
-        self._earlier_lives_seconds = 0.0
+        self._elapsed_offset_seconds = 0.0
         self._turn_began = 0.0
         """The value of `elapsed_seconds` when the replica began to handle its current batch of events."""
         self._mailbox: deque[tuple[str | None, Any, float]] = deque()
@@ -202,7 +202,7 @@ class SimulatedReplica:
         self._sync_times = rng_for(world.seed, "sync", name)
         self._links = {peer: world.network.requests[Link(name, peer)] for peer in self.peers}
         self.client_requests = world.network.requests[Link(CLIENT, name)]
-        self._client_answers = world.network.responses[Link(CLIENT, name)]
+        self._client_responses = world.network.responses[Link(CLIENT, name)]
 
     # ---- for faults
 
@@ -225,20 +225,20 @@ class SimulatedReplica:
         elapsed_seconds = self.elapsed_seconds()
         self.clock.restart(*self._natural_skew())
         self._started_at = self.clock.now()
-        self._earlier_lives_seconds = elapsed_seconds - self._started_at
+        self._elapsed_offset_seconds = elapsed_seconds - self._started_at
         self._turn_began = elapsed_seconds
-        self.world.judge.clock_changed(self.id, False, self.clock.rate)
+        self.world.monitor.clock_changed(self.id, False, self.clock.rate)
         self.add_step("start", incarnation=self.incarnation)
         self.log(f"starting (incarnation {self.incarnation})")
-        if self.judges_records:
-            self.world.judge.start(self.world.time_ns, self.id, self.disk.records())
+        if self.checks_records:
+            self.world.monitor.start(self.world.time_ns, self.id, self.disk.records())
         records = self.disk.records()
         try:
             self.protocol = self.world.make_protocol(ReplicaIo(self))
             self.protocol.recover(records)
-            if self.world.judge.remembers(self.id):
+            if self.world.monitor.remembers(self.id):
                 status, clients = self.status(), partial(_clients_of, self.protocol)
-                self.world.judge.recovered(self.world.time_ns, self.id, status, clients)
+                self.world.monitor.recovered(self.world.time_ns, self.id, status, clients)
         except Exception as error:
             self._crash(error)
             return
@@ -255,14 +255,14 @@ class SimulatedReplica:
             return
         is_durable = not self._syncing and not self.disk.dirty and why is None
         status = self.status() if is_durable else None
-        self.world.judge.stopped(self.id, status, partial(_clients_of, self.protocol))
+        self.world.monitor.stopped(self.id, status, partial(_clients_of, self.protocol))
         if self._syncing:
-            self._tear_sync(written or self._choose_written())
+            self._interrupt_sync(written or self._choose_written())
         self.add_step("die" if why else "kill", incarnation=self.incarnation, **({"why": why} if why else {}))
-        self.disk.tear(0.0)
+        self.disk.write_prefix(0.0)
         self.protocol = None
         self.paused = self._syncing = self._synced_while_paused = False
-        for pending in (self.outgoing, self.answers, self.acts, self.timers, self._mailbox):
+        for pending in (self.outgoing, self.replies, self.actions, self.timers, self._mailbox):
             pending.clear()
         clients, self._waiting_clients = self._waiting_clients, {}
         for client in clients.values():
@@ -275,16 +275,16 @@ class SimulatedReplica:
             return "nothing"
         return "some" if share < 2 / 3 else "all"
 
-    def _tear_sync(self, written: Written) -> None:
+    def _interrupt_sync(self, written: Written) -> None:
         """Apply the effects of a sync that a kill interrupts: write none, some or all of its records."""
         if written == "nothing":
             return
         if written == "some":
-            self.disk.tear(random_share_for(self.world.seed, "torn write at", self.id, self.incarnation))
+            self.disk.write_prefix(random_share_for(self.world.seed, "torn write at", self.id, self.incarnation))
             return
-        self.disk.tear(1.0)
+        self.disk.write_prefix(1.0)
         assert self.protocol is not None
-        self.world.judge_turn(self.id, [action for action in self.acts if action[0] != "reply"], self._turn_began)
+        self.world.check_actions(self.id, [action for action in self.actions if action[0] != "reply"], self._turn_began)
         self.world.observe(self.id, checked_observations(self.protocol, self.world.fail_protocol))
         sent = random_share_for(self.world.seed, "torn output", self.id, self.incarnation)
         self._send_output(self.outgoing[: int(sent * (len(self.outgoing) + 1))], [])
@@ -321,7 +321,7 @@ class SimulatedReplica:
         self.kill()
         self.disk.wipe()
         self.is_newcomer = is_newcomer
-        self.world.judge.wiped(self.world.time_ns, self.id, self.is_newcomer)
+        self.world.monitor.wiped(self.world.time_ns, self.id, self.is_newcomer)
         self.add_step("wipe")
 
     @property
@@ -337,7 +337,7 @@ class SimulatedReplica:
     def set_clock(self, offset_seconds: float, rate: float) -> None:
         offset, drift = self._natural_skew()
         self.clock.set(offset + offset_seconds, drift * rate)
-        self.world.judge.clock_changed(self.id, bool(offset_seconds), drift * rate)
+        self.world.monitor.clock_changed(self.id, bool(offset_seconds), drift * rate)
         self.add_step("clock", offset_seconds=offset_seconds, rate=rate)
         for timer in self.timers.values():
             self._schedule_timer(*timer)
@@ -350,16 +350,16 @@ class SimulatedReplica:
 
     def elapsed_seconds(self) -> float:
         """Return the time on the replica's clock, accumulated over all incarnations, so that a restart never reduces it."""
-        return self.clock.now() + self._earlier_lives_seconds
+        return self.clock.now() + self._elapsed_offset_seconds
 
-    def answers_alone(self, operation: Any, at: float) -> bool:
+    def replies_when_isolated(self, operation: Any, at: float) -> bool:
         """Return whether the replica would reply `ok` to a query when `elapsed_seconds` is `at`, if it were cut off
         until then.
         """
         if self.protocol is None:
             return False
         timers = {name: due for due, _, name in self.timers.values()}
-        return answers_alone(self.protocol, self.clock, timers, operation, at - self._earlier_lives_seconds)
+        return replies_when_isolated(self.protocol, self.clock, timers, operation, at - self._elapsed_offset_seconds)
 
     # ---- messages and requests
 
@@ -384,7 +384,7 @@ class SimulatedReplica:
         if self.trace is not None:
             self.add_step("request", client=client, sequence=sequence, operation=request.operation)
         self._waiting_clients[token] = WaitingClient(client, on_outcome)
-        self.world.judge.request(self.id, request)
+        self.world.monitor.request(self.id, request)
         if self.world.is_read_tried(request.operation):
             self._try_read(request.operation)
         if problem := self.world.machine_problem(request.operation):
@@ -416,14 +416,14 @@ class SimulatedReplica:
         timers = {name: due for due, _, name in self.timers.values()}
         messages = [(sender, decode(text)) for sender, text in self._last_messages]
         changes = [change for change in world.last_changes if change["key"] == query["key"]]
-        reply = answer_from_old_messages(self.protocol, self.clock, timers, query, seconds, messages, changes)
+        reply = reply_from_stale_messages(self.protocol, self.clock, timers, query, seconds, messages, changes)
         if reply is not None:
             sentence = (
                 f"{self.id} would keep serving reads while it is cut off from the other replicas.\n"
                 f"After {seconds:g} s without new messages, it would reply to {describe_operation(query)} with "
                 f"{describe_value(reply.result)}.\nThe other replicas could have changed the value by then."
             )
-            world.invariants.add_violation(READ_FROM_NEWS, sentence, world.time_ns, self.id)
+            world.invariants.add_violation(READS_USE_FRESH_MESSAGES, sentence, world.time_ns, self.id)
 
     def forget(self, token: int) -> None:
         """Forget a request whose client has stopped waiting."""
@@ -473,7 +473,7 @@ class SimulatedReplica:
             return
         try:
             now = self.clock.now()
-            self._turn_began = now + self._earlier_lives_seconds
+            self._turn_began = now + self._elapsed_offset_seconds
             if self._next_due <= now:
                 self._handle_timers(protocol)
             count = min(TURN_LIMIT, len(mailbox))
@@ -486,8 +486,8 @@ class SimulatedReplica:
                     self._heard_at[sender] = now
                     message = decode(content)
                     self._last_messages.append((sender, content))
-                    if message.get("type") in self._judged_answers:
-                        self.world.judge.receive(self.id, sender, message, sent_at)
+                    if message.get("type") in self._checked_received_messages:
+                        self.world.monitor.receive(self.id, sender, message, sent_at)
                     if self.world.on_replica_event is not None:
                         self.world.on_replica_event("deliver", str(message.get("type", "message")), self.id, sender)
                     protocol.on_message(sender, message)
@@ -541,7 +541,7 @@ class SimulatedReplica:
             self.disk.sync()
         except SyncFailed as failure:
             self._syncing = False
-            self.disk.tear(random_share_for(self.world.seed, "failed sync", self.id, self.incarnation))
+            self.disk.write_prefix(random_share_for(self.world.seed, "failed sync", self.id, self.incarnation))
             self._exit(Death(self.id, str(failure), by_fault=True))
             return
         if self.trace is not None:
@@ -550,15 +550,15 @@ class SimulatedReplica:
         if self.disk.compactions != self._compactions:
             self._compactions = count = self.disk.compactions
             if count & (count - 1) == 0:  # the 1st, 2nd, 4th, 8th, ...: reading a journal takes time
-                self._judge_compaction()
+                self._check_compaction()
         self._release_output()
 
-    def _judge_compaction(self) -> None:
+    def _check_compaction(self) -> None:
         """Check that a replica that recovers from the compacted journal would have the same state as this replica."""
         assert self.protocol is not None
-        monitor, time_ns = self.world.judge, self.world.time_ns
+        monitor, time_ns = self.world.monitor, self.world.time_ns
         try:
-            reader = self.world.make_protocol(SilentIo(self), is_judged=False)
+            reader = self.world.make_protocol(SilentIo(self), is_monitored=False)
             reader.recover(self.disk.records())
             status = reader.status()
         except Exception as error:
@@ -582,14 +582,14 @@ class SimulatedReplica:
                 self.log_lines.append((self.world.loop.now, f"warning: {warning}"))
             if (role := (status["role"], status["leader"], status["term"])) != self.role:
                 self.role, self.role_since_ns = role, self.world.loop.now
-        if self.acts:
-            actions, self.acts = self.acts, []
-            self.world.judge_turn(self.id, actions, self._turn_began)
+        if self.actions:
+            actions, self.actions = self.actions, []
+            self.world.check_actions(self.id, actions, self._turn_began)
         if observations := checked_observations(self.protocol, self.world.fail_protocol):
             self.world.observe(self.id, observations)
-        if self.outgoing or self.answers:
+        if self.outgoing or self.replies:
             outgoing, self.outgoing = self.outgoing, []
-            replies, self.answers = self.answers, []
+            replies, self.replies = self.replies, []
             self._send_output(outgoing, replies)
         if self._mailbox or self._next_due <= self.clock.now():
             # Schedule a separate event, so that a protocol whose timers are always due cannot recurse forever.
@@ -608,7 +608,7 @@ class SimulatedReplica:
             if world.message_filter is not None and not world.message_filter(self.id, peer, kind, text):
                 continue
             receiver = replicas[peer]
-            sent_at = receiver.elapsed_seconds() if kind in self._judged_answers else 0.0
+            sent_at = receiver.elapsed_seconds() if kind in self._checked_received_messages else 0.0
             send(self._links[peer], kind, text, receiver.receive_message, self.id, sent_at)
             if world.on_replica_event is not None:
                 world.on_replica_event("send", kind, self.id, peer)
@@ -623,7 +623,7 @@ class SimulatedReplica:
                 self.add_step("reply", client=request.client, sequence=request.sequence, outcome=decode(text))
             waiting = self._waiting_clients.pop(request.token, None)
             if waiting is not None:
-                send(self._client_answers, waiting.client, text, _deliver_reply, waiting.on_outcome)
+                send(self._client_responses, waiting.client, text, _deliver_reply, waiting.on_outcome)
             elif text.startswith(_OK):
                 world.note_late_success(request.token)
 
@@ -634,10 +634,10 @@ class SimulatedReplica:
         self.add_step("log", text=text)
         self._has_logged = True
 
-    def add_step(self, what: str, **more: Any) -> None:
+    def add_step(self, step_kind: str, **more: Any) -> None:
         """Add a step to the trace, if the run is traced."""
         if self.trace is not None:
-            self.trace.add(self.world.time_ns, what, self.id, **copy(more))
+            self.trace.add(self.world.time_ns, step_kind, self.id, **copy(more))
 
 
 def _clients_of(protocol: Protocol) -> Any:

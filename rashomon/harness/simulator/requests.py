@@ -39,8 +39,8 @@ class RequestSender:
         network error that proves that the operation had no effect.
         """
         world, target = self._world, self._hosts[replica]
-        request = _PendingRequest(target, world.new_token(), client, number, on_outcome)
-        world.judge.sent(client, number)
+        request = _SimulatedRequest(target, world.new_token(), client, number, on_outcome)
+        world.monitor.sent(client, number)
         mode = world.network.send(target.client_requests, client, encode(operation), request.arrive, client, number)
         if mode is Mode.REFUSE:
             world.loop.call_later(MILLISECOND // 2, request.finish, Outcome.fail(REFUSED))
@@ -52,7 +52,9 @@ class RequestSender:
             timed_out = Outcome.info(no_response(timeout_seconds))
             world.loop.call_later(round(timeout_seconds * SECOND), request.finish, timed_out)
 
-    def ask_for_change(self, replica: str, operation: Operation, seconds: float, on_outcome: OnOutcome) -> None:
+    def request_membership_change(
+        self, replica: str, operation: Operation, seconds: float, on_outcome: OnOutcome
+    ) -> None:
         """Send a membership change request directly to a replica, bypassing the network. `on_outcome` is called exactly
         once.
         """
@@ -82,7 +84,7 @@ class _PendingChange:
             on_outcome(outcome)
 
 
-class _PendingRequest:
+class _SimulatedRequest:
     """A client request that is waiting for its outcome. Only the first outcome is reported."""
 
     __slots__ = ("_arrived", "_client", "_number", "_on_outcome", "_replica", "token")
@@ -107,7 +109,7 @@ class _PendingRequest:
         on_outcome, self._on_outcome = self._on_outcome, None
         if on_outcome is not None:
             self._replica.forget(self.token)
-            self._replica.world.judge.ended(self._replica.id, self._client, self._number, outcome)
+            self._replica.world.monitor.ended(self._replica.id, self._client, self._number, outcome)
             on_outcome(outcome)
         elif outcome.type == "ok":
             self._replica.world.note_late_success(self.token)

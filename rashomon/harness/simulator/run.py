@@ -237,7 +237,7 @@ class _Simulation:
             raise RunFailed(str(error)) from error
         if world.protocol_bug is not None:
             raise world.protocol_bug
-        world.judge.raise_if_buggy()
+        world.monitor.raise_if_buggy()
         return SimulationResult(
             events=self.history.events,
             statuses=self.samples,
@@ -300,7 +300,7 @@ class _Simulation:
     def _wait_for_laggards(self) -> None:
         """Check that every replica catches up, now that all faults are healed and the clients have stopped."""
         seconds = self.spec.simulation.liveness_seconds
-        if not (seconds and self.world.judge.catches_up):
+        if not (seconds and self.world.monitor.catches_up):
             return
 
         members = self.cluster.members()
@@ -371,7 +371,7 @@ class _Simulation:
                 PROGRESS, f"liveness was not tested: all clients use {self.spec.clients.replica}"
             )
             return
-        needed = self._draw_needed(replicas)
+        needed = self._choose_needed_replicas(replicas)
         survivors = tuple(replica for replica in replicas if replica in needed)
         began = self.history.now()
         self.world.network.stop_baseline_faults()
@@ -389,7 +389,7 @@ class _Simulation:
                 f"{', '.join(survivors)} made progress on their own after {seconds:.2f} s{meanwhile}",
                 survivors,
             )
-        elif self._was_asked(survivors, half_time):
+        elif self._all_received_requests(survivors, half_time):
             sentence = f"no progress for {limit_seconds:g} s with {', '.join(survivors)} connected{meanwhile}"
             self.stalled = Stalled(sentence, began, survivors)
             self.history.append(observation(STALLED, sentence, survivors, self._doubt_about_stall(half_time)))
@@ -411,7 +411,7 @@ class _Simulation:
         members = set(self.cluster.members())
         return all(members == set((self.cluster.status(member) or {}).get("members", ())) for member in members)
 
-    def _draw_needed(self, replicas: Sequence[str]) -> Collection[str]:
+    def _choose_needed_replicas(self, replicas: Sequence[str]) -> Collection[str]:
         """Choose the replicas with which the protocol must make progress: all replicas, or a random majority of each
         group.
         """
@@ -419,7 +419,7 @@ class _Simulation:
             return replicas
         rng, members = rng_for(self.spec.seed, "liveness"), dict[str, list[str]]()
         for replica in replicas:
-            part = self.spec.part_of[replica]
+            part = self.spec.part_by_replica[replica]
             # A spare that has joined counts as a server.
             members.setdefault(SERVER if part == SPARE else part, []).append(replica)
         return [replica for names in members.values() for replica in rng.sample(names, len(names) // 2 + 1)]
@@ -427,7 +427,7 @@ class _Simulation:
     def _impair(self, replicas: Collection[str], how: str) -> None:
         """Kill the replicas or cut their links, depending on `how`. The final healing undoes either."""
         if how == "killed":
-            self.world.judge.killed_by_liveness_test.update(replicas)
+            self.world.monitor.killed_by_liveness_test.update(replicas)
             for replica in replicas:
                 self.cluster.kill(replica)
             return
@@ -443,11 +443,11 @@ class _Simulation:
             }
         )
 
-    def _was_asked(self, replicas: Sequence[str], since_ns: int) -> bool:
+    def _all_received_requests(self, replicas: Sequence[str], since_ns: int) -> bool:
         """Return whether clients sent an operation to each of the replicas since `since_ns`. A scenario may have sent
         none.
         """
-        if self.spec.scenario is None and self.spec.clients.use_all(len(self.cluster.known_members)):
+        if self.spec.scenario is None and self.spec.clients.reach_all_replicas(len(self.cluster.known_members)):
             return True
         operations = (event for event in self.history.events if isinstance(event["process"], int))
         return set(replicas) <= {event["replica"] for event in operations if event["time"] >= since_ns}
@@ -469,11 +469,11 @@ class _Simulation:
 _encode = json.JSONEncoder(separators=(",", ":")).encode
 
 
-def write_result(folder: Path, result: SimulationResult) -> None:
+def write_result(directory: Path, result: SimulationResult) -> None:
     """Write the history, statuses and logs to the run directory, in the same files as a run on a real cluster."""
-    _write_lines(folder / "history.jsonl", result.events)
-    _write_lines(folder / "statuses.jsonl", result.statuses)
-    logs = folder / "logs"
+    _write_lines(directory / "history.jsonl", result.events)
+    _write_lines(directory / "statuses.jsonl", result.statuses)
+    logs = directory / "logs"
     logs.mkdir(exist_ok=True)
     for replica, lines in result.logs.items():
         (logs / f"{replica}.log").write_text("".join(f"{line}\n" for line in lines), "utf-8")

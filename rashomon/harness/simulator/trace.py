@@ -39,5 +39,5 @@ class Trace:
     def __init__(self, max_steps: int = MAX_STEPS) -> None:
         self.steps: deque[Step] = deque(maxlen=max_steps)
 
-    def add(self, time_ns: int, what: str, replica: str, **more: Any) -> None:
-        self.steps.append({"time": time_ns, "what": what, "replica": replica, **more})
+    def add(self, time_ns: int, step_kind: str, replica: str, **more: Any) -> None:
+        self.steps.append({"time": time_ns, "what": step_kind, "replica": replica, **more})

@@ -14,7 +14,7 @@ from rashomon.faults.randomness import random_share_for
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.fault_catalogue import recorded_fault_traits
-from rashomon.harness.invariants.monitor import Act, InvariantMonitor
+from rashomon.harness.invariants.monitor import InvariantMonitor, RecordedAction
 from rashomon.harness.invariants.observations import InvariantChecker, InvariantViolation, Silence
 from rashomon.harness.invariants.service import model_of
 from rashomon.harness.simulator.event_loop import MAX_EVENTS, EventLoop
@@ -121,7 +121,7 @@ class World:
             and allows_partitions
         )
         names = tuple(parts)
-        self.judge = InvariantMonitor(protocol, machine, options, names, self.invariants, model, self.first_members)
+        self.monitor = InvariantMonitor(protocol, machine, options, names, self.invariants, model, self.first_members)
         self.network = VirtualNetwork(self.loop, seed, settings, names, overrides, trace)
 
     @classmethod
@@ -132,7 +132,7 @@ class World:
             protocol,
             protocol.Options.model_validate(spec.system.options),
             MACHINES[spec.machine],
-            spec.part_of,
+            spec.part_by_replica,
             spec.seed,
             spec.simulation,
             model=model_of(spec.workload.name),
@@ -143,11 +143,11 @@ class World:
         )
 
     def use_clocks(
-        self, silence: Silence, clock: Callable[[str], float], answers_alone: Callable[[str, Any, float], bool]
+        self, silence: Silence, clock: Callable[[str], float], replies_when_isolated: Callable[[str, Any, float], bool]
     ) -> None:
         """Give the time-related invariants access to the replicas' clocks. Each function takes a replica's name first."""
         self._silence = silence
-        self.judge.use_clocks(clock, answers_alone)
+        self.monitor.use_clocks(clock, replies_when_isolated)
 
     @property
     def time_ns(self) -> int:
@@ -190,8 +190,8 @@ class World:
         if token > self._unwatched_requests:
             self.late_success_ns = self.time_ns
 
-    def make_protocol(self, io: Io, is_judged: bool = True) -> Protocol:
-        executions = self.judge.executions if is_judged else None
+    def make_protocol(self, io: Io, is_monitored: bool = True) -> Protocol:
+        executions = self.monitor.executions if is_monitored else None
         machine = self._machine() if executions is None else executions.make_machine(io.id)
         return self.protocol(io, machine, self._options)
 
@@ -210,15 +210,15 @@ class World:
         if len(self.invariants.violations) != self._reported_violations:
             self._report_violations()
 
-    def judge_turn(self, replica: str, acts: Iterable[Act], acted_at: float) -> None:
+    def check_actions(self, replica: str, actions: Iterable[RecordedAction], acted_at: float) -> None:
         """Check a replica's recorded actions against the invariants, after its records have become durable."""
-        self.judge.judge(self.time_ns, replica, acts, acted_at)
+        self.monitor.check_actions(self.time_ns, replica, actions, acted_at)
         if len(self.invariants.violations) != self._reported_violations:
             self._report_violations()
 
     def end_run(self) -> None:
         """Check the invariants that can only be decided at the end of the run."""
-        self.judge.end_run(self.time_ns)
+        self.monitor.end_run(self.time_ns)
         self._report_violations()
 
     def _report_violations(self) -> None:

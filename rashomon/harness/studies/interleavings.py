@@ -19,11 +19,11 @@ from contextlib import ExitStack, closing, suppress
 from typing import Any, Final, Literal, NamedTuple
 
 from rashomon.harness.errors import BadInput
-from rashomon.harness.systems.described import DescribedSystem
+from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.stepped_transaction import SteppedTransaction
 from rashomon.node.protocol import Outcome
 
-How = Literal["possible", "reads only", "waits", "refuses", "hides", "unknown", "not tried"]
+Handling = Literal["possible", "reads only", "waits", "refuses", "hides", "unknown", "not tried"]
 """How an isolation level handles an anomaly.
 
 The anomaly is `possible`, or it is prevented by blocking (`waits`), by aborting a transaction (`refuses`), or without
@@ -134,7 +134,7 @@ class LevelResult(NamedTuple):
 
     name: str
     """The database's name for the isolation level. Empty if the level cannot be configured."""
-    found: Mapping[str, How]
+    found: Mapping[str, Handling]
     """How each anomaly was handled, keyed by its symbol. Empty if the database rejects this isolation level."""
     problem: str = ""
     """The error with which the database rejected this isolation level, or "" if it accepted the level."""
@@ -156,11 +156,11 @@ class Interleavings:
     `check_level` raises `BadInput` if the client is unsuitable, with a message that says what to change.
     """
 
-    def __init__(self, system: DescribedSystem, address: str) -> None:
+    def __init__(self, system: ExternalSystem, address: str) -> None:
         self._system, self._address = system, address
         self._number = random.randrange(100_000)  # a running cluster may still hold the keys of an earlier invocation
         self._is_examined = False
-        self.not_possible: dict[str, str] = {}
+        self.unsupported_steps: dict[str, str] = {}
         """The kinds of steps (`find`, `append`) that the client cannot execute, each with the reason."""
 
     @property
@@ -169,11 +169,11 @@ class Interleavings:
         configured = self._system.options.model_dump().get("isolation")
         return [""] if configured is None else list(dict.fromkeys([*_LEVELS, configured]))
 
-    def judge(self, level: str) -> LevelResult:
+    def check_level(self, level: str) -> LevelResult:
         """Run all interleavings at one isolation level, and return how the database handled each anomaly."""
         options = {"isolation": level} if level else {}
         try:
-            if (reads := self._stage(options).run_alone("w x 10, r x")) != [10]:
+            if (reads := self._new_key_space(options).run_alone("w x 10, r x")) != [10]:
                 raise BadInput(
                     f"`transaction` of {self._system.client_name} wrote 10 to x, and then read {json.dumps(reads)}: it must "
                     "return `[f, key, value]` for each step, with the value that was read"
@@ -185,22 +185,24 @@ class Interleavings:
             return LevelResult(level, {}, str(error))
         return LevelResult(level, {anomaly.symbol: self._try(anomaly, options) for anomaly in ANOMALIES})
 
-    def _stage(self, options: Mapping[str, Any]) -> _KeySpace:
+    def _new_key_space(self, options: Mapping[str, Any]) -> _KeySpace:
         self._number += 1
         return _KeySpace(self._system, self._address, options, self._number)
 
-    def _try(self, anomaly: Anomaly, options: Mapping[str, Any]) -> How:
+    def _try(self, anomaly: Anomaly, options: Mapping[str, Any]) -> Handling:
         variants = [
-            variant for variant in anomaly.variants if not any(f" {f} " in variant.turns for f in self.not_possible)
+            variant
+            for variant in anomaly.variants
+            if not any(f" {f} " in variant.turns for f in self.unsupported_steps)
         ]
-        results = [self._play(variant, options) for variant in variants]
+        results = [self._run_variant(variant, options) for variant in variants]
         if not results:
             return "not tried"
         return "reads only" if results[0] != "possible" and "possible" in results else results[0]
 
-    def _play(self, variant: InterleavingVariant, options: Mapping[str, Any]) -> How:
+    def _run_variant(self, variant: InterleavingVariant, options: Mapping[str, Any]) -> Handling:
         for patience in _PATIENCE_SECONDS:
-            key_space = self._stage(options)
+            key_space = self._new_key_space(options)
             try:
                 first = "append a 10, append b 20" if " append " in variant.turns else "w x 10, w y 20"
                 key_space.run_alone(f"{first}, w {_PROBE_KEY} 0")
@@ -215,13 +217,15 @@ class Interleavings:
     def _examine_client(self, options: Mapping[str, Any]) -> None:
         """Reject a client whose transactions cannot be interleaved or are not rolled back, and detect unsupported steps."""
         name = f"`transaction` of {self._system.client_name}"
-        execution = self._stage(options).interleave("1 r x, 2 w x 11, 2 commit, 1 commit", _PATIENCE_SECONDS[-1])
+        execution = self._new_key_space(options).interleave(
+            "1 r x, 2 w x 11, 2 commit, 1 commit", _PATIENCE_SECONDS[-1]
+        )
         if execution.reads.get(1) == [11]:
             raise BadInput(
                 f"{name} consumes all steps before it executes the first: it must execute each step before it takes the next, "
                 "as in `for f, key, value in steps`"
             )
-        key_space = self._stage(options)
+        key_space = self._new_key_space(options)
         key_space.interleave("1 w x 11, 1 rollback", _CLIENT_SECONDS)
         if key_space.run_alone("r x") == [11]:
             raise BadInput(
@@ -229,13 +233,13 @@ class Interleavings:
                 "from `steps`"
             )
         for f, steps in (("find", "w x 10, find 10"), ("append", "append x 10, append x 11, r x")):
-            key_space = self._stage(options)
+            key_space = self._new_key_space(options)
             expected = [self._system.key_prefix + key_space.name("x")] if f == "find" else [10, 11]
             try:
                 if (reads := key_space.run_alone(steps)) != [expected]:
-                    self.not_possible[f] = f"it returns {json.dumps(reads)} instead of {json.dumps([expected])}"
+                    self.unsupported_steps[f] = f"it returns {json.dumps(reads)} instead of {json.dumps([expected])}"
             except _Failed as error:
-                self.not_possible[f] = str(error)
+                self.unsupported_steps[f] = str(error)
 
 
 class _Failed(Exception):
@@ -245,7 +249,7 @@ class _Failed(Exception):
 class _KeySpace:
     """A fresh set of keys and values for one interleaving, with methods that run transactions on them."""
 
-    def __init__(self, system: DescribedSystem, address: str, options: Mapping[str, Any], number: int) -> None:
+    def __init__(self, system: ExternalSystem, address: str, options: Mapping[str, Any], number: int) -> None:
         self._system, self._address, self._options, self._number = system, address, options, number
 
     def open(self) -> SteppedTransaction:
@@ -284,7 +288,7 @@ class _KeySpace:
             with closing(self.open()) as transaction:
                 for step in steps.split(", "):
                     if transaction.wait(seconds) and transaction.is_open():
-                        transaction.give(self.step(*step.split()))
+                        transaction.send_step(self.step(*step.split()))
                 if transaction.wait(seconds) and transaction.is_open():
                     transaction.end("commit")
                     transaction.wait(seconds)
@@ -295,7 +299,7 @@ class _KeySpace:
             raise _Failed(outcome.error)
         return self.reads(outcome)
 
-    def interleave(self, turns: str, patience_seconds: float) -> _Execution:
+    def interleave(self, turns: str, patience_seconds: float) -> _InterleavingExecution:
         """Execute concurrent transactions, with their steps in the order of `turns`. Raises `_Failed` if the client
         cannot connect.
         """
@@ -303,21 +307,23 @@ class _KeySpace:
         with ExitStack() as stack:
             try:
                 numbers = sorted({number for number, _ in planned})
-                execution = _Execution(self, {number: stack.enter_context(closing(self.open())) for number in numbers})
+                execution = _InterleavingExecution(
+                    self, {number: stack.enter_context(closing(self.open())) for number in numbers}
+                )
                 for number, step in planned:
                     execution.queues[number].append(step)
-                    execution.go_on(patience_seconds)
+                    execution.advance(patience_seconds)
                 execution.finish(patience_seconds)
             except OSError as error:
                 raise _Failed(str(error)) from error
         return execution
 
 
-class _Execution:
+class _InterleavingExecution:
     """One execution of concurrent transactions. The steps of a blocked transaction are queued until it can continue."""
 
     def __init__(self, key_space: _KeySpace, transactions: Mapping[int, SteppedTransaction]) -> None:
-        self._stage, self._transactions = key_space, transactions
+        self._key_space, self._transactions = key_space, transactions
         self.queues: dict[int, deque[str]] = {number: deque() for number in transactions}
         self._ended = 0
         self._waits: dict[int, int] = {}
@@ -327,7 +333,7 @@ class _Execution:
         self.was_slow = False
         """Whether a step that seemed blocked was merely slow, since it finished without any other transaction ending."""
 
-    def go_on(self, patience_seconds: float) -> None:
+    def advance(self, patience_seconds: float) -> None:
         """Execute queued steps until the queues are empty or every remaining transaction is blocked."""
         ended = -1
         while ended < self._ended:  # a transaction that ends may unblock others
@@ -341,7 +347,7 @@ class _Execution:
         until = time.monotonic() + 2 * _CLIENT_SECONDS
         while self._ended < len(self._transactions) and time.monotonic() < until:
             time.sleep(0.01)
-            self.go_on(patience_seconds)
+            self.advance(patience_seconds)
 
     def _execute(self, number: int, step: str) -> None:
         if step == "commit":
@@ -350,7 +356,7 @@ class _Execution:
             self._rolled_back.add(number)
             self._transactions[number].end("rollback")
         else:
-            self._transactions[number].give(self._stage.step(*step.split()))
+            self._transactions[number].send_step(self._key_space.step(*step.split()))
 
     def _is_free(self, number: int, patience_seconds: float) -> bool:
         """Return whether the transaction can execute its next step."""
@@ -378,7 +384,7 @@ class _Execution:
         transaction.
         """
         with suppress(_Failed):
-            self._stage.run_alone(f"r {_PROBE_KEY}", patience_seconds)
+            self._key_space.run_alone(f"r {_PROBE_KEY}", patience_seconds)
         return transaction.wait(0.0)
 
     @property
@@ -394,13 +400,13 @@ class _Execution:
     def reads(self) -> dict[int, list[Any]]:
         """The values that each committed transaction read, keyed by transaction number."""
         return {
-            number: self._stage.reads(outcome)
+            number: self._key_space.reads(outcome)
             for number, outcome in self._outcomes.items()
             if outcome and outcome.type == "ok"
         }
 
     @property
-    def how(self) -> How:
+    def how(self) -> Handling:
         """How the database prevented the anomaly, assuming that it did: by aborting, by blocking, or without either."""
         outcomes = {outcome.type if outcome else "info" for outcome in self._outcomes.values()}
         if "info" in outcomes:

@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from rashomon.harness.sources import is_described
-from rashomon.harness.systems.described import described_system
-from rashomon.harness.systems.shipped_replicas import ShippedReplicas
+from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
+from rashomon.harness.systems.external import load_external_system
 from rashomon.harness.systems.system import System
 from rashomon.node.protocols import PROTOCOLS
 
@@ -21,8 +21,8 @@ def make_system(
     Raises `rashomon.node.registry.UnknownName` for an unknown name, and pydantic's `ValidationError` for invalid
     options.
     """
-    system_class = described_system(name) if is_described(name) else PROTOCOLS[name]
+    system_class = load_external_system(name) if is_described(name) else PROTOCOLS[name]
     if isinstance(system_class, type) and issubclass(system_class, System):
         system: System = system_class(system_class.Options.model_validate(options or {}))
         return system
-    return ShippedReplicas(name, options, machine, bugs)
+    return BuiltinReplicas(name, options, machine, bugs)

@@ -49,7 +49,7 @@ class ClientClass(NamedTuple):
     """The class's own and inherited methods, by name. The value is None if the signature is uncertain, as for a
     decorated method.
     """
-    has_all: bool = True
+    all_bases_known: bool = True
     """Whether all base classes are defined in the same file, so that every inherited method is known."""
 
     @property
@@ -57,7 +57,7 @@ class ClientClass(NamedTuple):
         """The names of the class's methods, or None if the class may have required methods that parsing cannot find."""
         names = frozenset(self.members)
         is_enough = _DYNAMIC_METHODS not in names or any(functions <= names for functions in _SUFFICIENT_METHOD_SETS)
-        return names if self.has_all and is_enough else None
+        return names if self.all_bases_known and is_enough else None
 
     def problem_of_call(self, name: str, count: int, arguments: str = "") -> str | None:
         """Return an error message if the method `name` cannot be called with `count` arguments.
@@ -82,7 +82,7 @@ def read_class(path: Path, name: str) -> ClientClass:
         raise BadInput(f"cannot read the client {path} ({error.strerror})") from error
     except (SyntaxError, ValueError) as error:
         raise BadInput(f"{path}:{getattr(error, 'lineno', None) or 1}: not valid Python: {error.args[0]}") from error
-    unknown = ClientClass(path, {}, has_all=False)
+    unknown = ClientClass(path, {}, all_bases_known=False)
     classes = {"object": ClientClass(path, {})}
     for node in _executed_nodes(module):
         if isinstance(node, ast.ClassDef):
@@ -102,7 +102,7 @@ def read_class(path: Path, name: str) -> ClientClass:
 
 def _read(node: ast.ClassDef, classes: dict[str, ClientClass], unknown: ClientClass) -> ClientClass:
     bases = [classes.get(base.id, unknown) if isinstance(base, ast.Name) else unknown for base in node.bases]
-    has_all = all(base.has_all for base in bases)
+    has_all = all(base.all_bases_known for base in bases)
     members: dict[str, Method | None] = {}
     for base in bases:
         for name, method in base.members.items():

@@ -14,7 +14,7 @@ import signal
 from collections.abc import Mapping
 from typing import NamedTuple
 
-COLOUR = re.compile(r"\x1b\[[\d;]*m")
+ANSI_COLOR = re.compile(r"\x1b\[[\d;]*m")
 _CRASH_SIGNALS = {
     signal.SIGABRT,
     signal.SIGBUS,
@@ -80,7 +80,7 @@ def describe_death(replica: str, exit_code: int | None, log: str, harmless: Mapp
     shells). `log` is the end of the replica's log, and the last `lines` lines of it are quoted. `harmless` maps the
     exit codes that do not indicate a crash to their meaning.
     """
-    last_output = f"; last output: {last_words_of(log, lines)}" if log.strip() else ""
+    last_output = f"; last output: {last_output_of(log, lines)}" if log.strip() else ""
     if exit_code is None:
         return Death(replica, f"it never started{last_output}", "it never started")
     number = _signal_number(exit_code)
@@ -107,15 +107,15 @@ def last_line(log: str) -> str:
 
 def last_lines(log: str, count: int) -> str:
     """Return the last `count` non-blank lines of a log, joined by ` / ` and without color codes."""
-    return " / ".join([line.strip() for line in COLOUR.sub("", log).splitlines() if line.strip()][-count:])
+    return " / ".join([line.strip() for line in ANSI_COLOR.sub("", log).splitlines() if line.strip()][-count:])
 
 
-def last_words_of(log: str, count: int) -> str:
+def last_output_of(log: str, count: int) -> str:
     """Return the last `count` lines of a log, preceded by the last line that reports an error if that line is earlier.
 
     Node.js, Java and Go print long stack traces after the error message, so the last lines alone often omit the cause.
     """
-    lines = [line for line in COLOUR.sub("", log).splitlines() if line.strip()]
+    lines = [line for line in ANSI_COLOR.sub("", log).splitlines() if line.strip()]
     errors = [line.strip() for line in lines if _ERROR.search(line)]
     if not errors or any(_ERROR.search(line) for line in lines[-count:]):
         return last_lines(log, count)
@@ -128,7 +128,7 @@ def first_error_of(log: str) -> str:
     Later lines often contain only consequences of the first error, or general advice such as "Please check all of the
     above before submitting a bug report".
     """
-    lines = [line for line in COLOUR.sub("", log).splitlines() if line.strip()]
+    lines = [line for line in ANSI_COLOR.sub("", log).splitlines() if line.strip()]
     for pattern in (_ERROR, _POSSIBLE_ERROR):
         for line, following in zip(lines, [*lines[1:], ""], strict=False):
             if pattern.search(line) and not _LOW_SEVERITY.search(line[:_LEVEL_CHARACTERS]):

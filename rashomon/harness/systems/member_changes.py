@@ -17,7 +17,7 @@ from rashomon.faults.cluster import MemberChange
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
-ASK_SECONDS = 2.0
+CHANGE_REQUEST_TIMEOUT_SECONDS = 2.0
 """The timeout of a single membership change request to one replica."""
 _BACKOFF_SECONDS = 0.1
 
@@ -33,7 +33,9 @@ def change_operation(f: Literal["join", "leave"], replica: str) -> Operation:
     return Operation(f=f, key=replica, value=None)
 
 
-def ask_until_confirmed(change: MemberChange, replicas: Sequence[str]) -> Generator[SendChangeRequest, Outcome, None]:
+def request_until_confirmed(
+    change: MemberChange, replicas: Sequence[str]
+) -> Generator[SendChangeRequest, Outcome, None]:
     """Send a membership change to each replica in turn until a replica confirms it, and record the result in `change`.
 
     If a response names the leader, the next request goes to that leader.

@@ -24,7 +24,7 @@ def redact(text: str) -> str:
     return _secrets().sub("***", text)
 
 
-def redact_as(processes: Iterable[int], text: str) -> str:
+def redact_for_processes(processes: Iterable[int], text: str) -> str:
     """Redact the secrets in the environments of this process and of the given processes.
 
     Other processes' environments are read from /proc. Without /proc, only this process's secrets are redacted.

@@ -20,27 +20,27 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Literal
 
 from rashomon.harness.history.operation_errors import ENDED
-from rashomon.harness.systems.described import DescribedSystem
-from rashomon.harness.systems.described_client import DescribedClient
+from rashomon.harness.systems.external import ExternalSystem
+from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.node.protocol import Outcome
 
 
-class SteppedTransaction(DescribedClient):
+class SteppedTransaction(ExternalClient):
     """A transaction whose steps the caller sends one at a time.
 
     The methods raise `OSError` if the client cannot connect, or if the client process has exited.
     """
 
     def __init__(
-        self, system: DescribedSystem, address: str, options: Mapping[str, Any], timeout_seconds: float
+        self, system: ExternalSystem, address: str, options: Mapping[str, Any], timeout_seconds: float
     ) -> None:
         assert system.socket_path is not None, "the cluster must be up"
         super().__init__(system.socket_path, system.key_prefix)
         self.outcome: Outcome | None = None
         self._is_working = False
         self._may_be_committed = False
-        self._reach_process(2 * timeout_seconds)
-        response = self._ask({"connect": [address, timeout_seconds], "options": {**options}})
+        self._connect_to_process(2 * timeout_seconds)
+        response = self._request({"connect": [address, timeout_seconds], "options": {**options}})
         if "ok" not in response:
             self.close()
             raise ConnectionError(next(iter(response.values())))
@@ -49,7 +49,7 @@ class SteppedTransaction(DescribedClient):
     def is_open(self) -> bool:
         return self.outcome is None
 
-    def give(self, step: Sequence[Any]) -> None:
+    def send_step(self, step: Sequence[Any]) -> None:
         """Make the client execute the next step of the transaction. Call this only after `wait` has returned True."""
         f, key, value = step
         self._send({"step": [f, key and self._key_prefix + key, value]})

@@ -112,11 +112,11 @@ class ReplicaSelector:
         self.first_backoff_seconds = _FIRST_BACKOFF_SECONDS
         self._failures = 0
         """How many attempts have failed since the last success."""
-        self._unconnected = 0
+        self._connect_failures = 0
         """The number of consecutive attempts, ending with the latest attempt, that failed to connect."""
         self._hinted = False
         """Whether the current replica was chosen because the previous replica named it as the leader."""
-        self.stays: Callable[[], bool] = lambda: False
+        self.is_sticky: Callable[[], bool] = lambda: False
         """A function that returns True while the client should keep its replica despite failures. Leader hints are
         still followed.
         """
@@ -133,7 +133,7 @@ class ReplicaSelector:
         """Update the choice after an attempt. After a failure, follow the leader hint if there is a hint, or else try
         the next replica.
         """
-        self._unconnected = self._unconnected + 1 if is_connect_failure(outcome.error) else 0
+        self._connect_failures = self._connect_failures + 1 if is_connect_failure(outcome.error) else 0
         if outcome.type == "ok":
             self._failures = 0
             return
@@ -145,7 +145,7 @@ class ReplicaSelector:
         if hint is not None and hint in self._replicas and hint != self.replica:
             self._hinted = True
             self.select(hint)
-        elif not self.stays():
+        elif not self.is_sticky():
             self._index = (self._index + 1) % len(self._replicas)
             if self._members is not None and self.replica not in (members := self._members()):
                 self.select(next((other for other in self._replicas[self._index :] if other in members), members[0]))
@@ -157,15 +157,15 @@ class ReplicaSelector:
         Connection failures get the longest and most widely randomized backoff, because a service may be overloaded if
         all clients reconnect at once.
         """
-        if self._unconnected:
-            backoff = _FIRST_CONNECT_BACKOFF_SECONDS * 2.0 ** min(self._unconnected - 1, 8)
+        if self._connect_failures:
+            backoff = _FIRST_CONNECT_BACKOFF_SECONDS * 2.0 ** min(self._connect_failures - 1, 8)
             return min(_MAX_CONNECT_BACKOFF_SECONDS, backoff) * self._rng.random()
         if self._failures == 0 or (self._failures == 1 and self._hinted):
             return 0.0
         backoff = self.first_backoff_seconds * 2.0 ** min(self._failures - 1, 8)
         return min(_MAX_BACKOFF_SECONDS, backoff) * self._rng.uniform(0.5, 1.0)
 
-    def repetition_delay_seconds(self) -> float:
+    def retry_unknown_delay_seconds(self) -> float:
         """Return the delay before retrying an operation with an unknown outcome. Some delays are long, to test late
         duplicates.
         """
@@ -221,7 +221,7 @@ class LeaderSelector(ReplicaSelector):
 
     def _select_next_leader(self) -> None:
         """Switch to the next leader in replica order. Keep the current replica if there is no other leader."""
-        if self.stays():
+        if self.is_sticky():
             return
         leaders, after = self._leaders(), self._index + 1
         others = (*self._replicas[after:], *self._replicas[: self._index])
@@ -265,7 +265,7 @@ def send_with_retries(
                 break
         if unknown is None and not selector.moves:
             break  # the operation certainly failed, and the same replica would reject it again
-        delay_seconds = selector.repetition_delay_seconds() if outcome.type == "info" else selector.delay_seconds()
+        delay_seconds = selector.retry_unknown_delay_seconds() if outcome.type == "info" else selector.delay_seconds()
         if attempt < attempts and (yield Wait(delay_seconds)):
             break
         selector.follow_leader()
@@ -316,7 +316,7 @@ class OutcomeCounts:
             self.recovered_at = None
             self._errors.clear()
 
-    def commonest_error(self) -> str | None:
+    def most_common_error(self) -> str | None:
         """Describe the most common error of the operations invoked after the time passed to `watch_for_recovery`.
 
         Returns None if all these operations succeeded.
@@ -449,7 +449,7 @@ class WorkloadClient(ClientProcess):
     def run(self) -> Task[None]:
         now = self.context.now
         client, turn, began = self.process, -1, now()
-        self.selector.stays = lambda: self._pace.burst(client, now() - began) is not None
+        self.selector.is_sticky = lambda: self._pace.burst(client, now() - began) is not None
         while True:
             next_turn = self._pace.next_turn(client, turn, now() - began)
             turn = next_turn.number

@@ -74,12 +74,12 @@ class FinalReads:
         return sorted(self._events, key=lambda event: event["index"])
 
     @property
-    def unanswered(self) -> int:
+    def failed_count(self) -> int:
         """The number of final operations that did not succeed. Valid after the readers have finished."""
-        return len(self.unanswered_operations)
+        return len(self.unsuccessful_operations)
 
     @property
-    def unanswered_operations(self) -> list[FinalOperation]:
+    def unsuccessful_operations(self) -> list[FinalOperation]:
         return [*self.failed, *self.queue]
 
 

@@ -40,7 +40,7 @@ class ReplicaActivity:
         self._standby_errors: frozenset[str] | None = None
         """The errors that healthy standbys return. None until the first fault begins."""
         self._healed_at: int | None = None
-        self._asked_after_healing: set[str] = set()
+        self._contacted_after_healing: set[str] = set()
         self._working_after_healing: set[str] = set()
 
     def record(self, replica: str, outcome: Outcome, called: int) -> None:
@@ -53,7 +53,7 @@ class ReplicaActivity:
                 if len(errors) < _MAX_ERRORS_PER_REPLICA:
                     errors.setdefault(_kind_of_error(outcome), called)
             if self._healed_at is not None and called >= self._healed_at:
-                self._asked_after_healing.add(replica)
+                self._contacted_after_healing.add(replica)
                 if self.is_healthy_response(outcome):
                     self._working_after_healing.add(replica)
 
@@ -83,8 +83,8 @@ class ReplicaActivity:
         """
         return outcome.type == "ok" or outcome.leader is not None or self._is_standby_error(outcome)
 
-    def was_asked_after_healing(self, replica: str) -> bool:
-        return replica in self._asked_after_healing
+    def was_contacted_after_healing(self, replica: str) -> bool:
+        return replica in self._contacted_after_healing
 
     def has_worked_after_healing(self, replica: str) -> bool:
         """Return whether the replica gave a healthy response to an operation that was called after healing."""

@@ -231,7 +231,7 @@ class TransactionWorkload(Workload):
     def choose_keys(self, rng: Random, count: int) -> list[int]:
         return rng.choices(range(self.options.keys), cum_weights=self._weights, k=count)
 
-    def look(self, rng: Random) -> list[tuple[str, int]]:
+    def read_only_steps(self, rng: Random) -> list[tuple[str, int]]:
         """Return the steps of a read-only transaction. It reads many keys, so that its result reveals the commit order
         of other transactions.
         """
@@ -270,7 +270,7 @@ class ListAppend(TransactionWorkload):
 
     def steps(self, rng: Random, is_read_only: bool) -> list[tuple[str, int]]:
         if is_read_only:
-            return self.look(rng)
+            return self.read_only_steps(rng)
         keys = self.choose_keys(rng, rng.randint(1, self.options.steps))
         functions = ["r" if rng.random() < 0.5 else "append" for _ in keys]
         if "append" not in functions:
@@ -324,7 +324,7 @@ class RwRegister(TransactionWorkload):
 
     def steps(self, rng: Random, is_read_only: bool) -> list[tuple[str, int]]:
         if is_read_only:
-            return self.look(rng)
+            return self.read_only_steps(rng)
         steps: list[tuple[str, int]] = []
         for slot in self.choose_keys(rng, rng.randint(1, self.options.steps)):
             if rng.random() < 0.5:

@@ -26,7 +26,7 @@ from typing import Any, ClassVar, NamedTuple
 
 from pydantic import BaseModel, ConfigDict
 
-from rashomon.harness.checkers.linearizable.explain.gone import keys_with_gone_operations
+from rashomon.harness.checkers.linearizable.explain.lost_operations import keys_with_lost_operations
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import TRANSACTION
@@ -172,4 +172,4 @@ class Workload(ABC):
 
         `since` is the index in `history` at which the latest round of final reads began.
         """
-        return keys_with_gone_operations(history, MODELS[self.model]()) if self.model in MODELS.paths else ()
+        return keys_with_lost_operations(history, MODELS[self.model]()) if self.model in MODELS.paths else ()

@@ -183,7 +183,7 @@ class InvalidCopyCommits(Bug, Cached):
 
 class _TakesOverSoon(CacheServer):
     def _is_lease_over(self, holder: Holder) -> bool:
-        is_silent = holder.has_answered and self.io.now() - holder.heard_at > self.options.failure_timeout_seconds / 2
+        is_silent = holder.has_reported and self.io.now() - holder.heard_at > self.options.failure_timeout_seconds / 2
         return is_silent or super()._is_lease_over(holder)
 
 

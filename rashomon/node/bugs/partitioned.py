@@ -7,7 +7,7 @@ from typing import Any
 
 from rashomon.node.bugs import Bug
 from rashomon.node.protocols.group import Group
-from rashomon.node.protocols.partitioned.courses import Course
+from rashomon.node.protocols.partitioned.coordinator import TransactionCoordinator
 from rashomon.node.protocols.partitioned.group_state import GroupState, Result, Step
 from rashomon.node.protocols.partitioned.named_primary import NamedPrimaryOptions
 from rashomon.node.protocols.partitioned.placement import MAP
@@ -15,9 +15,9 @@ from rashomon.node.protocols.partitioned.protocol import Partitioned
 from rashomon.node.protocols.partitioned.views import MapCommands
 
 
-class _BroadcastsBeforeLogging(Course):
+class _BroadcastsBeforeLogging(TransactionCoordinator):
     def decide(self, commit: bool, outcome: Result) -> None:
-        self.tell(commit, outcome)
+        self.broadcast_decision(commit, outcome)
         super().decide(commit, outcome)
 
 

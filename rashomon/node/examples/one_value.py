@@ -28,7 +28,7 @@ from rashomon.node.protocol import Io, Message, Outcome, Protocol, ProtocolOptio
 from rashomon.node.protocols.paxos import Command
 
 RETRY_SECONDS = 0.25
-ANSWER_SECONDS = 10.0
+REPLY_TIMEOUT_SECONDS = 10.0
 
 
 @dataclass
@@ -92,7 +92,7 @@ class FirstValueWins(Protocol):
     def on_timer(self, name: str) -> None:
         self.io.set_timer("retry", RETRY_SECONDS)
         for id, proposal in list(self.proposals.items()):
-            if proposal.since < self.io.now() - ANSWER_SECONDS:
+            if proposal.since < self.io.now() - REPLY_TIMEOUT_SECONDS:
                 self.io.reply(self.proposals.pop(id).request, Outcome.info("no value has a majority of the acceptors"))
             else:
                 self._propose(id)

@@ -61,14 +61,14 @@ class Transactions(Machine):
             if f == READ:
                 results.append([f, key, current])
                 continue
-            written[key] = _after(current, f, value)
+            written[key] = _value_after(current, f, value)
             results.append([f, key, value])
             effect.append([f, key, value])
         return Executed(results, effect or None)
 
     def apply_effect(self, effect: Any) -> None:
         for f, key, value in effect or ():
-            new_value = _after(self._values.get(key), f, value)
+            new_value = _value_after(self._values.get(key), f, value)
             if new_value is None:
                 self._values.pop(key, None)
             else:
@@ -82,7 +82,7 @@ class Transactions(Machine):
         self._values = {} if snapshot is None else dict(snapshot)
 
 
-def _after(current: Any, f: str, value: Any) -> Any:
+def _value_after(current: Any, f: str, value: Any) -> Any:
     """Return a key's new value after a write or append step, without modifying `current`."""
     if f == WRITE:
         return value

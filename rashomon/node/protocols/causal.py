@@ -207,7 +207,7 @@ class Causal(RecordCountingProtocol):
         self.io.set_timer("tick", self.options.heartbeat_seconds)
         for peer in self.io.peers:
             self.io.send(peer, {"type": "heartbeat", "vector": self.vector})
-        self._drop_what_all_have()
+        self._drop_replicated_updates()
         if self.record_count > self.options.compact_every:
             self._compact()
 
@@ -361,7 +361,7 @@ class Causal(RecordCountingProtocol):
         """
         return self.sent[peer] if writer == self.io.id else self.vector[writer]
 
-    def _drop_what_all_have(self) -> None:
+    def _drop_replicated_updates(self) -> None:
         if len(self.peer_vectors) < len(self.io.peers):
             return
         for writer, kept in self.kept.items():

@@ -27,7 +27,7 @@ class DetectorOptions(ProtocolOptions):
     )
 
     @model_validator(mode="after")
-    def _outlasts_heartbeats(self) -> Self:
+    def _check_failure_timeout(self) -> Self:
         if self.failure_timeout_seconds <= self.heartbeat_seconds:
             raise ValueError(
                 "failure_timeout_seconds must be larger than heartbeat_seconds, or healthy replicas suspect each other"

@@ -102,7 +102,7 @@ class LeasedPrimaryOptions(RaftOptions):
     )
 
     @model_validator(mode="after")
-    def _can_be_renewed(self) -> Self:
+    def _check_lease_length(self) -> Self:
         if self.lease_seconds <= self.heartbeat_seconds:
             raise ValueError(
                 "lease_seconds must be larger than heartbeat_seconds, or leases expire before they are renewed"
@@ -238,16 +238,16 @@ class LeasedPrimary(Raft):
         else:
             super()._start_pre_vote()
 
-    def _must_refuse(self, candidate: str) -> bool:
+    def _must_reject(self, candidate: str) -> bool:
         return self._bound_seconds() > 0 and candidate != self.granted_to
 
     def _on_prevote(self, sender: str, message: Message) -> None:
-        if not self._must_refuse(sender):
+        if not self._must_reject(sender):
             super()._on_prevote(sender, message)
 
     # ---- messages
 
     def on_message(self, sender: str, message: Message) -> None:
         # Ignore the vote request completely, because its higher term would depose the primary that holds the lease.
-        if message["type"] != "vote" or not self._must_refuse(sender):
+        if message["type"] != "vote" or not self._must_reject(sender):
             super().on_message(sender, message)

@@ -73,7 +73,7 @@ class LogShippingOptions(PrimaryBackupOptions):
     )
 
     @model_validator(mode="after")
-    def _reads_where_there_is_something(self) -> Self:
+    def _check_reads(self) -> Self:
         if self.passive and self.reads == "any":
             raise ValueError("passive backups cannot serve reads: set `reads: primary`, or `passive: false`")
         return self

@@ -16,7 +16,7 @@ class PendingMemberChange:
         """The kind of membership change: `join` or `leave`."""
         self.replica = ""
         """The replica that is joining or leaving, or an empty string if no change is in progress."""
-        self.place = 0
+        self.index = 0
         """The log index of the membership change, or 0 if it is not in the log yet."""
 
     def begin(self, request: Request, seconds: float) -> bool:
@@ -33,7 +33,7 @@ class PendingMemberChange:
         self._requests.append(request)
         if self.replica:
             return False
-        self.f, self.replica, self.place = f, replica, 0
+        self.f, self.replica, self.index = f, replica, 0
         self._expires_at = self._io.now() + seconds
         return True
 

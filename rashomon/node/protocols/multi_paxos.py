@@ -424,7 +424,7 @@ class MultiPaxos(Protocol):
         elif self.change.begin(request, self.options.answer_seconds):
             if f == "join" and replica not in self.members:
                 self.disk_question, self.newcomer_disk = self.io.random.getrandbits(32), None
-                self._ask_for_disk()
+                self._request_disk_number()
             self._follow_members()
 
     def _problem_with_leaving(self, replica: str) -> str | None:
@@ -432,11 +432,11 @@ class MultiPaxos(Protocol):
             return None
         return f"{replica} can't leave: {self.io.id} hears no majority of the others"
 
-    def _ask_for_disk(self) -> None:
+    def _request_disk_number(self) -> None:
         if self.change.f == "join" and self.newcomer_disk is None and self.change.replica not in self.members:
             self.io.send(self.change.replica, {"type": "ask_disk", "question": self.disk_question})
 
-    def _go_on_with_change(self) -> None:
+    def _advance_change(self) -> None:
         """Propose the pending membership change once any joining replica has caught up, and reply when the change ends."""
         change = self.change
         if not change.replica:
@@ -447,8 +447,8 @@ class MultiPaxos(Protocol):
             elif change.is_late:
                 change.end(Outcome.info("the new members are chosen, and none of them has said that it knows"))
         elif change.is_late:
-            change.end(Outcome.info("the new members are proposed") if change.place else Outcome.fail(_NOT_IN_TIME))
-        elif self.leading and not change.place and not self.awaits_members and self._has_caught_up(change):
+            change.end(Outcome.info("the new members are proposed") if change.index else Outcome.fail(_NOT_IN_TIME))
+        elif self.leading and not change.index and not self.awaits_members and self._has_caught_up(change):
             # Check again, because a decree inherited from an earlier leader may have changed the membership in the
             # meantime.
             if change.f == "leave" and (problem := self._problem_with_leaving(change.replica)):
@@ -457,9 +457,9 @@ class MultiPaxos(Protocol):
             disks = {name: disk for name, disk in self.members.items() if name != change.replica}
             if change.f == "join":
                 disks[change.replica] = self.peer_states[change.replica].disk
-            change.place, self.next_slot = self.next_slot, self.next_slot + 1
+            change.index, self.next_slot = self.next_slot, self.next_slot + 1
             self.awaits_members = True
-            self._propose([(change.place, [[None, 0, disks]])])
+            self._propose([(change.index, [[None, 0, disks]])])
 
     def _is_known_to_a_member(self, change: PendingMemberChange) -> bool:
         """Return whether a member of the new configuration has applied the change.
@@ -468,7 +468,7 @@ class MultiPaxos(Protocol):
         knows the change was chosen.
         """
         peers = (self.peer_states[peer] for peer in self.other_members if peer in self.peer_states)
-        return self._is_member or any(peer.applied >= (change.place or self.applied) for peer in peers)
+        return self._is_member or any(peer.applied >= (change.index or self.applied) for peer in peers)
 
     def _has_caught_up(self, change: PendingMemberChange) -> bool:
         """Return whether a joining replica has nearly all slots on its current disk. Always true for a leaving replica."""
@@ -489,7 +489,7 @@ class MultiPaxos(Protocol):
 
     def _follow_members(self) -> None:
         """Advance the pending membership change. If the members have changed, a leader or candidate requests new promises."""
-        self._go_on_with_change()
+        self._advance_change()
         if not self.has_new_members:
             return
         self.has_new_members = False
@@ -639,7 +639,7 @@ class MultiPaxos(Protocol):
 
     def _retry(self) -> None:
         """Retransmit the requests that have not been answered, because the network may have lost them."""
-        self._ask_for_disk()
+        self._request_disk_number()
         long_ago = self.io.now() - self.options.retry_seconds
         if self.candidacy and self.candidacy.sent_at <= long_ago:
             self.candidacy.sent_at = self.io.now()
@@ -665,7 +665,7 @@ class MultiPaxos(Protocol):
         self.queue.clear()
         if self._is_member or self.change.replica != self.io.id:  # otherwise `_advance_change` confirms its removal
             self.change.end(
-                Outcome.info("the new members are proposed") if self.change.place else Outcome.fail("not the leader")
+                Outcome.info("the new members are proposed") if self.change.index else Outcome.fail("not the leader")
             )
 
     def _on_nack(self, message: Message) -> None:
@@ -762,7 +762,7 @@ class MultiPaxos(Protocol):
             self.log[self.applied] = decree
             for command in decree:
                 self._apply(command)
-            self.pending.answer_committed(self.applied, ANOTHER_DECREE)
+            self.pending.reply_to_committed(self.applied, ANOTHER_DECREE)
         # Persist a membership change immediately. After a restart, too few of the old members may remain to report that
         # it was chosen.
         if self.members is not members or self.applied - self.snapshot_slot >= self.options.snapshot_every:
@@ -776,7 +776,7 @@ class MultiPaxos(Protocol):
         if not self._is_repeated(client, sequence):
             result = self.machine.apply(operation)
             self.clients.record(client, sequence, result)
-        self.pending.answer_applied((client, sequence))
+        self.pending.reply_to_applied((client, sequence))
 
     def _is_repeated(self, client: str, sequence: int) -> bool:
         return self.clients.covers(client, sequence)
@@ -865,7 +865,7 @@ class MultiPaxos(Protocol):
             self.io.log(f"installs the snapshot from {sender} at slot {message['applied']}")
             self._restore(message)
             self._compact()
-            self.pending.answer_committed_up_to(self.applied, ANOTHER_DECREE)
+            self.pending.reply_to_committed_up_to(self.applied, ANOTHER_DECREE)
         self._after_catching_up(sender, message, is_new)
 
     def _after_catching_up(self, sender: str, message: Message, is_new: bool) -> None:
@@ -887,7 +887,7 @@ class MultiPaxos(Protocol):
             "ballot": self.ballot if self.leading else self.promised,
             "leading": self.leading,
             "leader": self._heard_leader(),
-            "fit": self._is_fit(),
+            "fit": self._is_eligible(),
             "applied": self.applied,
             "hears": self.detector.alive(),
         }
@@ -924,7 +924,7 @@ class MultiPaxos(Protocol):
         ]
         return len(linked) + (self.io.id in members) >= _majority(members)
 
-    def _is_fit(self) -> bool:
+    def _is_eligible(self) -> bool:
         """Return whether this replica is eligible to lead: it is a member, is connected to a majority, and is not far
         behind.
         """
@@ -939,7 +939,7 @@ class MultiPaxos(Protocol):
     def _expected_leader(self) -> str | None:
         """Return the replica that should lead: the lowest-numbered live replica that is eligible."""
         fit = [peer for peer in self._known_alive() if self.peer_states[peer].fit]
-        if self._is_fit():
+        if self._is_eligible():
             fit.append(self.io.id)
         return min(fit, key=replica_number, default=None)
 

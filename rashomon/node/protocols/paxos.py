@@ -300,7 +300,7 @@ class Paxos(RecordCountingProtocol):
         if value is None:
             self._answer_undecided_reads(key, agreement, proposal)
         elif proposal.my_n < agreement.n_h:
-            self._give_way(key, agreement, agreement.n_h)
+            self._back_off(key, agreement, agreement.n_h)
         else:
             proposal.value = value
             self._accept(key, agreement, proposal.my_n, value)
@@ -348,7 +348,7 @@ class Paxos(RecordCountingProtocol):
     def _on_reject(self, message: Message) -> None:
         agreement, proposal = self._proposal(message)
         if agreement is not None and proposal is not None:
-            self._give_way(message["key"], agreement, _number(message["n_h"]))
+            self._back_off(message["key"], agreement, _number(message["n_h"]))
 
     def _proposal(self, message: Message) -> tuple[Agreement | None, Proposal | None]:
         """Return the Paxos state for a response's key, and the proposal that it responds to if that is still in progress."""
@@ -356,7 +356,7 @@ class Paxos(RecordCountingProtocol):
         proposal = agreement.proposal if agreement else None
         return agreement, proposal if proposal and proposal.my_n == _number(message["n"]) else None
 
-    def _give_way(self, key: str, agreement: Agreement, seen: Number) -> None:
+    def _back_off(self, key: str, agreement: Agreement, seen: Number) -> None:
         """Abandon a proposal after seeing a higher number, and retry with randomized exponential backoff if that is
         enabled.
         """

@@ -65,12 +65,12 @@ class PendingRequests:
             if id in self._pending:
                 self._pending[id].index = index
 
-    def answer_applied(self, id: RequestId) -> None:
+    def reply_to_applied(self, id: RequestId) -> None:
         """Reply to a request that has been applied, either just now or earlier."""
         for request in self._remove(id):
             self._clients.answer(self._io, request)
 
-    def answer_committed(self, index: int, reason: str) -> None:
+    def reply_to_committed(self, index: int, reason: str) -> None:
         """Reply to the requests that this replica appended at `index`, after the entry committed there has been
         applied.
 
@@ -82,10 +82,10 @@ class PendingRequests:
                     if not self._clients.answer(self._io, request):
                         self._io.reply(request, Outcome.fail(reason, leader=self._leader()))
 
-    def answer_committed_up_to(self, last: int, reason: str) -> None:
-        """Call `answer_committed` for every log index up to and including `last`."""
+    def reply_to_committed_up_to(self, last: int, reason: str) -> None:
+        """Call `reply_to_committed` for every log index up to and including `last`."""
         for index in [index for index in self._by_index if index <= last]:
-            self.answer_committed(index, reason)
+            self.reply_to_committed(index, reason)
 
     def fail(self, id: RequestId, reason: str) -> None:
         """Reply `fail` to a request that was never appended to the log and never will be."""

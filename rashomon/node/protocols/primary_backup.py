@@ -468,12 +468,12 @@ class PrimaryBackup(RecordCountingProtocol):
             # A primary that has logged its own removal is still in the view, but is no longer in `admitted`.
             self.io.reply(request, Outcome.fail(f"{replica} can't leave: it is the last member"))
         elif self.change.begin(request, _CHANGE_TIMEOUTS * self.options.failure_timeout_seconds):
-            self._admit_or_not(f == "join", replica)
-            self.change.place = self.last_required
+            self._log_membership_change(f == "join", replica)
+            self.change.index = self.last_required
             self._send_updates(self.applied)
             self._check_change()
 
-    def _admit_or_not(self, joins: bool, replica: str) -> None:
+    def _log_membership_change(self, joins: bool, replica: str) -> None:
         """Append an update that adds the replica to the admitted replicas or removes it, unless that changes nothing."""
         if joins == (replica in self.admitted):
             return
@@ -489,7 +489,7 @@ class PrimaryBackup(RecordCountingProtocol):
     def _check_change(self) -> None:
         """Reply to the administrator's requests if the membership change is complete or has timed out."""
         change = self.change
-        if change.replica and self._acknowledged() >= change.place and self._is_complete(change):
+        if change.replica and self._acknowledged() >= change.index and self._is_complete(change):
             change.end(Outcome.ok(None))
             if self.io.id not in self.admitted:
                 self._step_down("it was removed from the cluster")

@@ -74,7 +74,7 @@ RequestId = tuple[str, int]
 NO_VERSION: Version = (0, 0)
 BLIND = "write"
 """The only supported operation that changes the state: a blind write, whose effect does not depend on the current value."""
-OPEN_LIMIT = 10_000
+PENDING_LIMIT = 10_000
 
 NEVER_OLDER = "a copy never becomes older"
 ONE_VALUE = "a version of a key has one value"
@@ -261,7 +261,7 @@ class Quorum(RecordCountingProtocol):
 
     def on_request(self, request: Request) -> None:
         id = (request.client, request.sequence)
-        if len(self.tasks) + len(self.forwarded) >= OPEN_LIMIT:
+        if len(self.tasks) + len(self.forwarded) >= PENDING_LIMIT:
             self.io.reply(request, Outcome.fail("too many requests are open"))
         elif self.machine.is_query(request.operation):
             self._begin(QuorumOperation(0, request.operation, self.io.now(), self.io.now(), requests=[request]))

@@ -211,7 +211,7 @@ class RaftOptions(ProtocolOptions):
     )
 
     @model_validator(mode="after")
-    def _outlasts_heartbeats(self) -> Self:
+    def _check_election_length(self) -> Self:
         if self.election_seconds <= self.heartbeat_seconds:
             raise ValueError(
                 "election_seconds must be larger than heartbeat_seconds, or followers time out between heartbeats"
@@ -292,7 +292,7 @@ class Raft(ChangesMembers):
         self.candidacy: Candidacy | None = None
         self.timeout_began = io.now()
         """The start of the current election timeout. A leader's message, a granted vote or a new election resets it."""
-        self.election_timeout = self._draw_election_timeout()
+        self.election_timeout = self._random_election_timeout()
         self.heard_leader_at: float | None = None
         self.pending = PendingRequests(io, self.clients, lambda: self.leader)
         # Used by the leader only.
@@ -338,9 +338,9 @@ class Raft(ChangesMembers):
             self._begin_round()
             self._retry()
             if self.change is not None or len(self.progress) > len(self.others) or not self.is_member:
-                self._tend_change()
+                self._check_change_progress()
         elif self.change is not None:
-            self._tend_change()
+            self._check_change_progress()
         self.pending.expire(self.options.answer_seconds, "in the log, and not yet decided")
 
     @property
@@ -440,7 +440,7 @@ class Raft(ChangesMembers):
 
     # ---- elections
 
-    def _draw_election_timeout(self) -> float:
+    def _random_election_timeout(self) -> float:
         return self.io.random.uniform(1.0, 2.0) * self.options.election_seconds
 
     def _check_election_timeout(self) -> None:
@@ -452,8 +452,8 @@ class Raft(ChangesMembers):
         if self.leading:
             remaining = self.election_timeout
         elif remaining <= 0:
-            remaining = self.election_timeout = self._draw_election_timeout()
-            if self._may_stand():
+            remaining = self.election_timeout = self._random_election_timeout()
+            if self._may_be_candidate():
                 self._start_pre_vote()
             else:
                 self.leader = None
@@ -462,14 +462,14 @@ class Raft(ChangesMembers):
     def _start_pre_vote(self) -> None:
         self.leader = None
         self.timeout_began = self.io.now()
-        self._stand(self.term + 1, {"type": "prevote", "stands": self.term + 1, **self._last_entry()})
+        self._request_votes(self.term + 1, {"type": "prevote", "stands": self.term + 1, **self._last_entry()})
 
     def _start_election(self) -> None:
         self._enter_term(self.term + 1, self.io.id)
         self.io.log(f"starts an election in term {self.term}")
-        self._stand(self.term, {"type": "vote", **self._last_entry()})
+        self._request_votes(self.term, {"type": "vote", **self._last_entry()})
 
-    def _stand(self, term: int, request: Message) -> None:
+    def _request_votes(self, term: int, request: Message) -> None:
         """Send a vote or pre-vote request to all other members."""
         self.candidacy = Candidacy(term, request["type"] == "prevote", {self.io.id} if self.is_member else set())
         for peer in self.others:
@@ -501,7 +501,12 @@ class Raft(ChangesMembers):
 
     def _on_prevote(self, sender: str, message: Message) -> None:
         up_to_date = self._is_up_to_date(message["last_index"], message["last_term"])
-        granted = message["stands"] > self.term and up_to_date and not self._has_leader() and self._is_meant(message)
+        granted = (
+            message["stands"] > self.term
+            and up_to_date
+            and not self._has_leader()
+            and self._is_addressed_to_this_disk(message)
+        )
         self._send(sender, {"type": "prevoted", "stands": message["stands"], "granted": granted})
 
     def _has_leader(self) -> bool:
@@ -510,14 +515,17 @@ class Raft(ChangesMembers):
             self.heard_leader_at is not None and self.io.now() - self.heard_leader_at < self.options.election_seconds
         )
 
-    def _is_meant(self, request: Message) -> bool:
+    def _is_addressed_to_this_disk(self, request: Message) -> bool:
         """Return whether a vote request is meant for this replica's current disk, and not for a disk that it has lost."""
         return bool(request.get("to_disk", 0) == self.disk)
 
     def _on_vote(self, sender: str, message: Message) -> None:
         up_to_date = self._is_up_to_date(message["last_index"], message["last_term"])
         granted = (
-            message["term"] == self.term and self.voted in (None, sender) and up_to_date and self._is_meant(message)
+            message["term"] == self.term
+            and self.voted in (None, sender)
+            and up_to_date
+            and self._is_addressed_to_this_disk(message)
         )
         if granted:
             self.timeout_began = self.io.now()
@@ -727,9 +735,9 @@ class Raft(ChangesMembers):
             command = self.log[self.applied][1]
             if type(command) is list:
                 self._apply(*command)
-            self.pending.answer_committed(self.applied, ANOTHER_ENTRY)
+            self.pending.reply_to_committed(self.applied, ANOTHER_ENTRY)
         if self.change is not None:
-            self._answer_change()
+            self._reply_to_change()
         if self.applied - self.snapshot_index >= self.options.snapshot_every:
             self._compact()
 
@@ -737,7 +745,7 @@ class Raft(ChangesMembers):
         if not self._is_repeated(client, sequence):
             result = self.machine.apply(operation)
             self.clients.record(client, sequence, result)
-        self.pending.answer_applied((client, sequence))
+        self.pending.reply_to_applied((client, sequence))
 
     def _is_repeated(self, client: str, sequence: int) -> bool:
         return self.clients.covers(client, sequence)
@@ -790,8 +798,8 @@ class Raft(ChangesMembers):
             self.io.log(f"installs the snapshot from {sender} at entry {index}")
             self._restore(message)
             self._compact()
-            self.pending.answer_committed_up_to(index, ANOTHER_ENTRY)
-            self._answer_change()
+            self.pending.reply_to_committed_up_to(index, ANOTHER_ENTRY)
+            self._reply_to_change()
         # Every entry that this replica has applied is committed, so the leader has it too.
         self._send(sender, {"type": "appended", "match": self.applied, "round": message["round"]})
 

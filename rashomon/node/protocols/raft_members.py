@@ -53,7 +53,7 @@ class Progress:
     """The number of the follower's disk that this record describes."""
     other_disk_at: float = -math.inf
     """The last time at which a replica with this name responded with a different disk number."""
-    told_in_round: int = 0
+    notified_in_round: int = 0
     """For a removed follower, the round of heartbeats that informed it that its removal is committed. Otherwise 0."""
 
     @property
@@ -99,13 +99,13 @@ class MembersInLog:
                 self._lists.append(MemberList(index, command["members"]))
         return self._lists != before
 
-    def begin_after(self, index: int, disks: Disks | None, keeps_rest: bool) -> bool:
+    def begin_after(self, index: int, disks: Disks | None, keeps_later_entries: bool) -> bool:
         """Mirror the installation of a snapshot that ends at `index`. Returns whether the current members changed.
 
         `disks` is the snapshot's configuration, or None if the initial configuration was still in effect.
         """
         first, before = self._lists[0] if disks is None else MemberList(index, disks), self.disks
-        self._lists = [first, *(members for members in self._lists if keeps_rest and members.named_at > index)]
+        self._lists = [first, *(members for members in self._lists if keeps_later_entries and members.named_at > index)]
         return self.disks != before
 
 
@@ -213,7 +213,7 @@ class ChangesMembers(Protocol):
         self.change.first_round = self.round
         self._replicate_to(newcomer)
 
-    def _may_stand(self) -> bool:
+    def _may_be_candidate(self) -> bool:
         """Return whether this replica may be a candidate: it is a member, or does not yet know that its removal is
         committed.
 
@@ -229,10 +229,10 @@ class ChangesMembers(Protocol):
 
     def _begin_without_data(self) -> None:
         """Start with an empty disk in an existing cluster. The replica knows no members until it receives a configuration."""
-        self._use_disk(self._draw_disk_number())
+        self._use_disk(self._random_disk_number())
         self.io.append(self._disk_record())
 
-    def _draw_disk_number(self) -> int:
+    def _random_disk_number(self) -> int:
         return self.io.random.randrange(1, 1 << 32)
 
     def _disk_record(self) -> Record:
@@ -275,7 +275,7 @@ class ChangesMembers(Protocol):
             return f"there is no replica {replica!r}"
         if not self._may_begin_change():
             return "this leader has not committed an entry of its own term yet"
-        if self._is_change_open():
+        if self._is_change_pending():
             return f"one change at a time, and {self.change or 'an earlier one'} is not committed yet"
         if f == "leave":
             return self._problem_with_members([member for member in self.members.disks if member != replica])
@@ -302,7 +302,7 @@ class ChangesMembers(Protocol):
         """Return whether the leader has committed an entry of its own term, which settles any change by an earlier leader."""
         return self.applied >= self.noop_index
 
-    def _is_change_open(self) -> bool:
+    def _is_change_pending(self) -> bool:
         return self.change is not None or self.members.index > self.applied
 
     def _write_members(self, disks: Disks) -> None:
@@ -354,7 +354,7 @@ class ChangesMembers(Protocol):
 
     # ---- finishing a membership change
 
-    def _tend_change(self) -> None:
+    def _check_change_progress(self) -> None:
         """Periodically time out a slow membership change, and stop replicating to removed replicas."""
         change, now = self.change, self.io.now()
         if change is not None and change.index is None:
@@ -365,20 +365,20 @@ class ChangesMembers(Protocol):
         elif change is not None and change.since < now - self.options.answer_seconds:
             self._end_change(Outcome.info("the new members are in the log, and not yet committed", leader=self.leader))
         if len(self.progress) > len(self.voters):
-            self._dismiss_who_left()
+            self._drop_removed_followers()
         if self.leading and not self.is_member and self.members.index <= self.applied:
             self._step_down("it was removed from the cluster")
             self.pending.expire(0.0, "this replica has left, and does not learn whether it is executed")
 
-    def _dismiss_who_left(self) -> None:
+    def _drop_removed_followers(self) -> None:
         """Stop replicating to each removed replica once it knows of its removal or has stopped responding."""
         silent_since = self.io.now() - self._resign_after_seconds()
         for peer in [peer for peer in self.progress if peer not in self.others and not self._is_newcomer(peer)]:
             progress = self.progress[peer]
-            if 0 < progress.told_in_round <= progress.round or progress.heard_at < silent_since:
+            if 0 < progress.notified_in_round <= progress.round or progress.heard_at < silent_since:
                 del self.progress[peer]
-            elif not progress.told_in_round and min(self.applied, progress.match_index) >= self.members.index:
-                progress.told_in_round = self.round  # this round's heartbeats report the removal as committed
+            elif not progress.notified_in_round and min(self.applied, progress.match_index) >= self.members.index:
+                progress.notified_in_round = self.round  # this round's heartbeats report the removal as committed
 
     def _give_up_change(self, reason: str) -> None:
         """Abort a membership change whose configuration entry was never appended to the log."""
@@ -387,7 +387,7 @@ class ChangesMembers(Protocol):
             self.progress.pop(self.change.replica, None)
         self._end_change(Outcome.fail(reason, leader=self.leader))
 
-    def _answer_change(self) -> None:
+    def _reply_to_change(self) -> None:
         """Reply to the requests for the membership change once an entry at its log index has been committed."""
         change = self.change
         if change is None or change.index is None or change.index > self.applied:

@@ -87,7 +87,7 @@ UPDATES_PER_MESSAGE = 200
 UPDATES_KEPT = 2_000
 """The number of updates that the origin retains for lagging copies. A copy that lags further gets the whole state."""
 CACHE_LIMIT = 10_000
-OPEN_LIMIT = 10_000
+PENDING_LIMIT = 10_000
 
 
 class ReadOnlyReplicasOptions(DetectorOptions):
@@ -175,7 +175,7 @@ class Fetch:
     operation: Operation
     since: float
     sent_at: float
-    askers: list[tuple[Request | PeerRequest, float]] = field(default_factory=list)
+    waiters: list[tuple[Request | PeerRequest, float]] = field(default_factory=list)
     """The clients and replicas that are waiting for the result, each with the arrival time of its read."""
 
 
@@ -183,7 +183,7 @@ class CachedResponse(NamedTuple):
     """A cached result from the origin, with the time at which the copy requested it."""
 
     result: Any
-    asked_at: float
+    requested_at: float
 
 
 class Address(NamedTuple):
@@ -330,7 +330,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
     def on_request(self, request: Request) -> None:
         query = self.machine.is_query(request.operation)
         target = self._copy_for(request.client) if query else self.origin
-        if len(self.tasks) + len(self.fetches) >= OPEN_LIMIT:
+        if len(self.tasks) + len(self.fetches) >= PENDING_LIMIT:
             self.io.reply(request, Outcome.fail("too many requests are open"))
         elif target != self.io.id:
             self.next_id += 1
@@ -396,7 +396,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
                 else:
                     self._send_task(id)
 
-    def _on_answer(self, message: Message) -> None:
+    def _on_response(self, message: Message) -> None:
         key = self.fetching.pop(message["id"], None)
         if key is not None:
             self._on_fetched(key, message)
@@ -484,13 +484,13 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         if cached is not None and self._is_fresh(cached):
             self._answer(requester, Outcome.ok(cached.result))
         elif key in self.fetches:
-            self.fetches[key].askers.append((requester, self.io.now()))
+            self.fetches[key].waiters.append((requester, self.io.now()))
         else:
             self._fetch(key, operation, [(requester, self.io.now())])
 
     def _is_fresh(self, cached: CachedResponse, at: float | None = None) -> bool:
         """Return whether a cached result may be used for a read that arrived at time `at`, which defaults to now."""
-        return (self.io.now() if at is None else at) < cached.asked_at + self.options.ttl_seconds
+        return (self.io.now() if at is None else at) < cached.requested_at + self.options.ttl_seconds
 
     def _fetch(self, key: str, operation: Operation, waiters: list[tuple[Request | PeerRequest, float]]) -> None:
         self.fetches[key] = Fetch(operation, self.io.now(), self.io.now(), waiters)
@@ -511,11 +511,11 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         self.cache[key] = cached = CachedResponse(message["result"], fetch.sent_at)
         if len(self.cache) > CACHE_LIMIT:
             del self.cache[next(iter(self.cache))]
-        for requester, since in fetch.askers:
+        for requester, since in fetch.waiters:
             if self._is_fresh(cached, since):
                 self._answer(requester, Outcome.ok(cached.result))
         # A delayed response may already have expired for the reads that arrived later, so fetch again for those reads.
-        late = [(requester, since) for requester, since in fetch.askers if not self._is_fresh(cached, since)]
+        late = [(requester, since) for requester, since in fetch.waiters if not self._is_fresh(cached, since)]
         if late:
             self._fetch(key, fetch.operation, late)
 
@@ -533,7 +533,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
 
     def _give_up_fetch(self, key: str, outcome: Outcome) -> None:
         self.fetching = {id: other for id, other in self.fetching.items() if other != key}
-        for requester, _ in self.fetches.pop(key).askers:
+        for requester, _ in self.fetches.pop(key).waiters:
             self._answer(requester, outcome)
 
     # ---- the state
@@ -589,4 +589,4 @@ class ReadOnlyReplicas(RecordCountingProtocol):
             case "read" | "fetch":
                 self._read(message["operation"], PeerRequest(sender, message["id"]))
             case "answer":
-                self._on_answer(message)
+                self._on_response(message)

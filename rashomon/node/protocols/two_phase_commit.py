@@ -108,7 +108,7 @@ class TwoPhaseCommitOptions(ProtocolOptions):
     )
 
     @model_validator(mode="after")
-    def _asks_again(self) -> Self:
+    def _check_vote_timeout(self) -> Self:
         if self.vote_seconds <= self.retry_seconds:
             raise ValueError("vote_seconds must be larger than retry_seconds, or a single lost message aborts a write")
         return self
@@ -344,16 +344,16 @@ class TwoPhaseCommit(RecordCountingProtocol):
         """Whether these votes, and the leader's own, are enough to commit."""
         return len(votes) == len(self.io.peers)
 
-    def _decide(self, commit: bool, refused: Iterable[Request] = ()) -> None:
+    def _decide(self, commit: bool, also_aborted: Iterable[Request] = ()) -> None:
         """Decide the current transaction: write the decision to disk, send it to all replicas, and start the next
         transaction.
 
-        `refused` lists the queued requests that are aborted along with it.
+        `also_aborted` lists the queued requests that are aborted along with it.
         """
         assert self.prepared is not None
         number, (client, sequence, _) = self.prepared
         aborted = [] if commit else [(client, sequence)]
-        aborted += sorted((request.client, request.sequence) for request in refused)
+        aborted += sorted((request.client, request.sequence) for request in also_aborted)
         self._record_aborted(aborted)
         last_aborted = {client: self.aborted[client] for client, _ in aborted}
         self._append({"type": "decision", "number": number, "commit": commit, "refused": last_aborted})

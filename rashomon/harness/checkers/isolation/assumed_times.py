@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from rashomon.harness.checkers.isolation.arrows import Times
+from rashomon.harness.checkers.isolation.edges import Times
 from rashomon.harness.checkers.isolation.registers import Registers
 from rashomon.harness.checkers.isolation.transactions import APPEND, NOWHERE, WRITE, Flags, TransactionHistory
 

@@ -8,7 +8,7 @@ import numpy as np
 from scipy.sparse import coo_matrix
 from scipy.sparse.csgraph import connected_components
 
-from rashomon.harness.checkers.isolation.arrows import Arrows
+from rashomon.harness.checkers.isolation.edges import Edges
 from rashomon.harness.checkers.isolation.models import RW, Shape
 from rashomon.harness.checkers.isolation.transactions import Flags, Numbers
 from rashomon.harness.checkers.limits import Budget
@@ -36,31 +36,31 @@ def inside_components(source: Numbers, target: Numbers, nodes: int) -> Flags:
     return is_inside
 
 
-def renumber(arrows: Arrows) -> tuple[Arrows, Numbers]:
+def renumber(edges: Edges) -> tuple[Edges, Numbers]:
     """Renumber the nodes of the edges consecutively from 0. Returns the new edges and the old number of each node."""
-    old, new = np.unique(np.concatenate([arrows.source, arrows.target]), return_inverse=True)
-    return arrows._replace(source=new[: len(arrows.source)], target=new[len(arrows.source) :]), old
+    old, new = np.unique(np.concatenate([edges.source, edges.target]), return_inverse=True)
+    return edges._replace(source=new[: len(edges.source)], target=new[len(edges.source) :]), old
 
 
-def split_components(arrows: Arrows, nodes: int, size: int) -> Iterator[tuple[Arrows, Numbers]]:
+def split_components(edges: Edges, nodes: int, size: int) -> Iterator[tuple[Edges, Numbers]]:
     """Yield the edges that lie on cycles, as `renumber` returns them, in batches of whole components.
 
     A batch has fewer than twice `size` nodes, unless it is a single component.
     """
-    if not len(arrows.source):
+    if not len(edges.source):
         return
-    component = components(arrows.source, arrows.target, nodes)
+    component = components(edges.source, edges.target, nodes)
     sizes = np.bincount(component)
     batch_of_small = np.cumsum(np.where((sizes > 1) & (sizes < size), sizes, 0)) // size
-    batch = np.where(sizes < size, batch_of_small, nodes + np.arange(len(sizes)))[component[arrows.source]]
-    inside = np.flatnonzero(component[arrows.source] == component[arrows.target])
+    batch = np.where(sizes < size, batch_of_small, nodes + np.arange(len(sizes)))[component[edges.source]]
+    inside = np.flatnonzero(component[edges.source] == component[edges.target])
     inside = inside[np.argsort(batch[inside], kind="stable")]
     for indexes in np.split(inside, np.flatnonzero(np.diff(batch[inside])) + 1):
         if len(indexes):
-            yield renumber(Arrows(*(column[indexes] for column in arrows)))
+            yield renumber(Edges(*(column[indexes] for column in edges)))
 
 
-def unfold(edges: Arrows, shape: Shape, budget: Budget) -> Arrows:
+def unfold(edges: Edges, shape: Shape, budget: Budget) -> Edges:
     """Return the product of the graph and the shape's automaton. Its nodes are numbered `node * states + state`."""
     states = len(shape.next_state)
     budget.reserve(len(edges.source) * states * _BYTES_PER_UNFOLDED_EDGE)
@@ -70,19 +70,19 @@ def unfold(edges: Arrows, shape: Shape, budget: Budget) -> Arrows:
         allowed = edges.where(new >= 0)
         new = new[new >= 0]
         parts.append(allowed._replace(source=allowed.source * states + state, target=allowed.target * states + new))
-    return Arrows(*(np.concatenate(columns) for columns in zip(*parts, strict=True)))
+    return Edges(*(np.concatenate(columns) for columns in zip(*parts, strict=True)))
 
 
-def has_cycle(arrows: Arrows, nodes: int, shape: Shape, budget: Budget) -> bool:
+def has_cycle(edges: Edges, nodes: int, shape: Shape, budget: Budget) -> bool:
     """Return whether the edges contain a cycle of the given shape. The cycle may visit a transaction more than once."""
     if not shape.last_state:
-        unfolded = unfold(arrows, shape, budget)
+        unfolded = unfold(edges, shape, budget)
         return bool(inside_components(unfolded.source, unfolded.target, nodes * len(shape.next_state)).any())
-    batches = split_components(arrows, nodes, _BITS)
+    batches = split_components(edges, nodes, _BITS)
     return any(_has_cycle_with_one_rw(batch, len(members), budget) for batch, members in batches)
 
 
-def _has_cycle_with_one_rw(edges: Arrows, nodes: int, budget: Budget) -> bool:
+def _has_cycle_with_one_rw(edges: Edges, nodes: int, budget: Budget) -> bool:
     """Return whether there is a cycle with at most one rw edge: a path of other edges from its target back to its source."""
     is_rw = edges.kind == RW
     others = edges.where(~is_rw)  # only rw edges lead to the source of an onward edge

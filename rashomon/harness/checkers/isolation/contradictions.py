@@ -21,7 +21,7 @@ from rashomon.harness.checkers.isolation.transactions import (
 from rashomon.harness.checkers.isolation.writers import Writers
 
 
-class Found(NamedTuple):
+class ContradictingSteps(NamedTuple):
     """An anomaly that is not a cycle, with the transaction steps that contradict each other."""
 
     kind: Contradiction
@@ -29,7 +29,7 @@ class Found(NamedTuple):
     """The indexes of the contradicting steps, with reads before writes."""
 
 
-def find_in_lists(lists: Lists, writers: Writers) -> Iterator[Found]:
+def find_in_lists(lists: Lists, writers: Writers) -> Iterator[ContradictingSteps]:
     """Yield the first contradiction of each kind, if there is one."""
     yield from _elements(lists)
     yield from _other_lists(lists, writers)
@@ -44,7 +44,7 @@ def _reader_of(lists: Lists, element: int) -> int:
     return int(np.flatnonzero(lists.is_read & (history.step_key == key) & (history.step_value > length))[0])
 
 
-def _elements(lists: Lists) -> Iterator[Found]:
+def _elements(lists: Lists) -> Iterator[ContradictingSteps]:
     """Yield elements of the longest lists that were never appended, were appended by an aborted transaction, or occur
     twice.
     """
@@ -59,10 +59,10 @@ def _elements(lists: Lists) -> Iterator[Found]:
         if wrong.any():
             element = int(np.flatnonzero(wrong)[0])
             written = [int(lists.step[element])] if kind != "value from nowhere" else []
-            yield Found(kind, (_reader_of(lists, element), *written))
+            yield ContradictingSteps(kind, (_reader_of(lists, element), *written))
 
 
-def _other_lists(lists: Lists, writers: Writers) -> Iterator[Found]:
+def _other_lists(lists: Lists, writers: Writers) -> Iterator[ContradictingSteps]:
     """Yield the anomalies in lists that are not a prefix of the longest list of their key."""
     history = lists.history
     steps = np.flatnonzero((history.step_kind == READ_LIST) & (history.step_value == OTHER_LIST))
@@ -71,7 +71,7 @@ def _other_lists(lists: Lists, writers: Writers) -> Iterator[Found]:
     key = history.step_key[steps[0]]
     length = lists.first[key + 1] - lists.first[key]
     longest = np.flatnonzero(lists.is_read & (history.step_key == key) & (history.step_value == length))[0]
-    yield Found("lists differ", (int(longest), int(steps[0])))
+    yield ContradictingSteps("lists differ", (int(longest), int(steps[0])))
     reported_kinds = set()
     for step, codes in history.other_lists.items():
         written = writers.find(np.full(len(codes), history.step_key[step]), np.array(codes, np.int64))
@@ -87,7 +87,7 @@ def _other_lists(lists: Lists, writers: Writers) -> Iterator[Found]:
             if kind not in reported_kinds and wrong.any():
                 reported_kinds.add(kind)
                 append = int(written[wrong][0])
-                yield Found(kind, (step, append) if append != NOWHERE else (step,))
+                yield ContradictingSteps(kind, (step, append) if append != NOWHERE else (step,))
 
 
 def previous_writes(groups: Numbers, is_write: Flags) -> Numbers:
@@ -96,7 +96,7 @@ def previous_writes(groups: Numbers, is_write: Flags) -> Numbers:
     return np.where((latest != NOWHERE) & (groups[latest] == groups), latest, NOWHERE)
 
 
-def _intermediate_reads(lists: Lists) -> Iterator[Found]:
+def _intermediate_reads(lists: Lists) -> Iterator[ContradictingSteps]:
     """Yield the first intermediate read (G1b): a list that ends between two appends of another transaction."""
     history = lists.history
     reads = np.flatnonzero(lists.is_read & (history.step_value > 0))
@@ -104,10 +104,10 @@ def _intermediate_reads(lists: Lists) -> Iterator[Found]:
     is_foreign = (last_seen != NOWHERE) & (history.step_transaction[last_seen] != history.step_transaction[reads])
     wrong = np.flatnonzero(is_foreign & ~lists.last_appends()[last_seen])
     if wrong.size:
-        yield Found("intermediate read", (int(reads[wrong[0]]), int(last_seen[wrong[0]])))
+        yield ContradictingSteps("intermediate read", (int(reads[wrong[0]]), int(last_seen[wrong[0]])))
 
 
-def _within_transactions(lists: Lists) -> Iterator[Found]:
+def _within_transactions(lists: Lists) -> Iterator[ContradictingSteps]:
     """Yield internal anomalies: steps of one transaction on one key that contradict each other."""
     history = lists.history
     is_append = (history.step_kind == APPEND) & (history.outcome[history.step_transaction] != FAIL)
@@ -129,7 +129,7 @@ def _within_transactions(lists: Lists) -> Iterator[Found]:
     is_checked = (latest != NOWHERE) & ~is_append[steps]
     reads, own_appends = steps[is_checked], steps[latest[is_checked]]
     if (missed := np.flatnonzero((ends[own_appends] == 0) | (ends[reads] < ends[own_appends]))).size:
-        yield Found("own write missed", (int(reads[missed[0]]), int(own_appends[missed[0]])))
+        yield ContradictingSteps("own write missed", (int(reads[missed[0]]), int(own_appends[missed[0]])))
     changed = ~appended & read & (ends[before] != ends[after])
     swapped = appended & ~read & (ends[after] > 0) & ((ends[before] == 0) | (ends[after] < ends[before]))
     kinds: tuple[tuple[Contradiction, Flags], ...] = (
@@ -139,11 +139,13 @@ def _within_transactions(lists: Lists) -> Iterator[Found]:
     for kind, wrong in kinds:
         if wrong.any():
             first = int(np.flatnonzero(wrong)[0])
-            yield Found(kind, (int(before[first]), int(after[first])))
+            yield ContradictingSteps(kind, (int(before[first]), int(after[first])))
     yield from _future_reads(lists, steps, groups, ends, is_append[steps])
 
 
-def _future_reads(lists: Lists, steps: Numbers, groups: Numbers, ends: Numbers, is_append: Numbers) -> Iterator[Found]:
+def _future_reads(
+    lists: Lists, steps: Numbers, groups: Numbers, ends: Numbers, is_append: Numbers
+) -> Iterator[ContradictingSteps]:
     """Yield the first read that saw an element that its own transaction appended only later."""
     number = np.cumsum(np.concatenate([[0], groups[1:] != groups[:-1]])) << 32  # keeps the groups apart
     longest_read = (
@@ -157,4 +159,4 @@ def _future_reads(lists: Lists, steps: Numbers, groups: Numbers, ends: Numbers, 
             for step in steps[groups == groups[index]]
             if lists.is_read[step] and step < steps[index] and ends[step] >= ends[steps[index]]
         ]
-        yield Found("future read", (reads[0], int(steps[index])))
+        yield ContradictingSteps("future read", (reads[0], int(steps[index])))

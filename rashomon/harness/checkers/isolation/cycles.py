@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 import numpy as np
 
-from rashomon.harness.checkers.isolation.arrows import Arrows
 from rashomon.harness.checkers.isolation.components import BYTES_PER_PYTHON_EDGE, inside_components, unfold
+from rashomon.harness.checkers.isolation.edges import Edges
 from rashomon.harness.checkers.isolation.models import ONWARD, RW, Shape
 from rashomon.harness.checkers.isolation.transactions import Numbers
 from rashomon.harness.checkers.limits import Budget, Stopped
@@ -28,7 +28,7 @@ class CycleEdge(NamedTuple):
 
 
 def shortest_cycle(
-    arrows: Arrows, transactions: int, called: Numbers, shape: Shape, budget: Budget, through: int = 0
+    edges: Edges, transactions: int, called: Numbers, shape: Shape, budget: Budget, through: int = 0
 ) -> list[CycleEdge]:
     """Return the shortest cycle that a bounded search finds, or an empty list if there is no cycle.
 
@@ -36,9 +36,9 @@ def shortest_cycle(
     the call time of each transaction. `through` is a choice that every cycle is known to use, or 0.
     """
     states = len(shape.next_state)
-    unfolded = unfold(arrows, shape, budget)
+    unfolded = unfold(edges, shape, budget)
     if not shape.last_state:
-        size = states * (1 + int(max(arrows.source.max(), arrows.target.max())))
+        size = states * (1 + int(max(edges.source.max(), edges.target.max())))
         unfolded = unfolded.where(inside_components(unfolded.source, unfolded.target, size))
     if pair := _find_two_edge_cycle(unfolded, transactions * states, states, shape.last_state):
         return _as_cycle_edges(unfolded, pair, states)
@@ -67,7 +67,7 @@ def shortest_cycle(
     return _as_cycle_edges(unfolded, best, states)
 
 
-def _find_two_edge_cycle(edges: Arrows, end: int, states: int, last_state: int) -> list[int]:
+def _find_two_edge_cycle(edges: Edges, end: int, states: int, last_state: int) -> list[int]:
     """Return the indexes of two edges that form a cycle between two transactions, or an empty list if there are none."""
     size = max(end, int(edges.source.max(initial=0)), int(edges.target.max(initial=0))) + states
     codes = edges.source * size + edges.target
@@ -80,12 +80,12 @@ def _find_two_edge_cycle(edges: Arrows, end: int, states: int, last_state: int) 
     return [first, int(np.flatnonzero(codes == back[first])[0])]
 
 
-def _length(edges: Arrows, path: list[int], end: int) -> int:
+def _length(edges: Edges, path: list[int], end: int) -> int:
     return sum(int(edges.target[edge_index]) < end for edge_index in path)
 
 
 def _starts(
-    unfolded: Arrows, transactions: int, called: Numbers, states: int, is_closed: bool, through: int
+    unfolded: Edges, transactions: int, called: Numbers, states: int, is_closed: bool, through: int
 ) -> list[int]:
     """Return the nodes of the product graph from which to search for cycles.
 
@@ -138,7 +138,7 @@ def _shortest_from(
     return [], visits
 
 
-def _as_cycle_edges(edges: Arrows, path: list[int], states: int) -> list[CycleEdge]:
+def _as_cycle_edges(edges: Edges, path: list[int], states: int) -> list[CycleEdge]:
     return [
         CycleEdge(
             int(edges.source[edge_index]) // states,

@@ -5,16 +5,16 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import cached_property
 
-from rashomon.harness.checkers.isolation.arrows import (
-    Arrows,
+from rashomon.harness.checkers.isolation.components import components
+from rashomon.harness.checkers.isolation.edges import (
+    Edges,
     Times,
     join,
-    list_arrows,
-    session_arrows,
-    time_arrows,
+    list_edges,
+    real_time_edges,
+    session_edges,
     undecided_orders,
 )
-from rashomon.harness.checkers.isolation.components import components
 from rashomon.harness.checkers.isolation.graphs import BYTES_PER_COPIED_EDGE, Graph
 from rashomon.harness.checkers.isolation.lists import Lists
 from rashomon.harness.checkers.isolation.models import (
@@ -29,7 +29,7 @@ from rashomon.harness.checkers.isolation.models import (
 from rashomon.harness.checkers.isolation.registers import Registers
 from rashomon.harness.checkers.isolation.transactions import INFO, OK, Flags
 from rashomon.harness.checkers.isolation.versions import VersionOrders
-from rashomon.harness.checkers.isolation.visibility import Visibility, arrows_of_registers, find_reads
+from rashomon.harness.checkers.isolation.visibility import Visibility, find_reads, register_edges
 from rashomon.harness.checkers.limits import Budget
 
 FIRST_WITH_CHOICES = CAUSAL + 1
@@ -84,11 +84,11 @@ class Dependencies:
         # If the level forbids all cycles, any topological order is a valid order of the appends that were never read.
         if not len(graph.nodes) or LEVELS[model.level].cycles == ANY:
             return graph
-        edges = graph.arrows
+        edges = graph.edges
         component = components(edges.source, edges.target, len(graph.nodes))
         transactions, choice_count = graph.nodes[: graph.transactions], int(abs(edges.choice).max())
         appends = undecided_orders(self._lists, transactions, component, choice_count, self._budget)
-        return replace(graph, arrows=join([edges, appends]))
+        return replace(graph, edges=join([edges, appends]))
 
     def _happened(self, level: int) -> Flags:
         """Return whether each transaction is known to have committed.
@@ -103,25 +103,25 @@ class Dependencies:
             happened[seen[self._history.outcome[seen] == INFO]] = True
         return happened
 
-    def _build(self, level: int, has_sessions: bool, times: Times | None, extra: list[Arrows]) -> Graph:
+    def _build(self, level: int, has_sessions: bool, times: Times | None, extra: list[Edges]) -> Graph:
         history, happened = self._history, self._happened(level)
         nodes = self.versions.nodes if level == FIRST_WITH_CHOICES else len(history)
         self._budget.reserve((len(history.step_kind) + len(history)) * _BYTES_PER_STEP)
-        edges, nodes = list_arrows(self._lists, happened, nodes)
-        parts = [edges, session_arrows(history, happened)] if has_sessions else [edges]
+        edges, nodes = list_edges(self._lists, happened, nodes)
+        parts = [edges, session_edges(history, happened)] if has_sessions else [edges]
         parts.append(self._registers.known_orders(happened))
         if level:
-            parts.append(self._registers.read_arrows(happened))
+            parts.append(self._registers.read_edges(happened))
         if level == FIRST_WITH_CHOICES:
             parts += [self.versions.known, *extra]
         if level == READ_ATOMIC:
             reads = find_reads(self._lists, self._registers, happened)
-            edges, nodes = arrows_of_registers(self._registers, reads, happened, nodes)
+            edges, nodes = register_edges(self._registers, reads, happened, nodes)
             parts.append(edges)
         if times is not None:
-            edges, nodes = time_arrows(times, happened, nodes)
+            edges, nodes = real_time_edges(times, happened, nodes)
             parts.append(edges)
         self._budget.reserve(sum(len(part.source) for part in parts) * BYTES_PER_COPIED_EDGE)
         edges = join(parts)
         parts.clear()
-        return Graph.of(history, self._budget, edges, nodes)
+        return Graph.from_edges(history, self._budget, edges, nodes)

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from rashomon.harness.checkers.isolation.arrows import expand_ranges
+from rashomon.harness.checkers.isolation.edges import expand_ranges
 from rashomon.harness.checkers.isolation.lists import Lists
 from rashomon.harness.checkers.isolation.models import CAUSAL, READ_ATOMIC
 from rashomon.harness.checkers.isolation.registers import Registers

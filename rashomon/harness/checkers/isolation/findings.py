@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from rashomon.harness.checkers.describe import round_times
 from rashomon.harness.checkers.isolation.cycles import CycleEdge
-from rashomon.harness.checkers.isolation.judge import LevelChecker
+from rashomon.harness.checkers.isolation.level_checker import LevelChecker
 from rashomon.harness.checkers.isolation.proofs import IsolationProof
 from rashomon.harness.checkers.isolation.sentences import (
     TransactionNames,
@@ -79,7 +79,7 @@ def transaction_as_json(history: TransactionHistory, transaction: int) -> dict[s
         "call": int(history.call_ns[transaction]),
         "return": None if returned < 0 else returned,
         "index": int(history.line[transaction]),
-        "place": round_times(history.place(transaction)),
+        "place": round_times(history.location(transaction)),
     }
 
 

@@ -7,9 +7,9 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from rashomon.harness.checkers.isolation.arrows import Arrows
 from rashomon.harness.checkers.isolation.components import has_cycle, inside_components, renumber, split_components
 from rashomon.harness.checkers.isolation.cycles import CycleEdge, shortest_cycle, without_helpers
+from rashomon.harness.checkers.isolation.edges import Edges
 from rashomon.harness.checkers.isolation.models import ORDER_KINDS, SESSION, TIME, WITHOUT_RW, Shape
 from rashomon.harness.checkers.isolation.proofs import IsolationProof
 from rashomon.harness.checkers.isolation.transactions import Flags, Numbers, TransactionHistory
@@ -27,16 +27,16 @@ class Graph:
 
     history: TransactionHistory
     budget: Budget
-    arrows: Arrows
+    edges: Edges
     nodes: Numbers
     """The original index of each node, in ascending order. Helper nodes come after all transactions."""
 
     @classmethod
-    def of(cls, history: TransactionHistory, budget: Budget, arrows: Arrows, nodes: int) -> Graph:
+    def from_edges(cls, history: TransactionHistory, budget: Budget, edges: Edges, nodes: int) -> Graph:
         """Build a graph from the edges that lie on cycles. `nodes` is the total number of transactions and helper nodes."""
-        is_inside = inside_components(arrows.source, arrows.target, nodes)
+        is_inside = inside_components(edges.source, edges.target, nodes)
         budget.reserve(int(is_inside.sum()) * _BYTES_PER_EDGE)
-        return cls(history, budget, *renumber(arrows.where(is_inside)))
+        return cls(history, budget, *renumber(edges.where(is_inside)))
 
     @property
     def transactions(self) -> int:
@@ -46,40 +46,40 @@ class Graph:
     def where(self, is_kept: Flags) -> Graph:
         """Return the graph of the kept edges that still lie on cycles."""
         self.budget.reserve(int(is_kept.sum()) * BYTES_PER_COPIED_EDGE)
-        part = Graph.of(self.history, self.budget, self.arrows.where(is_kept), len(self.nodes))
+        part = Graph.from_edges(self.history, self.budget, self.edges.where(is_kept), len(self.nodes))
         return replace(part, nodes=self.nodes[part.nodes])
 
     def certain(self) -> Graph:
         """Return the subgraph of the edges that exist in every order of the writes."""
-        return self.where(self.arrows.choice == 0)
+        return self.where(self.edges.choice == 0)
 
     def with_order(self, order: int) -> Graph:
         """Return the graph without the session and real-time edges that the given variant of a level (see `ORDERS`)
         ignores.
         """
         ignored = [kind for kind in (SESSION, TIME) if kind not in ORDER_KINDS[order]]
-        return self.where(~np.isin(self.arrows.kind, ignored)) if ignored else self
+        return self.where(~np.isin(self.edges.kind, ignored)) if ignored else self
 
     def split(self, size: int) -> Iterator[Graph]:
         """Yield groups of whole components with about `size` nodes each. A larger component forms its own group."""
-        self.budget.reserve(len(self.arrows.source) * _BYTES_PER_EDGE)
-        for edges, nodes in split_components(self.arrows, len(self.nodes), size):
-            yield replace(self, arrows=edges, nodes=self.nodes[nodes])
+        self.budget.reserve(len(self.edges.source) * _BYTES_PER_EDGE)
+        for edges, nodes in split_components(self.edges, len(self.nodes), size):
+            yield replace(self, edges=edges, nodes=self.nodes[nodes])
 
     def has_cycle(self, shape: Shape) -> bool:
         """Whether the edges form a cycle of the shape."""
-        return has_cycle(self.arrows, len(self.nodes), shape, self.budget)
+        return has_cycle(self.edges, len(self.nodes), shape, self.budget)
 
-    def find_cycle(self, arrows: Arrows, shape: Shape, through: int = 0) -> list[CycleEdge]:
+    def find_cycle(self, edges: Edges, shape: Shape, through: int = 0) -> list[CycleEdge]:
         """Return a short forbidden cycle in `edges`, which must contain one. `through` is a choice that every cycle
         uses, or 0.
         """
         called = self.history.called[self.nodes[: self.transactions]]
-        cycle = shortest_cycle(arrows, self.transactions, called, shape, self.budget, through)
+        cycle = shortest_cycle(edges, self.transactions, called, shape, self.budget, through)
         # A cycle without rw edges is always forbidden, too.
-        cycle = cycle or shortest_cycle(arrows, self.transactions, called, WITHOUT_RW, self.budget, through)
+        cycle = cycle or shortest_cycle(edges, self.transactions, called, WITHOUT_RW, self.budget, through)
         return without_helpers(cycle, self.transactions)
 
     def prove_cycle(self, shape: Shape) -> IsolationProof:
         """Return the proof that consists of a short cycle of the shape. There must be such a cycle."""
-        return IsolationProof(cycle=self.find_cycle(self.arrows, shape)).renumbered(self.nodes)
+        return IsolationProof(cycle=self.find_cycle(self.edges, shape)).renumbered(self.nodes)

@@ -6,7 +6,7 @@ from typing import Final
 
 from rashomon.harness.checkers.describe import seen
 from rashomon.harness.checkers.isolation.findings import make_finding
-from rashomon.harness.checkers.isolation.judge import LevelChecker
+from rashomon.harness.checkers.isolation.level_checker import LevelChecker
 from rashomon.harness.checkers.isolation.lost_writes import LostWrite
 from rashomon.harness.checkers.isolation.sentences import TransactionNames, show_key
 from rashomon.harness.checkers.isolation.transactions import NOWHERE

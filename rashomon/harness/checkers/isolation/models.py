@@ -67,7 +67,7 @@ class Level(NamedTuple):
     promise: str
     cycles: Shape
     contradictions: tuple[Contradiction, ...] = ()
-    also: str = ""
+    database_names: str = ""
     """The names that databases use for this level, if they differ."""
 
 
@@ -105,7 +105,7 @@ LEVELS: Final = (
         "snapshot-isolation",
         "each transaction reads from a consistent snapshot, and there are no lost updates",
         NO_RW_AFTER_RW,
-        also="PostgreSQL's REPEATABLE READ, Oracle's SERIALIZABLE",
+        database_names="PostgreSQL's REPEATABLE READ, Oracle's SERIALIZABLE",
     ),
     Level("serializable", "the results are the same as if the transactions ran one at a time", ANY),
 )

@@ -15,10 +15,14 @@ from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptio
 from rashomon.harness.checkers.describe import called, round_times, seen, who
 from rashomon.harness.checkers.final_reads import describe_doubt
 from rashomon.harness.checkers.isolation.checker import STRONGEST, check_list
-from rashomon.harness.checkers.isolation.demand import Demand
 from rashomon.harness.checkers.isolation.durability import MissingWrite, find_missing_writes
 from rashomon.harness.checkers.isolation.models import MODEL_OF
-from rashomon.harness.checkers.linearizable.explain.gone import Gone, describe_gone, gone_statistics
+from rashomon.harness.checkers.isolation.requirement import RequiredLevel
+from rashomon.harness.checkers.linearizable.explain.lost_operations import (
+    LostOperations,
+    describe_lost_operations,
+    lost_operation_statistics,
+)
 from rashomon.harness.checkers.liveness import silent_replicas
 from rashomon.harness.checkers.options import CheckerOptions
 from rashomon.harness.checkers.result import CheckResult, Finding
@@ -83,7 +87,7 @@ class Isolation(Checker):
                 operation.update(_as_recorded(history, operation["index"] - 1))
         result = _with_missing_writes(result, missing, silent_replicas(history))
         reason = (self.options.reason or "the campaign specifies that level") if level else _NO_LEVEL_NAMED
-        requirement = Demand.of(level).describe(reason, is_run=True)
+        requirement = RequiredLevel.from_name(level).describe(reason, is_run=True)
         return replace(
             result,
             sentence=f"{result.sentence}; {requirement}",
@@ -121,7 +125,7 @@ def _with_missing_writes(result: CheckResult, missing: Sequence[MissingWrite], s
     by_key: dict[str, list[HistoryOperation]] = {}
     for write in lost:
         by_key.setdefault(write.key, []).append(structs.replace(write.transaction, f=_NOUNS[write.f]))
-    losses = [Gone(key, len(writes), writes) for key, writes in by_key.items()]
+    losses = [LostOperations(key, len(writes), writes) for key, writes in by_key.items()]
     writers = {write.transaction.index for write in lost}
     return replace(
         result,
@@ -129,8 +133,8 @@ def _with_missing_writes(result: CheckResult, missing: Sequence[MissingWrite], s
         sentence=f"the final reads show that acknowledged writes were lost; {result.sentence}",
         findings=[_finding(lost[0], silent), *result.findings],
         allowed=[other for other in result.allowed if writers.isdisjoint(shown["index"] for shown in other.operations)],
-        statistics={**result.statistics, "gone": gone_statistics(losses)},
-        gone=describe_gone(losses),
+        statistics={**result.statistics, "gone": lost_operation_statistics(losses)},
+        gone=describe_lost_operations(losses),
     )
 
 

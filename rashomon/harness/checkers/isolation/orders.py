@@ -12,10 +12,10 @@ from heapq import heapify, heappop, heappush
 
 import numpy as np
 
-from rashomon.harness.checkers.isolation.arrows import Arrows
 from rashomon.harness.checkers.isolation.components import BYTES_PER_PYTHON_EDGE, split_components, unfold
+from rashomon.harness.checkers.isolation.edges import Edges
 from rashomon.harness.checkers.isolation.models import ONWARD, RW, Shape
-from rashomon.harness.checkers.isolation.settle import Reach, with_choices
+from rashomon.harness.checkers.isolation.propagation import TransitiveClosure, with_choices
 from rashomon.harness.checkers.isolation.transactions import Flags, Numbers
 from rashomon.harness.checkers.limits import Budget
 
@@ -28,7 +28,7 @@ _BYTES_PER_CLAUSE = 300
 
 
 def order_without_cycle(
-    arrows: Arrows, nodes: int, transactions: int, shape: Shape, conflicts: Numbers, budget: Budget
+    edges: Edges, nodes: int, transactions: int, shape: Shape, conflicts: Numbers, budget: Budget
 ) -> tuple[bool, Flags]:
     """Return whether some order of the writes avoids all cycles of the shape, and a mask of the edges in the last order
     tried.
@@ -37,7 +37,7 @@ def order_without_cycle(
     """
     from pysat.solvers import Solver  # slow to import
 
-    probable = _probable_sides(arrows, nodes, transactions, budget)
+    probable = _probable_sides(edges, nodes, transactions, budget)
     is_made = np.zeros(2 * len(probable) + 1, np.bool_)  # negative sides index from the end
     is_made[0] = True
     is_made[probable] = True
@@ -46,10 +46,8 @@ def order_without_cycle(
     budget.reserve(len(conflicts) * _BYTES_PER_CLAUSE)
     clauses: list[list[int]] = (-conflicts).tolist()
     with Solver(name="cadical195") as solver:
-        while cycles := _cycles(arrows, is_made[arrows.choice], nodes, shape, budget):
-            clauses += [
-                [-int(arrows.choice[index]) for index in set(cycle) if arrows.choice[index]] for cycle in cycles
-            ]
+        while cycles := _cycles(edges, is_made[edges.choice], nodes, shape, budget):
+            clauses += [[-int(edges.choice[index]) for index in set(cycle) if edges.choice[index]] for cycle in cycles]
             known = len(variable_of)
             for clause in budget.checking(clauses):
                 variables = [variable_of.setdefault(abs(side), len(variable_of) + 1) for side in clause]
@@ -66,24 +64,24 @@ def order_without_cycle(
                 solver.conf_budget(_CONFLICTS_PER_CHECK)
                 is_satisfiable = solver.solve_limited()
             if not is_satisfiable:
-                return False, is_made[arrows.choice]
+                return False, is_made[edges.choice]
             sides = probable[np.array(list(variable_of)) - 1] * np.sign(solver.get_model())
             is_made[-sides], is_made[sides] = False, True
             # Set the choices that are not in any clause yet to agree with the solver's assignment.
-            others = _probable_sides(with_choices(arrows, sides), nodes, transactions, budget)
+            others = _probable_sides(with_choices(edges, sides), nodes, transactions, budget)
             others = others[~np.isin(np.abs(others), np.abs(sides))]
             is_made[-others], is_made[others] = False, True
             probable[np.abs(others) - 1] = others
-    return True, is_made[arrows.choice]
+    return True, is_made[edges.choice]
 
 
-def topological_places(arrows: Arrows, nodes: int, transactions: int, budget: Budget) -> Numbers:
+def topological_positions(edges: Edges, nodes: int, transactions: int, budget: Budget) -> Numbers:
     """Return the position of each node in a topological order of the fixed edges. Only edges on cycles may point
     backwards.
 
     Ties favor transactions with low indexes, because they returned first.
     """
-    certain = arrows.where(arrows.choice == 0)
+    certain = edges.where(edges.choice == 0)
     budget.reserve((len(certain.source) + nodes) * BYTES_PER_PYTHON_EDGE)
     after: list[list[int]] = [[] for _ in range(nodes)]
     for source, target in zip(certain.source.tolist(), certain.target.tolist(), strict=True):
@@ -106,9 +104,9 @@ def topological_places(arrows: Arrows, nodes: int, transactions: int, budget: Bu
     return position
 
 
-def _probable_sides(edges: Arrows, nodes: int, transactions: int, budget: Budget) -> Numbers:
+def _probable_sides(edges: Edges, nodes: int, transactions: int, budget: Budget) -> Numbers:
     """Return, for each choice starting at 1, the side that has fewer backward edges in a topological order of the graph."""
-    position = topological_places(edges, nodes, transactions, budget)
+    position = topological_positions(edges, nodes, transactions, budget)
     is_back = position[edges.source] > position[edges.target]
     size = int(np.abs(edges.choice).max(initial=0))
     positive, negative = (
@@ -118,9 +116,9 @@ def _probable_sides(edges: Arrows, nodes: int, transactions: int, budget: Budget
     return sides
 
 
-def _cycles(arrows: Arrows, chosen: Flags, nodes: int, shape: Shape, budget: Budget) -> list[list[int]]:
+def _cycles(edges: Edges, chosen: Flags, nodes: int, shape: Shape, budget: Budget) -> list[list[int]]:
     """Return some cycles of the shape among the chosen edges, each as a list of edge indexes. Empty if there is no cycle."""
-    numbered = arrows._replace(step=np.arange(len(arrows.source))).where(chosen)
+    numbered = edges._replace(step=np.arange(len(edges.source))).where(chosen)
     if not shape.last_state:
         return _plain_cycles(unfold(numbered, shape, budget), nodes * len(shape.next_state), budget)
     others = numbered.where((numbered.kind != RW) & (numbered.kind != ONWARD))
@@ -131,7 +129,7 @@ def _cycles(arrows: Arrows, chosen: Flags, nodes: int, shape: Shape, budget: Bud
     ]
 
 
-def _plain_cycles(edges: Arrows, nodes: int, budget: Budget) -> list[list[int]]:
+def _plain_cycles(edges: Edges, nodes: int, budget: Budget) -> list[list[int]]:
     """Return a set of shortest cycles that together cover every node that lies on a cycle."""
     cycles = []
     for batch, _ in split_components(edges, nodes, _BATCH_NODES):
@@ -145,11 +143,11 @@ def _plain_cycles(edges: Arrows, nodes: int, budget: Budget) -> list[list[int]]:
     return cycles
 
 
-def _cycles_with_one_rw(edges: Arrows, nodes: int, budget: Budget) -> list[list[int]]:
+def _cycles_with_one_rw(edges: Edges, nodes: int, budget: Budget) -> list[list[int]]:
     """Return some cycles with exactly one rw edge. The graph must have no cycle without an rw edge."""
     is_rw = edges.kind == RW
     rw_edges, others = edges.where(is_rw), edges.where(~is_rw)
-    graph = Reach(nodes, 1, 0, budget)
+    graph = TransitiveClosure(nodes, 1, 0, budget)
     graph.add(others.source, others.target)
     graph.close()
     rw_edges = rw_edges.where(graph.closes(rw_edges.source, rw_edges.target))
@@ -164,17 +162,17 @@ def _cycles_with_one_rw(edges: Arrows, nodes: int, budget: Budget) -> list[list[
 class _PathFinder:
     """Finds shortest paths. Sets of nodes are stored as bit masks, because the graph can be dense."""
 
-    def __init__(self, edges: Arrows, budget: Budget) -> None:
+    def __init__(self, edges: Edges, budget: Budget) -> None:
         """The `step` column of `edges` must hold the index of each edge."""
         self._nodes = 1 + int(max(edges.source.max(initial=0), edges.target.max(initial=0)))
         budget.reserve(self._nodes * self._nodes * 2 // 7 + len(edges.source) * 2 * BYTES_PER_PYTHON_EDGE)
-        self.after = self._neighbours(edges.source, edges.target)
-        self._before = self._neighbours(edges.target, edges.source)
+        self.after = self._neighbors(edges.source, edges.target)
+        self._before = self._neighbors(edges.target, edges.source)
         is_certain_last = np.argsort(edges.choice == 0, kind="stable")  # a fixed edge overrides parallel edges
         codes = (edges.source * self._nodes + edges.target)[is_certain_last]
         self._number = dict(zip(codes.tolist(), edges.step[is_certain_last].tolist(), strict=True))
 
-    def _neighbours(self, nodes: Numbers, others: Numbers) -> dict[int, int]:
+    def _neighbors(self, nodes: Numbers, others: Numbers) -> dict[int, int]:
         """Return the bit mask of adjacent nodes for each node, given the edges as pairs from `nodes` and `others`."""
         by_node = np.argsort(nodes, kind="stable")
         names, starts = np.unique(nodes[by_node], return_index=True)

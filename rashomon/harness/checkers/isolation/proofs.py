@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 import numpy as np
 
-from rashomon.harness.checkers.isolation.arrows import Arrows
-from rashomon.harness.checkers.isolation.contradictions import Found
+from rashomon.harness.checkers.isolation.contradictions import ContradictingSteps
 from rashomon.harness.checkers.isolation.cycles import CycleEdge
+from rashomon.harness.checkers.isolation.edges import Edges
 from rashomon.harness.checkers.isolation.models import WW
 from rashomon.harness.checkers.isolation.transactions import NOWHERE, Numbers, TransactionHistory
 
@@ -19,7 +19,7 @@ _MAX_TRACED_CHOICES = 40
 """How many forced choices are traced back to find the transactions that a proof depends on."""
 
 
-class Lemma(NamedTuple):
+class ExcludedOrder(NamedTuple):
     """An order of two writes that is impossible because it would create a forbidden cycle."""
 
     order: CycleEdge
@@ -31,10 +31,10 @@ class Lemma(NamedTuple):
 class IsolationProof:
     """A proof that a history violates an isolation level."""
 
-    contradiction: Found | None = None
+    contradiction: ContradictingSteps | None = None
     """The steps that contradict each other, if the anomaly is not a cycle."""
     cycle: list[CycleEdge] = field(default_factory=list)
-    lemmas: list[Lemma] = field(default_factory=list)
+    excluded_orders: list[ExcludedOrder] = field(default_factory=list)
     """The arguments that rule out other orders of the writes on the cycle. Each argument may rely on earlier ones."""
     is_example: bool = False
     """Whether the cycle is just an example for one order of the writes. All other orders have cycles too, which are not
@@ -52,10 +52,12 @@ class IsolationProof:
         witnesses.
         """
         steps = self.contradiction.steps if self.contradiction else ()
-        cycles = [self.cycle, *(excluded.cycle for excluded in self.lemmas)]
+        cycles = [self.cycle, *(excluded.cycle for excluded in self.excluded_orders)]
         named = [int(history.step_transaction[step]) for step in steps]
         named += [edge.source for cycle in cycles for edge in cycle]
-        named += [member for excluded in self.lemmas for member in (excluded.order.source, excluded.order.target)]
+        named += [
+            member for excluded in self.excluded_orders for member in (excluded.order.source, excluded.order.target)
+        ]
         return list(dict.fromkeys([*named, *self.witnesses]))
 
     def with_witnesses(self, history: TransactionHistory, members: Iterable[int]) -> IsolationProof:
@@ -77,15 +79,17 @@ class IsolationProof:
             self,
             contradiction=None
             if contradiction is None
-            else Found(contradiction.kind, tuple(map(renumber_step, contradiction.steps))),
+            else ContradictingSteps(contradiction.kind, tuple(map(renumber_step, contradiction.steps))),
             cycle=list(map(renumber, self.cycle)),
-            lemmas=[Lemma(renumber(order), list(map(renumber, cycle))) for order, cycle in self.lemmas],
+            excluded_orders=[
+                ExcludedOrder(renumber(order), list(map(renumber, cycle))) for order, cycle in self.excluded_orders
+            ],
             witnesses=[int(transactions[witness]) for witness in self.witnesses],
         )
 
 
 def prove_by_cycles(
-    arrows: Arrows, made: Mapping[int, int], find_cycle: Callable[[Arrows, int], list[CycleEdge]]
+    edges: Edges, made: Mapping[int, int], find_cycle: Callable[[Edges, int], list[CycleEdge]]
 ) -> IsolationProof:
     """Build a proof from the write orders that constraint propagation forced. `made` maps each forced side to its
     round.
@@ -93,25 +97,25 @@ def prove_by_cycles(
     `find_cycle` must return a shortest cycle in the given edges. Its second argument is a choice that every cycle uses,
     or 0.
     """
-    size = int(np.abs(arrows.choice).max(initial=0))
+    size = int(np.abs(edges.choice).max(initial=0))
     round_of = np.full(2 * size + 1, np.iinfo(np.int64).max)
     round_of[0] = 0
     round_of[list(made)] = list(made.values())  # negative sides index from the end
-    rounds = round_of[arrows.choice]
-    cycle = find_cycle(arrows.where(rounds <= max(made.values(), default=0)), 0)
+    rounds = round_of[edges.choice]
+    cycle = find_cycle(edges.where(rounds <= max(made.values(), default=0)), 0)
     reasons: dict[int, list[CycleEdge]] = {}
     waiting = {edge.choice for edge in cycle if edge.choice}
     while waiting and len(reasons) < _MAX_TRACED_CHOICES:
         side = max(waiting, key=made.__getitem__)
         waiting.remove(side)
-        reasons[side] = find_cycle(arrows.where((rounds < made[side]) | (arrows.choice == -side)), -side)
+        reasons[side] = find_cycle(edges.where((rounds < made[side]) | (edges.choice == -side)), -side)
         waiting |= {edge.choice for edge in reasons[side] if edge.choice not in (0, -side)} - reasons.keys()
     excluded_orders = []
     for side in sorted(reasons, key=made.__getitem__):
         # In a window of a larger graph, the ww edge of a choice may be missing.
-        for index in np.flatnonzero((arrows.choice == -side) & (arrows.kind == WW))[:1]:
-            excluded_orders.append(Lemma(CycleEdge(*(int(column[index]) for column in arrows)), reasons[side]))
+        for index in np.flatnonzero((edges.choice == -side) & (edges.kind == WW))[:1]:
+            excluded_orders.append(ExcludedOrder(CycleEdge(*(int(column[index]) for column in edges)), reasons[side]))
     if len(reasons) > _MAX_EXCLUDED_ORDERS or len(excluded_orders) < len(reasons):
         witnesses = {edge.source for reason in reasons.values() for edge in reason} - {edge.source for edge in cycle}
         return IsolationProof(cycle=cycle, is_example=True, witnesses=sorted(witnesses))
-    return IsolationProof(cycle=cycle, lemmas=excluded_orders)
+    return IsolationProof(cycle=cycle, excluded_orders=excluded_orders)

@@ -17,7 +17,7 @@ from rashomon.harness.history.events import BadHistory
 from rashomon.harness.history.formats import HistoryReader
 from rashomon.harness.history.formats.python import record_from
 from rashomon.harness.history.formats.rows import is_operation
-from rashomon.harness.history.garbage import garbage_collection_paused
+from rashomon.harness.history.gc_pause import garbage_collection_paused
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 
 

@@ -30,7 +30,7 @@ from rashomon.harness.checkers.isolation.transactions import (
     WRITE,
     Numbers,
     TransactionHistory,
-    own_code,
+    integer_code,
 )
 from rashomon.harness.history.events import BadHistory
 from rashomon.harness.history.formats.transactions import describe_missing_steps
@@ -239,7 +239,7 @@ class Recorder:
         if type(value) is int and -FIRST_CODE < value < FIRST_CODE:
             return value
         value = _as_json_value(value)
-        code = own_code(value)
+        code = integer_code(value)
         if code is None:
             code = self._codes.setdefault(canonical(value), FIRST_CODE + len(self._coded))
             if code == FIRST_CODE + len(self._coded):

@@ -7,8 +7,8 @@ from itertools import pairwise
 
 import numpy as np
 
-from rashomon.harness.checkers.isolation.arrows import Arrows, make_arrows
-from rashomon.harness.checkers.isolation.contradictions import Found, previous_writes
+from rashomon.harness.checkers.isolation.contradictions import ContradictingSteps, previous_writes
+from rashomon.harness.checkers.isolation.edges import Edges, make_edges
 from rashomon.harness.checkers.isolation.models import WR, WW, Contradiction
 from rashomon.harness.checkers.isolation.transactions import (
     FAIL,
@@ -55,7 +55,7 @@ class Registers:
                 )
         return versions
 
-    def known_orders(self, happened: Flags) -> Arrows:
+    def known_orders(self, happened: Flags) -> Edges:
         """Return the ww edges between writes whose version numbers are known."""
         history = self.history
         writes = [
@@ -68,7 +68,7 @@ class Registers:
             (first, second) for first, second in pairwise(writes) if history.step_key[first] == history.step_key[second]
         ]
         earlier, later = np.array(pairs, np.int64).reshape(-1, 2).T
-        return make_arrows(history.step_transaction[earlier], history.step_transaction[later], WW, later)
+        return make_edges(history.step_transaction[earlier], history.step_transaction[later], WW, later)
 
     def _last_writes(self) -> Flags:
         """Return, for each step, whether it is its transaction's last write to its key."""
@@ -85,7 +85,7 @@ class Registers:
         transactions: Numbers = self.history.step_transaction[self.source[self.source != NOWHERE]]
         return transactions
 
-    def contradictions(self) -> Iterator[Found]:
+    def contradictions(self) -> Iterator[ContradictingSteps]:
         """Yield the first contradiction of each kind, if there is one."""
         history, reads, source = self.history, self.reads, self.source
         has_source = source != NOWHERE
@@ -103,12 +103,12 @@ class Registers:
         for kind, wrong in kinds:
             if wrong.any():
                 index = int(np.flatnonzero(wrong)[0])
-                yield Found(
+                yield ContradictingSteps(
                     kind, (int(reads[index]), int(source[index])) if has_source[index] else (int(reads[index]),)
                 )
         yield from self._within_transactions()
 
-    def _within_transactions(self) -> Iterator[Found]:
+    def _within_transactions(self) -> Iterator[ContradictingSteps]:
         """Yield reads that contradict an earlier step of the same transaction on the same key."""
         history = self.history
         is_ok = history.outcome[history.step_transaction] == OK
@@ -120,17 +120,17 @@ class Registers:
         values = history.step_value[steps]
         latest = previous_writes(groups, is_write)
         if (missed := np.flatnonzero((latest != NOWHERE) & (is_null | (values != values[latest])))).size:
-            yield Found("own write missed", (int(steps[missed[0]]), int(steps[latest[missed[0]]])))
+            yield ContradictingSteps("own write missed", (int(steps[missed[0]]), int(steps[latest[missed[0]]])))
         is_reread = (groups[1:] == groups[:-1]) & ~is_write[1:] & ~is_write[:-1]
         differs = (values[1:] != values[:-1]) | (is_null[1:] != is_null[:-1])
         if (changed := np.flatnonzero(is_reread & differs)).size:
-            yield Found("read changed", (int(steps[changed[0]]), int(steps[changed[0] + 1])))
+            yield ContradictingSteps("read changed", (int(steps[changed[0]]), int(steps[changed[0] + 1])))
 
-    def read_arrows(self, happened: Flags) -> Arrows:
+    def read_edges(self, happened: Flags) -> Edges:
         """Return the wr edges whose source is a committed transaction."""
         history, has_source = self.history, self.source != NOWHERE
         reads, source = self.reads[has_source], self.source[has_source]
-        edges = make_arrows(history.step_transaction[source], history.step_transaction[reads], WR, source)
+        edges = make_edges(history.step_transaction[source], history.step_transaction[reads], WR, source)
         return edges.where(happened[edges.source] & (edges.source != edges.target))
 
     def sources_of(self, reads: Numbers) -> Numbers:

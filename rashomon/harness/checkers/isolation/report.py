@@ -10,17 +10,17 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.checkers.cut_files import NEEDS_WHOLE_HISTORY
-from rashomon.harness.checkers.isolation.demand import Demand
 from rashomon.harness.checkers.isolation.findings import NAME, OUTCOME_NAMES, finding_from_proof
-from rashomon.harness.checkers.isolation.judge import LevelChecker, judge_all
+from rashomon.harness.checkers.isolation.level_checker import LevelChecker, check_all_models
 from rashomon.harness.checkers.isolation.lost_write_findings import LOST_WRITE, finding_from_lost_write
 from rashomon.harness.checkers.isolation.lost_writes import LostWrites
 from rashomon.harness.checkers.isolation.models import MODELS, RW, IsolationModel, implied_verdict
+from rashomon.harness.checkers.isolation.requirement import RequiredLevel
 from rashomon.harness.checkers.isolation.summary import Levels, describe_count
 from rashomon.harness.checkers.isolation.transactions import TransactionHistory
 from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
+from rashomon.harness.checkers.truncated_files import NEEDS_WHOLE_HISTORY
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory
 
@@ -33,7 +33,7 @@ def check_transactions(
     `initial` is the initial value of the registers. If `is_run` is true, the caller (`of_runs`) adds the lost writes
     from the final reads and describes the required level. Raises `BadInput` if the history cannot be checked.
     """
-    required = Demand.of(level)
+    required = RequiredLevel.from_name(level)
     counts = {name: int((history.outcome == code).sum()) for code, name in OUTCOME_NAMES.items()}
     statistics: dict[str, Any] = {
         "operations": len(history),
@@ -55,7 +55,7 @@ def check_transactions(
     except BadHistory as error:
         raise BadInput(f"the history cannot be checked: {error}") from error
     except Stopped as stopped:
-        return CheckResult(NAME, "unknown", f"{stopped.sentence}: {stopped.remedy}", statistics=statistics)
+        return CheckResult(NAME, "unknown", f"{stopped.sentence}: {stopped.hint}", statistics=statistics)
     if not counts["ok"]:  # as for all other histories, callers treat `ok: 0` as undecided
         return CheckResult(NAME, "valid", "no transaction succeeded, so there is nothing to check", [], statistics)
     result = _IsolationCheck(checker, budget, required, statistics, is_run).result()
@@ -79,12 +79,12 @@ class _IsolationCheck:
     """One check of a history. The required level is checked before the other levels can use up the time limit."""
 
     def __init__(
-        self, checker: LevelChecker, budget: Budget, required: Demand, statistics: dict[str, Any], is_run: bool
+        self, checker: LevelChecker, budget: Budget, required: RequiredLevel, statistics: dict[str, Any], is_run: bool
     ) -> None:
-        self._judge = checker
+        self._checker = checker
         self._history = checker.history
         self._budget = budget
-        self._demand = required
+        self._required = required
         self._statistics = statistics
         self._is_run = is_run
         self._verdicts: dict[IsolationModel, bool | None] = {}
@@ -92,41 +92,41 @@ class _IsolationCheck:
 
     def result(self) -> CheckResult:
         models = [model for model in MODELS if self._history.has_times or model.order < 2]
-        if not self._demand.name and self._fits_within_half_the_time(models[-1]):
+        if not self._required.name and self._satisfies_within_half_the_time(models[-1]):
             verdict, findings, problem = _Outcome("valid", [], "")  # the usual case: no anomaly at all
         else:
-            verdict, findings, problem = self._check_demand()
-        if self._demand.name and (not self._is_run or self._demand.model == MODELS[-1]):
-            sentence = problem or f"{describe_count(self._statistics)} {self._demand.name}"
+            verdict, findings, problem = self._check_required_level()
+        if self._required.name and (not self._is_run or self._required.model == MODELS[-1]):
+            sentence = problem or f"{describe_count(self._statistics)} {self._required.name}"
             return CheckResult(NAME, verdict, sentence, findings, self._statistics)
 
-        self._verdicts |= judge_all(self._judge, [model for model in models if self._known(model) is None])
+        self._verdicts |= check_all_models(self._checker, [model for model in models if self._known(model) is None])
         levels = Levels({model: self._known(model) for model in models})
         self._statistics |= levels.statistics()
-        sentence = levels.describe(self._statistics, self._judge.stopped)
+        sentence = levels.describe(self._statistics, self._checker.stopped)
         has_lost_write = any(finding.anomaly == LOST_WRITE for finding in findings)
         allowed = {finding.sentence: finding for finding in self._allowed(levels.broken, has_lost_write)}
         sentence = f"{problem}; {sentence}" if problem else sentence
         return CheckResult(NAME, verdict, sentence, findings, self._statistics, allowed=list(allowed.values()))
 
-    def _check_demand(self) -> _Outcome:
-        model, sufficient = self._demand.model, self._demand.sufficient_model
-        name = self._demand.name or model.name
+    def _check_required_level(self) -> _Outcome:
+        model, sufficient = self._required.model, self._required.sufficient_model
+        name = self._required.name or model.name
         findings: list[Finding] = []
         problems: list[str] = []
         try:
-            if not self._fits(model):
-                if self._demand.name:  # otherwise the summary of the levels reports the violation
+            if not self._satisfies(model):
+                if self._required.name:  # otherwise the summary of the levels reports the violation
                     problems.append(f"the transactions violate {name}")
-                findings.append(finding_from_proof(self._judge, self._judge.prove(model)))
-            elif not self._fits(sufficient):
+                findings.append(finding_from_proof(self._checker, self._checker.prove(model)))
+            elif not self._satisfies(sufficient):
                 return _Outcome("unknown", [], f"the transactions satisfy {model.name} but not {sufficient.name}")
-            if not self._demand.name and (lost := self._lost_write()) is not None:
+            if not self._required.name and (lost := self._lost_write()) is not None:
                 problems.insert(0, "an acknowledged write was lost")
                 findings.insert(0, lost)
         except Stopped as stopped:
             if not findings:
-                return _Outcome("unknown", [], f"{name} is undecided: {stopped.sentence}: {stopped.remedy}")
+                return _Outcome("unknown", [], f"{name} is undecided: {stopped.sentence}: {stopped.hint}")
         return _Outcome("violation" if findings else "valid", findings, ", and ".join(problems))
 
     def _lost_write(self) -> Finding | None:
@@ -134,17 +134,17 @@ class _IsolationCheck:
         # The history of a run may still be growing, or end early. Only its final reads show that a write stays missing.
         lost = search.skipped_append()
         if lost is None and not self._is_run and (lost := search.missing_own_write()) is not None:
-            self._statistics[NEEDS_WHOLE_HISTORY] = self._known(self._demand.model)
-        return None if lost is None else finding_from_lost_write(self._judge, lost)
+            self._statistics[NEEDS_WHOLE_HISTORY] = self._known(self._required.model)
+        return None if lost is None else finding_from_lost_write(self._checker, lost)
 
     def _allowed(self, broken: Iterable[IsolationModel], has_lost_write: bool) -> Iterator[Finding]:
         """Yield an anomaly for each violated model that was not required, as far as the limits permit."""
         for model in broken:
-            if self._demand.model.implies(model):
+            if self._required.model.implies(model):
                 continue
             try:
-                proof = self._judge.prove(model)
-                finding = finding_from_proof(self._judge, proof)
+                proof = self._checker.prove(model)
+                finding = finding_from_proof(self._checker, proof)
             except Stopped:
                 continue
             if finding.anomaly != LOST_WRITE:
@@ -153,18 +153,18 @@ class _IsolationCheck:
                 misses_write = any(edge.kind == RW for edge in proof.cycle)
                 yield replace(finding, anomaly="stale read" if misses_write else "writes out of order")
 
-    def _fits_within_half_the_time(self, model: IsolationModel) -> bool:
+    def _satisfies_within_half_the_time(self, model: IsolationModel) -> bool:
         try:
             with self._budget.share(0.5):
-                return self._fits(model)
+                return self._satisfies(model)
         except Stopped:
             return False
 
-    def _fits(self, model: IsolationModel) -> bool:
+    def _satisfies(self, model: IsolationModel) -> bool:
         """Return whether the history satisfies the model. Raises `Stopped` if a limit is reached."""
         fits = self._known(model)
         if fits is None:
-            fits = self._verdicts[model] = self._judge.fits(model)
+            fits = self._verdicts[model] = self._checker.satisfies(model)
         return fits
 
     def _known(self, model: IsolationModel) -> bool | None:

@@ -15,13 +15,13 @@ from itertools import islice
 
 import numpy as np
 
-from rashomon.harness.checkers.isolation.arrows import Arrows
 from rashomon.harness.checkers.isolation.components import renumber
+from rashomon.harness.checkers.isolation.edges import Edges
 from rashomon.harness.checkers.isolation.graphs import Graph
 from rashomon.harness.checkers.isolation.models import Shape
-from rashomon.harness.checkers.isolation.orders import order_without_cycle, topological_places
+from rashomon.harness.checkers.isolation.orders import order_without_cycle, topological_positions
 from rashomon.harness.checkers.isolation.proofs import IsolationProof, prove_by_cycles
-from rashomon.harness.checkers.isolation.settle import settle, settle_bytes, with_choices
+from rashomon.harness.checkers.isolation.propagation import propagate, propagation_bytes, with_choices
 from rashomon.harness.checkers.isolation.transactions import Numbers
 
 _MAX_CONFLICTS = 64
@@ -41,7 +41,7 @@ def find_conflicts(graph: Graph, shape: Shape) -> list[Conflict]:
     if conflicts := _certain_conflicts(graph, shape):
         return conflicts
     for batch in graph.split(_BATCH_NODES):
-        if len(batch.nodes) > 2 * _WINDOW_NODES and batch.arrows.choice.any():
+        if len(batch.nodes) > 2 * _WINDOW_NODES and batch.edges.choice.any():
             conflicts = _search_large_component(batch, shape)
         else:
             conflicts = _search(batch, shape)
@@ -61,15 +61,15 @@ def _search_large_component(graph: Graph, shape: Shape) -> list[Conflict]:
     """Fix the write orders that are forced within windows of neighboring nodes, and then search the remaining graph."""
     made: dict[int, int] = {}
     for window in _windows(graph):
-        edges, choices = _renumber_choices(window.arrows)
-        propagated = settle(edges, len(window.nodes), shape, graph.budget, with_conflicts=False)
-        if not propagated.may_fit:
-            return [partial(_prove_settled, replace(window, arrows=edges), propagated.made, shape)]
+        edges, choices = _renumber_choices(window.edges)
+        propagated = propagate(edges, len(window.nodes), shape, graph.budget, with_conflicts=False)
+        if not propagated.may_be_satisfiable:
+            return [partial(_prove_settled, replace(window, edges=edges), propagated.made, shape)]
         for side in propagated.made:
             original = int(choices[abs(side)]) * (1 if side > 0 else -1)
             # If two windows force opposite sides, the first side closes a cycle in the second window, which is found below.
             made.setdefault(abs(original), original)
-    graph = replace(graph, arrows=with_choices(graph.arrows, made.values()))
+    graph = replace(graph, edges=with_choices(graph.edges, made.values()))
     if conflicts := _certain_conflicts(graph, shape):
         return conflicts
     return next(filter(None, (_search(batch, shape) for batch in graph.split(_BATCH_NODES))), [])
@@ -77,25 +77,25 @@ def _search_large_component(graph: Graph, shape: Shape) -> list[Conflict]:
 
 def _windows(graph: Graph) -> Iterator[Graph]:
     """Yield the subgraphs of overlapping ranges of a topological order."""
-    position = topological_places(graph.arrows, len(graph.nodes), graph.transactions, graph.budget)
-    source, target = position[graph.arrows.source], position[graph.arrows.target]
+    position = topological_positions(graph.edges, len(graph.nodes), graph.transactions, graph.budget)
+    source, target = position[graph.edges.source], position[graph.edges.target]
     lower, upper = np.minimum(source, target), np.maximum(source, target)
     for start in range(0, len(graph.nodes), _WINDOW_NODES - _WINDOW_NODES // 4):
-        edges, nodes = renumber(graph.arrows.where((lower >= start) & (upper < start + _WINDOW_NODES)))
+        edges, nodes = renumber(graph.edges.where((lower >= start) & (upper < start + _WINDOW_NODES)))
         if edges.choice.any():
-            yield replace(graph, arrows=edges, nodes=graph.nodes[nodes])
+            yield replace(graph, edges=edges, nodes=graph.nodes[nodes])
 
 
 def _search(graph: Graph, shape: Shape) -> list[Conflict]:
     """Search for a write order in a graph whose fixed edges have no forbidden cycle. Returns the conflicts if there is
     none.
     """
-    if not graph.arrows.choice.any():
+    if not graph.edges.choice.any():
         return []
-    graph = replace(graph, arrows=_renumber_choices(graph.arrows)[0])
-    edges, nodes, exclusions = graph.arrows, len(graph.nodes), np.zeros((0, 2), np.int64)
-    if nodes <= _MAX_NODES_TO_SETTLE and graph.budget.has_room(settle_bytes(edges, nodes, shape)):
-        made, may_fit, exclusions = settle(edges, nodes, shape, graph.budget)
+    graph = replace(graph, edges=_renumber_choices(graph.edges)[0])
+    edges, nodes, exclusions = graph.edges, len(graph.nodes), np.zeros((0, 2), np.int64)
+    if nodes <= _MAX_NODES_TO_SETTLE and graph.budget.has_room(propagation_bytes(edges, nodes, shape)):
+        made, may_fit, exclusions = propagate(edges, nodes, shape, graph.budget)
         if not may_fit:
             return [partial(_prove_settled, graph, made, shape)]
         edges = with_choices(edges, made)
@@ -107,16 +107,16 @@ def _search(graph: Graph, shape: Shape) -> list[Conflict]:
     return [partial(_prove_exhausted, graph, edges.where(is_chosen), shape)]
 
 
-def _renumber_choices(arrows: Arrows) -> tuple[Arrows, Numbers]:
+def _renumber_choices(edges: Edges) -> tuple[Edges, Numbers]:
     """Return the edges with choices that are numbered from 1 without gaps, and the old number of each choice."""
-    choices = np.union1d([0], np.abs(arrows.choice))
-    return arrows._replace(choice=np.searchsorted(choices, np.abs(arrows.choice)) * np.sign(arrows.choice)), choices
+    choices = np.union1d([0], np.abs(edges.choice))
+    return edges._replace(choice=np.searchsorted(choices, np.abs(edges.choice)) * np.sign(edges.choice)), choices
 
 
 def _prove_settled(graph: Graph, made: dict[int, int], shape: Shape) -> IsolationProof:
-    proof = prove_by_cycles(graph.arrows, made, lambda edges, through: graph.find_cycle(edges, shape, through))
+    proof = prove_by_cycles(graph.edges, made, lambda edges, through: graph.find_cycle(edges, shape, through))
     return proof.renumbered(graph.nodes)
 
 
-def _prove_exhausted(graph: Graph, last_attempt: Arrows, shape: Shape) -> IsolationProof:
+def _prove_exhausted(graph: Graph, last_attempt: Edges, shape: Shape) -> IsolationProof:
     return IsolationProof(cycle=graph.find_cycle(last_attempt, shape), is_example=True).renumbered(graph.nodes)

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from rashomon.harness.checkers.describe import seen as shorten
-from rashomon.harness.checkers.isolation.contradictions import Found
+from rashomon.harness.checkers.isolation.contradictions import ContradictingSteps
 from rashomon.harness.checkers.isolation.cycles import CycleEdge
 from rashomon.harness.checkers.isolation.models import RW, SESSION, TIME, WR, WW, Contradiction
-from rashomon.harness.checkers.isolation.proofs import IsolationProof, Lemma
+from rashomon.harness.checkers.isolation.proofs import ExcludedOrder, IsolationProof
 from rashomon.harness.checkers.isolation.transactions import (
     APPEND,
     NOWHERE,
@@ -86,12 +86,12 @@ def proof_name(history: TransactionHistory, proof: IsolationProof) -> str:
     if SESSION in kinds or TIME in kinds:
         if rw_count <= 1 and any(edge.kind in (WW, RW) and _is_lost(history, edge) for edge in proof.cycle):
             return "lost write"
-        is_order_forced_by_read = any(edge.kind == RW for excluded in proof.lemmas for edge in excluded.cycle)
+        is_order_forced_by_read = any(edge.kind == RW for excluded in proof.excluded_orders for edge in excluded.cycle)
         if rw_count == 1 or (not rw_count and is_order_forced_by_read):
             return "stale read"
         if not rw_count:
             return "read from the future" if WR in kinds else "writes out of order"
-    if not rw_count and not proof.lemmas:
+    if not rw_count and not proof.excluded_orders:
         return "circular information flow" if WR in kinds else "dirty write"
     if rw_count <= 1:
         is_of_one_key = set(kinds) == {RW, WW} and len({history.step_key[edge.step] for edge in proof.cycle}) == 1
@@ -111,7 +111,7 @@ class TransactionNames:
         if transaction in self.numbers:
             return f"T{self.numbers[transaction]}"
         self.numbers[transaction] = len(self.numbers) + 1
-        location, replica = self._history.place(transaction), self._history.replica(transaction)
+        location, replica = self._history.location(transaction), self._history.replica(transaction)
         return f"T{self.numbers[transaction]} ({location}{f', on {replica}' if replica else ''})"
 
 
@@ -123,7 +123,7 @@ def explain_proof(history: TransactionHistory, proof: IsolationProof, names: Tra
             "The following cycle results from one of these orders.",
             *_explain_cycle(history, names, proof.cycle),
         ]
-    orders = [f"{_explain_order(history, names, excluded)}." for excluded in proof.lemmas]
+    orders = [f"{_explain_order(history, names, excluded)}." for excluded in proof.excluded_orders]
     return [_CYCLE_HEADLINES[proof_name(history, proof)], *orders, *_explain_cycle(history, names, proof.cycle)]
 
 
@@ -156,7 +156,7 @@ def _enumerate(parts: Sequence[str]) -> str:
     return " and ".join(filter(None, [", ".join(parts[:-1]), *parts[-1:]]))
 
 
-def _explain_order(history: TransactionHistory, names: TransactionNames, excluded: Lemma) -> str:
+def _explain_order(history: TransactionHistory, names: TransactionNames, excluded: ExcludedOrder) -> str:
     """Say which of two writes came first, and why. The opposite order would create a cycle."""
     index = next(index for index, edge in enumerate(excluded.cycle) if edge.choice == excluded.order.choice)
     wrong, rest = excluded.cycle[index], [*excluded.cycle[index + 1 :], *excluded.cycle[:index]]
@@ -238,7 +238,9 @@ def _process(history: TransactionHistory, transaction: int) -> str:
     return f"process {name}" if isinstance(name, int) else name
 
 
-def explain_contradiction(history: TransactionHistory, anomaly: Found, names: TransactionNames) -> list[str]:
+def explain_contradiction(
+    history: TransactionHistory, anomaly: ContradictingSteps, names: TransactionNames
+) -> list[str]:
     """Return the lines of a finding for an anomaly that is not a cycle."""
     reader, writer = (int(history.step_transaction[step]) for step in (anomaly.steps[0], anomaly.steps[-1]))
     _, key, seen = history.as_written(anomaly.steps[0])

@@ -19,14 +19,14 @@ _GUARANTEED_LEVELS: Final = {
 """The level that is required for each database setting, unless the system description overrides it under `levels`."""
 
 
-class DemandedLevel(NamedTuple):
+class LevelOfSetting(NamedTuple):
     level: str
     """The name of the required isolation level, or an empty string if the setting is not recognized."""
     reason: str
     """The reason for requiring this level, as a clause that follows "because" in the output."""
 
 
-def level_of_setting(setting: str, levels: Mapping[str, str]) -> DemandedLevel:
+def level_of_setting(setting: str, levels: Mapping[str, str]) -> LevelOfSetting:
     """Return the isolation level for a database setting such as `REPEATABLE READ`.
 
     `levels` is the mapping from settings to levels in the system description. It takes precedence over the defaults.
@@ -35,11 +35,11 @@ def level_of_setting(setting: str, levels: Mapping[str, str]) -> DemandedLevel:
     option = f"the system's option `isolation` is {show(setting)}"
     for known, level in levels.items():
         if _normalize(known) == name:
-            return DemandedLevel(level, f"{option}, which `levels` in its description maps to {level}")
+            return LevelOfSetting(level, f"{option}, which `levels` in its description maps to {level}")
     if name == "repeatable-read":
         advice = "its meaning varies between databases, so set a stronger level under `levels` in the description"
-        return DemandedLevel(_GUARANTEED_LEVELS[name], f"{option}, which is treated as read-committed: {advice}")
-    return DemandedLevel(_GUARANTEED_LEVELS.get(name, name if name in MODEL_OF else ""), option)
+        return LevelOfSetting(_GUARANTEED_LEVELS[name], f"{option}, which is treated as read-committed: {advice}")
+    return LevelOfSetting(_GUARANTEED_LEVELS.get(name, name if name in MODEL_OF else ""), option)
 
 
 def _normalize(setting: str) -> str:

@@ -21,14 +21,14 @@ class Levels:
     def __init__(self, verdicts: Mapping[IsolationModel, bool | None]) -> None:
         """`verdicts` says whether the history satisfies each model, or is None for a model if a limit was reached."""
         self._verdicts = verdicts
-        self.fitting = strongest(model for model, fits in verdicts.items() if fits)
+        self.satisfied = strongest(model for model, fits in verdicts.items() if fits)
         self.broken = weakest(model for model, fits in verdicts.items() if fits is False)
         self.undecided = weakest(model for model, fits in verdicts.items() if fits is None)
-        for models in (self.fitting, self.broken, self.undecided):
+        for models in (self.satisfied, self.broken, self.undecided):
             models.sort(reverse=True)
 
     def statistics(self) -> dict[str, list[str]]:
-        groups = {"strongest": self.fitting, "broken": self.broken, "undecided": self.undecided}
+        groups = {"strongest": self.satisfied, "broken": self.broken, "undecided": self.undecided}
         return {name: [model.name for model in models] for name, models in groups.items()}
 
     def describe(self, statistics: Mapping[str, Any], stopped: Stopped | None) -> str:
@@ -36,16 +36,16 @@ class Levels:
         holding = [model for model in _WELL_KNOWN if self._verdicts.get(model)][-1:]
         failing = [model for model in _WELL_KNOWN if self._verdicts.get(model) is False][:1]
         parts = []
-        if self.fitting:
-            parts.append(f"{describe_count(statistics)} {' and '.join(map(_with_other_names, self.fitting))}")
+        if self.satisfied:
+            parts.append(f"{describe_count(statistics)} {' and '.join(map(_with_other_names, self.satisfied))}")
         elif MODELS[0] in self.broken:
             parts.append("the transactions satisfy no isolation level")
         if variants := [model for model in self.broken if model not in failing]:
             parts.append(f"not {_join(variants, 'or')}")
         if self.undecided and stopped is not None:
-            parts.append(f"{_join(self.undecided, 'and')} undecided, since {stopped.sentence}: {stopped.remedy}")
+            parts.append(f"{_join(self.undecided, 'and')} undecided, since {stopped.sentence}: {stopped.hint}")
         details = ", ".join(parts)
-        if not holding or (holding == self.fitting and not failing):
+        if not holding or (holding == self.satisfied and not failing):
             return details
         lead = ", not ".join(model.name.replace("-", " ") for model in holding + failing)
         return f"{lead}: {details}"
@@ -58,7 +58,7 @@ def describe_count(statistics: Mapping[str, Any]) -> str:
 
 
 def _with_other_names(model: IsolationModel) -> str:
-    other_names = LEVELS[model.level].also
+    other_names = LEVELS[model.level].database_names
     return f"{model.name} ({other_names})" if other_names else model.name
 
 

@@ -52,7 +52,7 @@ FIRST_CODE: Final = 1 << 62
 """The lowest code for values that are not small integers."""
 
 
-def own_code(value: Any) -> int | None:
+def integer_code(value: Any) -> int | None:
     """Return the code of a small integer, which is the integer itself. Returns None for any other value."""
     is_whole = type(value) is int or (type(value) is float and value.is_integer())
     return int(value) if is_whole and abs(value) < FIRST_CODE else None
@@ -120,7 +120,7 @@ class TransactionHistory:
         """Return the indexes of a transaction's steps."""
         return range(int(self.first_step[transaction]), int(self.first_step[transaction + 1]))
 
-    def place(self, transaction: int) -> str:
+    def location(self, transaction: int) -> str:
         """Format the location of a transaction in the history, such as `line 7` or `p3 at 1.204 s`."""
         if not self.line_name:
             name = self.process_names[int(self.process[transaction])]
@@ -144,7 +144,7 @@ class TransactionHistory:
         """
         has_value = self.step_value == self._code_of(value)
         for step in np.flatnonzero(has_value & (self.step_kind == WRITE)).tolist():
-            key, location = show(self.as_written(step)[1]), self.place(int(self.step_transaction[step]))
+            key, location = show(self.as_written(step)[1]), self.location(int(self.step_transaction[step]))
             raise BadHistory(
                 f"{show(value)} is written to {key} ({location}), but is also its initial value, so a read of it is ambiguous: "
                 "write a different value"
@@ -163,7 +163,7 @@ class TransactionHistory:
 
     def _code_of(self, value: Any) -> int:
         """Return the code of a value, assigning a new code if the value does not occur in the history."""
-        code = own_code(value)
+        code = integer_code(value)
         if code is not None:
             return code
         wanted = canonical(value)

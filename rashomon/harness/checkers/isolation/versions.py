@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from rashomon.harness.checkers.isolation.arrows import Arrows, Times, expand_ranges, join, reserve_choices
+from rashomon.harness.checkers.isolation.edges import Edges, Times, expand_ranges, join, reserve_choices
 from rashomon.harness.checkers.isolation.models import ONWARD, RW, WW
 from rashomon.harness.checkers.isolation.registers import Registers
 from rashomon.harness.checkers.isolation.transactions import NOWHERE, READ_NULL, Flags, Numbers
@@ -74,7 +74,7 @@ class VersionOrders:
             )
             self._add_key(key, step_by_writer, readers_by_key.get(key, {}), [writer for _, writer in numbered])
         source, target, kind, steps = np.array(self._rows, np.int64).reshape(-1, 4).T
-        self.known = join([Arrows(source, target, kind, steps, np.zeros(len(source), np.int64))])
+        self.known = join([Edges(source, target, kind, steps, np.zeros(len(source), np.int64))])
         """The ww and rw edges that exist in every order of the writes."""
         self._rows = []
 
@@ -133,7 +133,7 @@ class VersionOrders:
             member for chain in self._chains if not transactions.isdisjoint(chain.members) for member in chain.members
         }
 
-    def choices(self, times: Times | None) -> Arrows:
+    def choices(self, times: Times | None) -> Edges:
         """Return the edges between version chains: for both orders of each pair, or for the only order that `times`
         allow.
 
@@ -185,7 +185,7 @@ class VersionOrders:
         earlier, later = np.concatenate([earlier, second[is_reversed]]), np.concatenate([later, first[is_reversed]])
         return order[first[~is_reversed]], order[second[~is_reversed]], order[earlier], order[later]
 
-    def _edges(self, earlier: Numbers, later: Numbers, choice: Numbers) -> Arrows:
+    def _edges(self, earlier: Numbers, later: Numbers, choice: Numbers) -> Edges:
         """Return the edges that put each of the `earlier` chains before the corresponding `later` chain."""
         sources = np.array([source for chain in self._chains for source in chain.predecessors], np.int64)
         sizes = np.array([len(chain.predecessors) for chain in self._chains], np.int64)
@@ -194,7 +194,7 @@ class VersionOrders:
         pair, index = expand_ranges(starts, starts + sizes[earlier])
         targets, steps = np.array([(chain.first_writer, chain.first_step) for chain in self._chains], np.int64).T
         kind = np.where(index == starts[pair], WW, RW)
-        return Arrows(sources[index], targets[later[pair]], kind, steps[later[pair]], choice[pair])
+        return Edges(sources[index], targets[later[pair]], kind, steps[later[pair]], choice[pair])
 
 
 def _readers_by_key(registers: Registers, happened: Flags) -> dict[int, dict[int, dict[int, None]]]:

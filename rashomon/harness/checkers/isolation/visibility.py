@@ -22,13 +22,13 @@ from typing import NamedTuple
 
 import numpy as np
 
-from rashomon.harness.checkers.isolation.arrows import Arrows, join, make_arrows
 from rashomon.harness.checkers.isolation.components import has_cycle
 from rashomon.harness.checkers.isolation.cycles import CycleEdge, without_helpers
+from rashomon.harness.checkers.isolation.edges import Edges, join, make_edges
 from rashomon.harness.checkers.isolation.graphs import Graph
 from rashomon.harness.checkers.isolation.lists import Lists
 from rashomon.harness.checkers.isolation.models import ONWARD, RW, WITHOUT_RW, WR, WW
-from rashomon.harness.checkers.isolation.proofs import IsolationProof, Lemma
+from rashomon.harness.checkers.isolation.proofs import ExcludedOrder, IsolationProof
 from rashomon.harness.checkers.isolation.registers import Registers
 from rashomon.harness.checkers.isolation.transactions import APPEND, NOWHERE, READ_NULL, WRITE, Flags, Numbers
 from rashomon.harness.checkers.limits import Budget
@@ -61,7 +61,7 @@ class Reads(NamedTuple):
     end: Numbers
     """For each read of a list, the index just past the last element that it saw. -1 for a read of a register."""
 
-    def of(self, transactions: Numbers) -> Reads:
+    def by_readers(self, transactions: Numbers) -> Reads:
         """Return only the reads made by the given transactions."""
         chosen = np.isin(self.reader, transactions)
         return Reads(*(column[chosen] for column in self))
@@ -90,7 +90,7 @@ def find_reads(lists: Lists, registers: Registers, happened: Flags) -> Reads:
     return Reads(*(column[is_foreign] for column in columns))
 
 
-def arrows_of_registers(registers: Registers, reads: Reads, happened: Flags, nodes: int) -> tuple[Arrows, int]:
+def register_edges(registers: Registers, reads: Reads, happened: Flags, nodes: int) -> tuple[Edges, int]:
     """Return edges that connect all writers and readers of each register, since its writes could be in any order.
 
     Each key gets one helper node. Also returns the new number of nodes.
@@ -100,7 +100,7 @@ def arrows_of_registers(registers: Registers, reads: Reads, happened: Flags, nod
     writer, key = history.step_transaction[writes], nodes + history.step_key[writes]
     is_of_register = reads.end < 0
     reader, read = reads.reader[is_of_register], nodes + reads.key[is_of_register]
-    parts = [make_arrows(writer, key, RW), make_arrows(key, writer, RW), make_arrows(reader, read, RW)]
+    parts = [make_edges(writer, key, RW), make_edges(key, writer, RW), make_edges(reader, read, RW)]
     return join(parts), nodes + len(history.key_names)
 
 
@@ -109,9 +109,9 @@ class Visibility:
 
     def __init__(self, graph: Graph, lists: Lists, reads: Reads, budget: Budget) -> None:
         self._graph, self._lists, self._budget = graph, lists, budget
-        self._arrows = graph.arrows.where((graph.arrows.kind != RW) & (graph.arrows.kind != ONWARD))
+        self._edges = graph.edges.where((graph.edges.kind != RW) & (graph.edges.kind != ONWARD))
         members = graph.nodes[: graph.transactions]
-        reads = reads.of(members)
+        reads = reads.by_readers(members)
         writer = np.where(np.isin(reads.writer, members), np.searchsorted(members, reads.writer), _OUTSIDE)
         writer[reads.writer == _INITIAL] = _INITIAL
         self._reads = reads._replace(reader=np.searchsorted(members, reads.reader), writer=writer)
@@ -129,7 +129,7 @@ class Visibility:
         if (proof := self._prove_directly(reads, writes)) is not None:
             return partial(proof.renumbered, self._graph.nodes)
         visibility_graph = _VisibilityGraph(
-            self._arrows, len(self._graph.nodes), self._graph.transactions, is_causal, self._budget
+            self._edges, len(self._graph.nodes), self._graph.transactions, is_causal, self._budget
         )
         forced: dict[tuple[int, int], tuple[int, int, int]] = {}
         """Maps each forced pair (earlier writer, later writer) to the reader that forces the order, and the two write
@@ -139,25 +139,25 @@ class Visibility:
             step, element = writes[key][other]
             if writer == _INITIAL or 0 <= end <= element:
                 cycle = without_helpers(
-                    [CycleEdge(reader, other, RW, step, 0), *visibility_graph.way(other, reader)],
+                    [CycleEdge(reader, other, RW, step, 0), *visibility_graph.shortest_path(other, reader)],
                     visibility_graph.transactions,
                 )
                 return partial(IsolationProof(cycle=cycle).renumbered, self._graph.nodes)
             if end < 0 and writer != _OUTSIDE:
                 forced.setdefault((other, writer), (reader, step, writes[key][writer][0]))
-        self._budget.reserve((len(forced) + len(self._arrows.source)) * _BYTES_PER_ROW)
+        self._budget.reserve((len(forced) + len(self._edges.source)) * _BYTES_PER_ROW)
         rows = np.array([(*pair, *reason) for pair, reason in forced.items()], np.int64).reshape(-1, 5)
         first, second, readers, missed_steps, steps = rows.T
-        edges = join([self._arrows, make_arrows(first, second, WW, steps, np.arange(1, len(rows) + 1))])
+        edges = join([self._edges, make_edges(first, second, WW, steps, np.arange(1, len(rows) + 1))])
         if not has_cycle(edges, len(self._graph.nodes), WITHOUT_RW, self._budget):
             return None
         return partial(self._prove_cycle, edges, readers, missed_steps, is_causal)
 
-    def _prove_cycle(self, edges: Arrows, readers: Numbers, missed_steps: Numbers, is_causal: bool) -> IsolationProof:
+    def _prove_cycle(self, edges: Edges, readers: Numbers, missed_steps: Numbers, is_causal: bool) -> IsolationProof:
         """Return a cycle, with the reason for each forced write order on it. `choice` numbers the forced orders from 1."""
         cycle = self._graph.find_cycle(edges, WITHOUT_RW)
         visibility_graph = _VisibilityGraph(
-            self._arrows, len(self._graph.nodes), self._graph.transactions, is_causal, self._budget
+            self._edges, len(self._graph.nodes), self._graph.transactions, is_causal, self._budget
         )
         excluded_orders = []
         for edge in cycle:
@@ -165,11 +165,13 @@ class Visibility:
                 reader, step = int(readers[edge.choice - 1]), int(missed_steps[edge.choice - 1])
                 reason = [
                     CycleEdge(reader, edge.source, RW, step, edge.choice),
-                    *visibility_graph.way(edge.source, reader),
+                    *visibility_graph.shortest_path(edge.source, reader),
                 ]
                 reversed_order = CycleEdge(edge.target, edge.source, WW, step, edge.choice)
-                excluded_orders.append(Lemma(reversed_order, without_helpers(reason, visibility_graph.transactions)))
-        return IsolationProof(cycle=cycle, lemmas=excluded_orders).renumbered(self._graph.nodes)
+                excluded_orders.append(
+                    ExcludedOrder(reversed_order, without_helpers(reason, visibility_graph.transactions))
+                )
+        return IsolationProof(cycle=cycle, excluded_orders=excluded_orders).renumbered(self._graph.nodes)
 
     def _last_writes(self) -> _Writes:
         history, members = self._graph.history, self._graph.nodes[: self._graph.transactions]
@@ -194,10 +196,8 @@ class Visibility:
             writes = writes_by_key.get(key, {})
             for other in sources.get(reader, ()):
                 if other != writer and other in writes and (writer == _INITIAL or 0 <= end <= writes[other][1]):
-                    is_seen = (
-                        (self._arrows.source == other) & (self._arrows.target == reader) & (self._arrows.kind == WR)
-                    )
-                    step = int(self._arrows.step[np.flatnonzero(is_seen)[0]])
+                    is_seen = (self._edges.source == other) & (self._edges.target == reader) & (self._edges.kind == WR)
+                    step = int(self._edges.step[np.flatnonzero(is_seen)[0]])
                     missed = CycleEdge(reader, other, RW, writes[other][0], 0)
                     return IsolationProof(cycle=[missed, CycleEdge(other, reader, WR, step, 0)])
         return None
@@ -206,7 +206,7 @@ class Visibility:
 class _VisibilityGraph:
     """Computes which transactions see which others, from an acyclic set of dependency edges."""
 
-    def __init__(self, edges: Arrows, nodes: int, transactions: int, is_causal: bool, budget: Budget) -> None:
+    def __init__(self, edges: Edges, nodes: int, transactions: int, is_causal: bool, budget: Budget) -> None:
         """Nodes with an index of `transactions` or higher are helper nodes. If `is_causal` is true, visibility is
         transitive.
         """
@@ -280,7 +280,7 @@ class _VisibilityGraph:
                 yield read, latest
                 others ^= others & past[latest]
 
-    def way(self, first: int, last: int) -> list[CycleEdge]:
+    def shortest_path(self, first: int, last: int) -> list[CycleEdge]:
         """Return the path with the fewest transactions from the node `first` to the node `last`, which must see it."""
         direct = next((edge for edge in self._before[last] if edge.source == first), None)
         if direct is not None:

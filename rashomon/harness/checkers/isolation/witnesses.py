@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 import numpy as np
 
-from rashomon.harness.checkers.isolation.contradictions import Found
+from rashomon.harness.checkers.isolation.contradictions import ContradictingSteps
 from rashomon.harness.checkers.isolation.lists import Lists
 from rashomon.harness.checkers.isolation.registers import Registers
 from rashomon.harness.checkers.isolation.transactions import (
@@ -37,16 +37,16 @@ class Witnesses:
         self._history = lists.history
         self._lists, self._registers, self._writers = lists, registers, writers
 
-    def of_contradiction(self, found: Found) -> set[int]:
+    def of_contradiction(self, anomaly: ContradictingSteps) -> set[int]:
         """Return the transactions without which the steps would not contradict each other."""
         history, lists = self._history, self._lists
-        if found.kind == "appends out of order":
-            return {self._list_reader(int(lists.element_of[list(found.steps)].max()))}
-        if found.kind not in ("lists differ", "read changed", "own write missed"):
+        if anomaly.kind == "appends out of order":
+            return {self._list_reader(int(lists.element_of[list(anomaly.steps)].max()))}
+        if anomaly.kind not in ("lists differ", "read changed", "own write missed"):
             return set()
-        seen = [self._writes_seen_by(step) for step in found.steps]
-        if history.step_kind[found.steps[0]] == READ_LIST:
-            if found.kind == "own write missed":
+        seen = [self._writes_seen_by(step) for step in anomaly.steps]
+        if history.step_kind[anomaly.steps[0]] == READ_LIST:
+            if anomaly.kind == "own write missed":
                 return set()
             common = min(map(len, seen))
             difference = int(np.append(seen[0][:common] != seen[1][:common], True).argmax())

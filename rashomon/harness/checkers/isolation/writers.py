@@ -93,4 +93,4 @@ def _written_twice(history: TransactionHistory, step: int, other_step: int) -> s
 
 
 def _location(history: TransactionHistory, step: int) -> str:
-    return history.place(int(history.step_transaction[step]))
+    return history.location(int(history.step_transaction[step]))

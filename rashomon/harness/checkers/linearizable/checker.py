@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits
 from rashomon.harness.checkers.describe import called, span, what
 from rashomon.harness.checkers.final_reads import final_reads_begin, were_cut_short
-from rashomon.harness.checkers.limits import Budget, Stopped, most_operations
+from rashomon.harness.checkers.limits import Budget, Stopped, max_operations
 from rashomon.harness.checkers.linearizable.scheduler import (
     KeyPartition,
     ProgressReporter,
@@ -27,7 +27,7 @@ from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, pair_events_in_parts
 
 if TYPE_CHECKING:
-    from rashomon.harness.checkers.linearizable.explain.gone import Gone
+    from rashomon.harness.checkers.linearizable.explain.lost_operations import LostOperations
 
 _MIN_MB_TO_EXPLAIN = 16  # memory reserved for findings, even if the verdicts used up the limit
 _MAX_KEYS_IN_SENTENCE = 5
@@ -61,11 +61,11 @@ class Linearizable(Checker):
         budget = Budget(limits)
         seconds_used = 0.0
         try:
-            for record in pair_events_in_parts(history, options.model.partition, most_operations(limits)):
+            for record in pair_events_in_parts(history, options.model.partition, max_operations(limits)):
                 if (rejection := self._rejection(record, options.model)) is not None:
                     return rejection
                 began = time.monotonic()
-                parts.append(self._judge(record, options.model, budget.remaining(seconds_used), history))
+                parts.append(self._check_part(record, options.model, budget.remaining(seconds_used), history))
                 seconds_used += time.monotonic() - began
                 del record  # otherwise it would stay in memory while the next part is read
         except BadHistory as error:
@@ -79,9 +79,11 @@ class Linearizable(Checker):
 
     def check_validated_record(self, record: PairedOperations, model: Model, limits: Limits) -> CheckResult:
         """Check paired operations that the caller has already validated with `model.problem`."""
-        return self._result([self._judge(record, model, limits)])
+        return self._result([self._check_part(record, model, limits)])
 
-    def _judge(self, record: PairedOperations, model: Model, limits: Limits, history: Sequence[Event] = ()) -> _Part:
+    def _check_part(
+        self, record: PairedOperations, model: Model, limits: Limits, history: Sequence[Event] = ()
+    ) -> _Part:
         """Check the keys in `record`. If the run's `history` is given, its final reads are used to count lost operations."""
         reporter = ProgressReporter(limits)
         budget = Budget(reporter.limits, reporter.report)
@@ -95,7 +97,7 @@ class Linearizable(Checker):
         if violated and not self.verdict_only:
             # These modules are slow to import.
             from rashomon.harness.checkers.linearizable.explain.findings import explain_violations
-            from rashomon.harness.checkers.linearizable.explain.gone import find_gone
+            from rashomon.harness.checkers.linearizable.explain.lost_operations import find_lost_operations
 
             reporter.set_phase("explaining")
             left_mb = max(_MIN_MB_TO_EXPLAIN, reporter.limits.memory_mb - round(max(0.0, budget.grown_mb())))
@@ -103,8 +105,10 @@ class Linearizable(Checker):
             since = final_reads_begin(history)
             part.findings = explain_violations(violated, model, limits, budget.seconds_left, since)
             if since is not None and not were_cut_short(history, since):
-                losses = (find_gone(partition.key, partition.operations, model, since) for partition in violated)
-                part.gone = [loss for loss in losses if loss is not None]
+                losses = (
+                    find_lost_operations(partition.key, partition.operations, model, since) for partition in violated
+                )
+                part.losses = [loss for loss in losses if loss is not None]
         elif self.linearization and not violated and not undecided:
             from rashomon.harness.checkers.linearizable.linearization import linearize_partitions  # slow to import
 
@@ -112,7 +116,7 @@ class Linearizable(Checker):
             try:
                 part.linearization = linearize_partitions(partitions, model, budget)
             except Stopped as stopped:
-                part.no_linearization = f"{stopped.sentence}; {stopped.remedy}"
+                part.no_linearization = f"{stopped.sentence}; {stopped.hint}"
         return part
 
     def _result(self, parts: Sequence[_Part]) -> CheckResult:
@@ -122,10 +126,13 @@ class Linearizable(Checker):
             findings = sort_findings(finding for part in parts for finding in part.findings)
             sentence = _violation_sentence(statistics["violating_keys"], undecided)
             gone = ""
-            if lost := [loss for part in parts for loss in part.gone]:
-                from rashomon.harness.checkers.linearizable.explain.gone import describe_gone, gone_statistics
+            if lost := [loss for part in parts for loss in part.losses]:
+                from rashomon.harness.checkers.linearizable.explain.lost_operations import (
+                    describe_lost_operations,
+                    lost_operation_statistics,
+                )
 
-                gone, statistics["gone"] = describe_gone(lost), gone_statistics(lost)
+                gone, statistics["gone"] = describe_lost_operations(lost), lost_operation_statistics(lost)
             return CheckResult(self.name, "violation", sentence, findings, statistics, gone=gone)
         if undecided:
             return CheckResult(self.name, "unknown", undecided, statistics=statistics)
@@ -156,7 +163,7 @@ class _Part:
 
     statistics: dict[str, Any]
     findings: list[Finding] = field(default_factory=list)
-    gone: list[Gone] = field(default_factory=list)
+    losses: list[LostOperations] = field(default_factory=list)
     undecided: tuple[str, str] | None = None
     """The name of an undecided key, and a message that says why it is undecided and what to change."""
     linearization: dict[str, list[HistoryOperation]] = field(default_factory=dict)
@@ -228,7 +235,7 @@ def _undecided_reason(undecided: Sequence[KeyPartition], model: Model) -> tuple[
     progress, stopped = partition.progress, partition.stopped
     assert stopped is not None
     name = f"key {partition.key}" if partition.key or len(undecided) > 1 else "the history"
-    hints = [stopped.remedy]
+    hints = [stopped.hint]
     if progress.explored > 0 and stopped.limit in ("time", "memory"):
         has_many_crashed = 2 * progress.crashed_now > progress.open_now
         hints.insert(0, "rotate keys sooner" if has_many_crashed else "use fewer processes per key")

@@ -27,7 +27,7 @@ from rashomon.harness.checkers.linearizable.scheduler import KeyPartition, shoul
 from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.checkers.models.user_model import GuardedModel, guard_model, limit_guarded_model
-from rashomon.harness.history.garbage import garbage_collection_paused
+from rashomon.harness.history.gc_pause import garbage_collection_paused
 from rashomon.harness.history.operations import HistoryOperation
 
 _OPERATIONS_PER_BUDGET_CHECK = 256

@@ -37,7 +37,7 @@ from typing import Any, NamedTuple
 from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.linearizable.abstraction import Abstraction, ModelWithAbstractions
 from rashomon.harness.checkers.models.model import Model, State
-from rashomon.harness.history.garbage import garbage_collection_paused
+from rashomon.harness.history.gc_pause import garbage_collection_paused
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
@@ -265,7 +265,7 @@ class _Search:
                 self.abstractions.append(abstraction)
         self.failed: dict[tuple[int, int, int], list[_Configuration]] = {}
         """Configurations that have failed or are being explored, grouped by state and remaining active operations."""
-        self.most_states_ahead = _MAX_STATES_AHEAD
+        self.max_states_ahead = _MAX_STATES_AHEAD
         self.may_follow: dict[tuple[int, int, frozenset[int]], bool] = {}
         """A cache of the results of `_may_follow`, keyed by its arguments."""
         self.path: list[_Step] = []
@@ -504,8 +504,8 @@ class _Search:
             for reachable in states:  # the list grows during the loop
                 for other in others:
                     states += [after for after in self._step(reachable, other) if after not in states]
-                if len(states) > self.most_states_ahead:
-                    self.most_states_ahead -= 1  # the model has too many states for this lookahead to pay off
+                if len(states) > self.max_states_ahead:
+                    self.max_states_ahead -= 1  # the model has too many states for this lookahead to pay off
                     return True
             known = any(self._step(after, kind) for after in states)
             self.may_follow[state, kind, others] = known

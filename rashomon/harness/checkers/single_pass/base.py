@@ -14,12 +14,12 @@ from typing import Any
 
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.checker import Checker, CheckOptions
-from rashomon.harness.checkers.limits import Budget, Stopped, most_operations
+from rashomon.harness.checkers.limits import Budget, Stopped, max_operations
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict, sort_findings
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events_in_parts
 
-MOST_FINDINGS = 20
+MAX_FINDINGS = 20
 _MAX_SHOWN = 20
 """The maximum number of operations that one finding shows. A longer proof is truncated."""
 
@@ -69,7 +69,7 @@ class SinglePassChecker(Checker):
         keys = operations = 0
         try:
             for record in pair_events_in_parts(
-                history, lambda operation: operation.key, most_operations(options.limits)
+                history, lambda operation: operation.key, max_operations(options.limits)
             ):
                 operations += len(record.operations)
                 keys += self._check_keys(record, budget)
@@ -78,7 +78,7 @@ class SinglePassChecker(Checker):
             return CheckResult(self.name, "unknown", f"the history is malformed and cannot be checked: {error}")
         except Stopped as stopped:
             if not self.findings:
-                return CheckResult(self.name, "unknown", f"{stopped.sentence}: {stopped.remedy}")
+                return CheckResult(self.name, "unknown", f"{stopped.sentence}: {stopped.hint}")
         verdict: Verdict = "violation" if self.findings else "valid"
         if not operations:
             return CheckResult(self.name, "unknown", "there is nothing to check: no client completed an operation")
@@ -99,7 +99,7 @@ class SinglePassChecker(Checker):
         """Record a violation. `proof` lists the operations that prove it, the most important first, since it may be
         truncated.
         """
-        if len(self.findings) >= MOST_FINDINGS:
+        if len(self.findings) >= MAX_FINDINGS:
             return
         in_order = sorted(proof[:_MAX_SHOWN], key=lambda operation: operation.began)
         end = max((operation.return_ns for operation in in_order if operation.return_ns is not None), default=None)

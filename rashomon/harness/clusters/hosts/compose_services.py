@@ -31,7 +31,7 @@ from rashomon.harness.clusters.hosts.processes import copy_logs
 from rashomon.harness.clusters.records import ClusterRecord, records
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.death import last_line
-from rashomon.harness.systems.described import DescribedSystem
+from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.system import Place, System
 
 _CONFIG_SECONDS = 60
@@ -52,7 +52,7 @@ class Services(Host):
 
     can_grow = False
 
-    def __init__(self, services: Mapping[str, str], children: Children, system: DescribedSystem) -> None:
+    def __init__(self, services: Mapping[str, str], children: Children, system: ExternalSystem) -> None:
         self.services = services
         self._children = children
         self._system = system
@@ -73,7 +73,7 @@ class Services(Host):
         record = self._children.record
         record.facts |= self.facts()
         record.save()
-        self.folder.mkdir()
+        self.directory.mkdir()
         self._write_project()
         self._compose("up", "--detach", *(service + NETWORK_SUFFIX for service in self.services.values()))
         self._find_addresses()
@@ -98,9 +98,9 @@ class Services(Host):
         return {"compose_project": self._project, "services": dict(self.services)}
 
     @property
-    def folder(self) -> Path:
+    def directory(self) -> Path:
         """The directory with the generated compose file and the sockets that connect to the replicas' networks."""
-        return self._children.folder / "containers"
+        return self._children.directory / "containers"
 
     @property
     def _project(self) -> str:
@@ -108,13 +108,13 @@ class Services(Host):
 
     @property
     def _file(self) -> Path:
-        return self.folder / "compose.json"
+        return self.directory / "compose.json"
 
     def _write_project(self) -> None:
         """Write the compose file of the project."""
         file = (self._system.path.parent / self._system.description.compose).resolve()
         config = yaml.safe_load(run_compose(file, "", ["config"], self._system.option_variables, _CONFIG_SECONDS))
-        project, self._seeds = separate_project(config, file, self.services, partial(_network_holder, self.folder))
+        project, self._seeds = separate_project(config, file, self.services, partial(_network_holder, self.directory))
         self._file.write_text(json.dumps(project, default=str), "utf-8")
         if any("build" in service for service in project["services"].values()):
             self._compose("build")
@@ -131,7 +131,7 @@ class Services(Host):
                     f"the fixed addresses (`ipam`) in the compose file are in use: stop whatever uses them{there} ({error})"
                 ) from error
             services = json.loads(self._file.read_text("utf-8"))["services"].values()
-            missing = [service["image"] for service in services if not self._the_engine.has_image(service["image"])]
+            missing = [service["image"] for service in services if not self._open_engine.has_image(service["image"])]
             if missing:
                 raise ClusterError(
                     f"the image {missing[0]} is not on this machine and cannot be pulled: {error}"
@@ -139,13 +139,13 @@ class Services(Host):
             raise
 
     def _find_addresses(self) -> None:
-        holders = self._the_engine.services(self._project)
+        holders = self._open_engine.services(self._project)
         addresses_by_replica = {
             replica: holders[service + NETWORK_SUFFIX].addresses for replica, service in self.services.items()
         }
         for replica, service in self.services.items():
             if not all(addresses_by_replica[replica].values()):
-                log = self._the_engine.end_of_log(holders[service + NETWORK_SUFFIX])
+                log = self._open_engine.end_of_log(holders[service + NETWORK_SUFFIX])
                 raise ClusterError(f"cannot create a separate network for {replica}: {last_line(log)}", replica=replica)
         self.networks = {
             replica: {
@@ -163,7 +163,7 @@ class Services(Host):
 
     def state(self, replica: str) -> ReplicaState:
         container = self._containers.get(self.services[replica])
-        return self._the_engine.container(container.id).state if container else "down"
+        return self._open_engine.container(container.id).state if container else "down"
 
     def start(self, place: Place, system: System) -> None:
         """Start the replica's container, recreating it if it was removed. The first call starts all services in the
@@ -171,35 +171,35 @@ class Services(Host):
         """
         service = self.services[place.replica]
         if container := self._containers.get(service):
-            self._the_engine.call("start", container)
+            self._open_engine.call("start", container)
             return
         services = ["--no-deps", service] if self._containers else []
         if seeds := [seed for seed in self._seeds if not self._containers or seed.belongs_to(service, self._seeds)]:
             self._compose("up", "--no-start", "--no-recreate", *services)
-            containers = self._the_engine.services(self._project)
+            containers = self._open_engine.services(self._project)
             for seed in seeds:
                 with _archive(seed.source) as archive:
-                    self._the_engine.fill(containers[seed.service], seed.target, archive)
+                    self._open_engine.fill(containers[seed.service], seed.target, archive)
         self._compose("up", "--detach", "--no-recreate", *services)
-        self._containers = self._the_engine.services(self._project)
+        self._containers = self._open_engine.services(self._project)
 
     def kill(self, replica: str) -> None:
         if self.state(replica) == "down":
             return
-        self._the_engine.call("kill", self._containers[self.services[replica]])
+        self._open_engine.call("kill", self._containers[self.services[replica]])
         if not wait_until(lambda: self.state(replica) == "down", _STOP_SECONDS):
             raise ClusterError(f"{replica} is still running {_STOP_SECONDS:.0f} s after docker kill")
 
     def pause(self, replica: str) -> None:
-        self._the_engine.call("pause", self._containers[self.services[replica]])
+        self._open_engine.call("pause", self._containers[self.services[replica]])
 
     def resume(self, replica: str) -> None:
-        self._the_engine.call("unpause", self._containers[self.services[replica]])
+        self._open_engine.call("unpause", self._containers[self.services[replica]])
 
     def execute(self, place: Place, command: Sequence[str], variables: Mapping[str, str], seconds: float) -> str:
         container = self._containers[self.services[place.replica]]
         try:
-            self._the_engine.execute(container, *command, environment=dict(variables))
+            self._open_engine.execute(container, *command, environment=dict(variables))
         except ClusterError as error:
             return str(error)
         return ""
@@ -208,35 +208,37 @@ class Services(Host):
         container = self._containers.pop(service := self.services[replica], None)
         if container is None:
             return WipeResult(0, 0)
-        self._removed_logs[service] = self._dated_log(service, container)
-        return WipeResult(self._the_engine.remove_with_data(container), 0)
+        self._removed_logs[service] = self._timestamped_log(service, container)
+        return WipeResult(self._open_engine.remove_with_data(container), 0)
 
     def exit_code(self, replica: str) -> int | None:
         container = self._containers.get(self.services[replica])
-        return self._the_engine.container(container.id).exit_code if container else None
+        return self._open_engine.container(container.id).exit_code if container else None
 
     def end_of_log(self, replica: str) -> str:
         container = self._containers.get(self.services[replica])
-        return self._the_engine.end_of_log(container) if container else ""
+        return self._open_engine.end_of_log(container) if container else ""
 
-    def save_logs(self, folder: Path) -> LogTimes:
-        copy_logs(self._children, folder)
+    def save_logs(self, directory: Path) -> LogTimes:
+        copy_logs(self._children, directory)
         names = {service: replica for replica, service in self.services.items()}
-        containers = self._the_engine.services(self._project)
+        containers = self._open_engine.services(self._project)
         times = {}
         for service in containers.keys() | self._removed_logs.keys():
             if not service.endswith(NETWORK_SUFFIX):
                 name = names.get(service, service)
-                times[name] = save_log(self._dated_log(service, containers.get(service)), folder / f"{name}.log")
+                times[name] = save_log(
+                    self._timestamped_log(service, containers.get(service)), directory / f"{name}.log"
+                )
         return times
 
-    def _dated_log(self, service: str, container: Container | None) -> bytes:
+    def _timestamped_log(self, service: str, container: Container | None) -> bytes:
         """Return a service's log with timestamps, including the logs of its removed containers."""
-        present = self._the_engine.log(container, dated=True) if container else b""
+        present = self._open_engine.log(container, dated=True) if container else b""
         return self._removed_logs.get(service, b"") + present
 
     @property
-    def _the_engine(self) -> Engine:
+    def _open_engine(self) -> Engine:
         if self._engine is None:
             raise ClusterError("the cluster is not up")
         return self._engine

@@ -167,13 +167,13 @@ class Containers(Host):
     def end_of_log(self, replica: str) -> str:
         return self.engine.end_of_log(self._containers[replica])
 
-    def save_logs(self, folder: Path) -> LogTimes:
-        folder.mkdir(parents=True, exist_ok=True)
+    def save_logs(self, directory: Path) -> LogTimes:
+        directory.mkdir(parents=True, exist_ok=True)
         failed: ClusterError | None = None
         times = {}
         for part, container in self._containers.items():
             try:
-                times[part] = save_log(self.engine.log(container, self._since, dated=True), folder / f"{part}.log")
+                times[part] = save_log(self.engine.log(container, self._since, dated=True), directory / f"{part}.log")
             except ClusterError as error:  # save the remaining logs first
                 failed = error
         if failed:

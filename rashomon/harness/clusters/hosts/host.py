@@ -118,16 +118,16 @@ class Host(ABC):
         """Return the last lines of the replica's log, which usually explain why it exited. Empty if there is no log."""
         return ""
 
-    def save_logs(self, folder: Path) -> LogTimes:
+    def save_logs(self, directory: Path) -> LogTimes:
         """Write each replica's log to `<replica>.log` in `directory`.
 
         A host whose `log_sizes` is empty returns the timestamps of the log lines instead.
         """
         return {}
 
-    def save_logs_of_start(self, folder: Path) -> None:
+    def save_logs_of_start(self, directory: Path) -> None:
         """Write all logs that may explain a failed start to `directory`. The cluster may be only partly started."""
-        self.save_logs(folder)
+        self.save_logs(directory)
 
     def paths(self, replica: str) -> tuple[Path, Path]:
         """Return the paths of a replica's log file and data directory. Raises `ClusterError` if they are not on this

@@ -16,7 +16,7 @@ from rashomon.harness.clusters import failed_starts, power
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.programs.wire import ECHO_PORT
-from rashomon.harness.systems.death import last_words_of
+from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.redact import copy_redacted, redact
 from rashomon.harness.systems.system import Place, Programs, System
 from rashomon.node.synced import lose_unsynced
@@ -52,12 +52,15 @@ class Processes(Host):
 
     def place(self, place: Place) -> Place:
         children = self._children
-        directory, ends_with_stdin = children.folder / place.replica, self._enter is None and not children.is_detached
+        directory, ends_with_stdin = (
+            children.directory / place.replica,
+            self._enter is None and not children.is_detached,
+        )
         return replace(place, folder=directory, token=children.token, ends_with_stdin=ends_with_stdin)
 
     def start(self, place: Place, system: System) -> None:
         programs = system.programs_at(place)
-        if not (directory := self._children.folder / place.replica).exists():
+        if not (directory := self._children.directory / place.replica).exists():
             directory.mkdir()
         if programs.record is not None:
             if problem := power.why_no_tracing():
@@ -86,16 +89,16 @@ class Processes(Host):
         self._children.resume(replica)
 
     def execute(self, place: Place, command: Sequence[str], variables: Mapping[str, str], seconds: float) -> str:
-        programs = Programs({_ASSEMBLE: command}, variables, self._children.folder, temporary=place.temporary)
+        programs = Programs({_ASSEMBLE: command}, variables, self._children.directory, temporary=place.temporary)
         process = self._spawn(_ASSEMBLE, place.replica, programs)
         with contextlib.suppress(subprocess.TimeoutExpired):
             process.wait(seconds)
         if process.returncode == 0:
             return ""
-        return last_words_of(self._children.end_of_log(_ASSEMBLE), 3) or "it printed no error message"
+        return last_output_of(self._children.end_of_log(_ASSEMBLE), 3) or "it printed no error message"
 
     def empty(self, replica: str) -> WipeResult:
-        directory = self._children.folder / replica
+        directory = self._children.directory / replica
         before = _size_bytes(directory)
         shutil.rmtree(directory, ignore_errors=True)
         shutil.rmtree(directory.with_name(f"{replica}.tmp"), ignore_errors=True)  # `Place.temporary`
@@ -104,7 +107,7 @@ class Processes(Host):
         return WipeResult(before, _size_bytes(directory))
 
     def lose_unsynced(self, replica: str) -> int:
-        directory = self._children.folder / replica
+        directory = self._children.directory / replica
         try:
             if replica in self._records:
                 loss = power.lose_unsynced(directory, self._records[replica])
@@ -140,22 +143,22 @@ class Processes(Host):
     def end_of_log(self, replica: str) -> str:
         return self._children.end_of_log(replica)
 
-    def save_logs(self, folder: Path) -> LogTimes:
-        copy_logs(self._children, folder)
-        for action_log in self._children.folder.glob("*/acts.jsonl"):
-            shutil.copyfile(action_log, folder / f"{action_log.parent.name}.acts.jsonl")
+    def save_logs(self, directory: Path) -> LogTimes:
+        copy_logs(self._children, directory)
+        for action_log in self._children.directory.glob("*/acts.jsonl"):
+            shutil.copyfile(action_log, directory / f"{action_log.parent.name}.acts.jsonl")
         return {}
 
-    def save_logs_of_start(self, folder: Path) -> None:
-        copy_logs(self._children, folder)
-        for log in self._children.folder.glob("*.log"):
-            failed_starts.append_files(folder / log.name, self._children.folder / log.stem)
+    def save_logs_of_start(self, directory: Path) -> None:
+        copy_logs(self._children, directory)
+        for log in self._children.directory.glob("*.log"):
+            failed_starts.append_files(directory / log.name, self._children.directory / log.stem)
 
     def paths(self, replica: str) -> tuple[Path, Path]:
-        return self._children.log_path(replica), self._children.folder / replica
+        return self._children.log_path(replica), self._children.directory / replica
 
     def log_sizes(self) -> dict[str, int]:
-        logs = self._children.folder.glob("n*.log")
+        logs = self._children.directory.glob("n*.log")
         return {log.stem: log.stat().st_size for log in logs if _REPLICA.fullmatch(log.stem)}
 
     def listening_ports(self, replica: str) -> list[int]:
@@ -168,15 +171,15 @@ class Processes(Host):
         return sorted({int(port, 16) for port in listening} - {ECHO_PORT})
 
 
-def copy_logs(children: Children, folder: Path) -> LogTimes:
+def copy_logs(children: Children, directory: Path) -> LogTimes:
     """Copy the redacted logs of all processes to `directory`. Returns an empty `LogTimes`, because these logs have no
     timestamps.
     """
-    folder.mkdir(parents=True, exist_ok=True)
-    for log in children.folder.glob("*.log"):
-        copy_redacted(log, folder / log.name)
+    directory.mkdir(parents=True, exist_ok=True)
+    for log in children.directory.glob("*.log"):
+        copy_redacted(log, directory / log.name)
     return {}
 
 
-def _size_bytes(folder: Path) -> int:
-    return sum(file.lstat().st_size for file in folder.rglob("*") if not file.is_dir())
+def _size_bytes(directory: Path) -> int:
+    return sum(file.lstat().st_size for file in directory.rglob("*") if not file.is_dir())

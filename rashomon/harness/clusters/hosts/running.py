@@ -15,7 +15,7 @@ from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.processes import copy_logs
 from rashomon.harness.clusters.programs.forward import has_port
-from rashomon.harness.systems.shipped_replicas import plain_reason
+from rashomon.harness.systems.builtin_replicas import root_cause_message
 from rashomon.harness.systems.system import Place, System
 
 _CONNECT_SECONDS = 5.0
@@ -59,8 +59,8 @@ class Running(Host):
         """Always return `up`. Only its responses can show whether a replica that Rashomon does not manage is running."""
         return "up"
 
-    def save_logs(self, folder: Path) -> LogTimes:
-        return copy_logs(self._children, folder)
+    def save_logs(self, directory: Path) -> LogTimes:
+        return copy_logs(self._children, directory)
 
 
 def _check_address(replica: str, address: str) -> None:
@@ -73,4 +73,6 @@ def _check_address(replica: str, address: str) -> None:
         else:
             socket.getaddrinfo(address.strip("[]"), None)
     except (OSError, ValueError) as error:
-        raise ClusterError(f"cannot reach {replica} at {address} ({plain_reason(error)}): is it running?") from error
+        raise ClusterError(
+            f"cannot reach {replica} at {address} ({root_cause_message(error)}): is it running?"
+        ) from error

@@ -38,5 +38,5 @@ class NamespacesOfServices(Namespaces):
         return {service: replica for replica, service in self._host.services.items()}
 
     def _wire_command(self, addresses: Mapping[str, str]) -> list[str]:
-        config = {"folder": str(self._host.folder), "addresses": _CLIENTS, "containers": self._host.networks}
+        config = {"folder": str(self._host.directory), "addresses": _CLIENTS, "containers": self._host.networks}
         return [*PYTHON, json.dumps(config)]

@@ -36,10 +36,10 @@ from rashomon.faults.cluster import (
 )
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.networks.network import ClusterNetwork
-from rashomon.harness.clusters.networks.wire_process import FOLDER, WireNetwork, inside_command
+from rashomon.harness.clusters.networks.wire_process import PROGRAMS_DIRECTORY, WireNetwork, inside_command
+from rashomon.harness.systems.builtin_replicas import python_path
 from rashomon.harness.systems.client import Connect
 from rashomon.harness.systems.death import last_line
-from rashomon.harness.systems.shipped_replicas import python_path
 from rashomon.harness.systems.system import HARNESS, Place, Programs, System
 
 NETWORK, FORWARDER = "network", "forwarder"
@@ -77,7 +77,7 @@ class Namespaces(ClusterNetwork):
 
     def _write_names(self, hosts: Mapping[str, str]) -> None:
         """Write a `hosts` file with the members' addresses, and an `nsswitch.conf` that gives this file priority over DNS."""
-        directory = self._children.folder
+        directory = self._children.directory
         lines = "".join(f"{address} {name}\n" for name, address in hosts.items())
         (directory / "hosts").write_text(f"127.0.0.1 localhost\n{lines}", "ascii")
         with suppress(FileNotFoundError):
@@ -86,7 +86,7 @@ class Namespaces(ClusterNetwork):
             (directory / "nsswitch.conf").write_text("\n".join([*others, "hosts: files dns", ""]), "utf-8")
 
     def _wire_command(self, addresses: Mapping[str, str]) -> list[str]:
-        return [sys.executable, "-I", str(FOLDER / "wire.py"), json.dumps(addresses)]
+        return [sys.executable, "-I", str(PROGRAMS_DIRECTORY / "wire.py"), json.dumps(addresses)]
 
     def _start_wire(self, addresses: Mapping[str, str], *options: str, files: Sequence[int] = ()) -> None:
         """Start `wire.py` with the given options, and let it inherit the file descriptors `files`."""
@@ -118,7 +118,7 @@ class Namespaces(ClusterNetwork):
     def add(self, replica: str) -> None:
         known, replicas = all_links(self.replicas), (*self.replicas, replica)
         address = _ADDRESS.format(len(self._namespaces) + 1)
-        with (self._children.folder / "hosts").open("a") as hosts:  # all namespaces mount this same file
+        with (self._children.directory / "hosts").open("a") as hosts:  # all namespaces mount this same file
             hosts.write(f"{address} {replica}\n")
         new = [link for link in all_links(replicas) if link not in known]
         self._namespaces[replica] = self.wire.add(replica, address, new)
@@ -147,8 +147,8 @@ class Namespaces(ClusterNetwork):
             wire.pid,
             self._namespaces[member],
             programs.commands,
-            hosts=self._children.folder / "hosts",
-            folder=programs.folder,
+            hosts=self._children.directory / "hosts",
+            directory=programs.folder,
             user=programs.user,
             prepare=programs.prepare,
             temporary=programs.temporary,
@@ -157,7 +157,7 @@ class Namespaces(ClusterNetwork):
         )
 
     def run_clients(self, member: str, command: Sequence[str], variables: Mapping[str, str]) -> Path:
-        programs = Programs({"clients": command}, variables, self._children.folder)
+        programs = Programs({"clients": command}, variables, self._children.directory)
         self._children.spawn(member, self.enter(member, programs), variables, is_supervised=True)
         return self._children.wait_for_socket(member)
 
@@ -185,7 +185,7 @@ class Namespaces(ClusterNetwork):
     def ping(self, link: Link, timeout_seconds: float, system: System, source: Place | None) -> Ping:
         return self.wire.ping(link, timeout_seconds)
 
-    def most_requests(self) -> Mapping[str, int] | None:
+    def max_requests(self) -> Mapping[str, int] | None:
         if self._port is not None:  # the built-in client does not need this check
             return None
         packets = self.wire.client_packets()  # at most one request per packet, since a client waits for each response

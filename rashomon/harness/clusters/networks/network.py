@@ -33,8 +33,8 @@ from rashomon.faults.cluster import (
     PacketsHit,
     Ping,
 )
+from rashomon.harness.systems.builtin_replicas import root_cause_message
 from rashomon.harness.systems.client import Connect
-from rashomon.harness.systems.shipped_replicas import plain_reason
 from rashomon.harness.systems.system import Place, System
 
 
@@ -134,7 +134,7 @@ class ClusterNetwork(ABC):
         """
         return None
 
-    def most_requests(self) -> Mapping[str, int] | None:
+    def max_requests(self) -> Mapping[str, int] | None:
         """Return an upper bound on the number of requests that clients have sent to each replica, or None if traffic is
         not counted.
         """
@@ -173,5 +173,5 @@ def ping(system: System, link: Link, address: str, timeout_seconds: float) -> Pi
     except ConnectionRefusedError:
         outcome = "refused"
     except (OSError, http.client.HTTPException) as error:
-        outcome, detail = "closed", plain_reason(error)
+        outcome, detail = "closed", root_cause_message(error)
     return Ping(link, outcome, time.monotonic() - began, detail)

@@ -24,9 +24,9 @@ from rashomon.harness.clusters.children import HOST, READY_SECONDS, Children
 from rashomon.harness.clusters.networks.network import ClusterNetwork
 from rashomon.harness.clusters.programs.forward import has_port
 from rashomon.harness.clusters.programs.inside import WEB_PROXY
+from rashomon.harness.systems.builtin_replicas import python_path
 from rashomon.harness.systems.death import last_line
-from rashomon.harness.systems.described import DescribedSystem
-from rashomon.harness.systems.shipped_replicas import python_path
+from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.system import HARNESS, Place, System
 
 PROXY = "proxy"
@@ -162,7 +162,7 @@ class ProxiesToRunning(Proxies):
         "unavailable, and client libraries must resolve host names through Python"
     )
 
-    def __init__(self, addresses: Mapping[str, str], children: Children, system: DescribedSystem) -> None:
+    def __init__(self, addresses: Mapping[str, str], children: Children, system: ExternalSystem) -> None:
         super().__init__([*addresses], children)
         self._addresses = addresses
         self._system = system
@@ -199,7 +199,7 @@ class ProxiesToRunning(Proxies):
         for replica in self._addresses:
             proxy = self._proxy(Link(CLIENT, replica))
             address_by_replica[replica] = split_address(proxy.upstream if member == HARNESS else proxy.listen)
-        in_directory = ["sh", "-c", 'cd "$0" && exec "$@"', str(self._children.folder)]
+        in_directory = ["sh", "-c", 'cd "$0" && exec "$@"', str(self._children.directory)]
         # A web proxy cannot resolve `n1`. On macOS, a web proxy from the system settings can be disabled only with
         # `no_proxy`.
         direct = {**dict.fromkeys(filter(WEB_PROXY.fullmatch, os.environ), ""), "no_proxy": "*"}
@@ -223,7 +223,7 @@ class ProxiesToRunning(Proxies):
             client.close()
         return Ping(link, outcome, time.monotonic() - began, detail)
 
-    def most_requests(self) -> Mapping[str, int]:
+    def max_requests(self) -> Mapping[str, int]:
         sent = self.links.bytes_sent()
         # Every request contains a key.
         return {link.target: size // len(self._system.key_prefix) for link, size in sent.items()}

@@ -33,17 +33,17 @@ from rashomon.faults.cluster import (
 )
 from rashomon.harness.systems.death import last_line
 
-FOLDER = Path(__file__).parents[1] / "programs"
+PROGRAMS_DIRECTORY = Path(__file__).parents[1] / "programs"
 """The directory that contains the programs `wire.py` and `inside.py`."""
 _CALL_SECONDS = 5.0
 
 
 @cache
-def why_no_networks() -> str | None:
+def why_no_namespaces() -> str | None:
     """Return why this machine cannot give replicas their own network namespaces, or None if it can."""
     if sys.platform != "linux":
         return "network namespaces need Linux"
-    command = [sys.executable, "-I", str(FOLDER / "wire.py"), json.dumps({"n1": "10.77.0.1"})]
+    command = [sys.executable, "-I", str(PROGRAMS_DIRECTORY / "wire.py"), json.dumps({"n1": "10.77.0.1"})]
     pipe = subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as network:
         assert network.stdin and network.stdout and network.stderr
@@ -51,7 +51,7 @@ def why_no_networks() -> str | None:
         if not first:
             return last_line(network.stderr.read()) or f"exit code {network.wait()}"
         namespace, hosts = json.loads(first)["namespaces"]["n1"], Path("/etc/hosts")
-        inside = inside_command(network.pid, namespace, {"nothing": ["true"]}, hosts=hosts, folder=Path("/"))
+        inside = inside_command(network.pid, namespace, {"nothing": ["true"]}, hosts=hosts, directory=Path("/"))
         done = subprocess.run(inside, capture_output=True, text=True, check=False)
         network.stdin.close()
         return last_line(done.stderr) or f"exit code {done.returncode}" if done.returncode else None
@@ -63,7 +63,7 @@ def inside_command(
     run: Mapping[str, Sequence[str]],
     *,
     hosts: Path,
-    folder: Path,
+    directory: Path,
     user: str = "",
     prepare: str = "",
     temporary: Path | None = None,
@@ -78,7 +78,7 @@ def inside_command(
         "network": network,
         "namespace": namespace,
         "hosts": str(hosts),
-        "folder": str(folder),
+        "folder": str(directory),
         "user": user,
         "prepare": prepare,
         "temporary": str(temporary or ""),
@@ -87,7 +87,7 @@ def inside_command(
         "record": str(record or ""),
         "interactive": interactive,
     }
-    return [sys.executable, "-I", str(FOLDER / "inside.py"), json.dumps(config)]
+    return [sys.executable, "-I", str(PROGRAMS_DIRECTORY / "inside.py"), json.dumps(config)]
 
 
 class WireNetwork:
@@ -113,13 +113,13 @@ class WireNetwork:
         self._receiving = threading.Lock()
         self._requests.settimeout(_CALL_SECONDS)
         self._numbers = count()
-        self._answers: dict[int, Future[dict[str, Any]]] = {}
+        self._pending_responses: dict[int, Future[dict[str, Any]]] = {}
         self._detached = False
-        threading.Thread(target=self._read_answers, name="network responses", daemon=True).start()
+        threading.Thread(target=self._read_responses, name="network responses", daemon=True).start()
 
     def add(self, member: str, address: str, links: Iterable[Link]) -> int:
         """Add a network member with the given links. Returns the handle of its namespace, which `inside_command` takes."""
-        namespace: int = self._ask(add=[member, address])["namespace"]
+        namespace: int = self._request(add=[member, address])["namespace"]
         with self._changing:
             self._addresses[member] = address
             self._wanted |= dict.fromkeys(links, CLEAR)
@@ -138,7 +138,7 @@ class WireNetwork:
 
     def _send_rules(self) -> None:
         states = {link: (condition, self._packet_faults[link]) for link, condition in self._wanted.items()}
-        self._ask(
+        self._request(
             rules={str(link): _rule(*state) for link, state in states.items() if state != (CLEAR, NO_PACKET_FAULTS)}
         )
 
@@ -149,7 +149,9 @@ class WireNetwork:
     def probe_delivery(self, link: Link, messages: int) -> DeliveryStats:
         late_seconds = self._packet_faults[link].late_ms / 1000
         seconds = messages / 1000 + late_seconds
-        return DeliveryStats(**self._ask(seconds, probe=[link.source, link.target, messages, late_seconds])["counts"])
+        return DeliveryStats(
+            **self._request(seconds, probe=[link.source, link.target, messages, late_seconds])["counts"]
+        )
 
     def conditions(self) -> dict[Link, Condition]:
         with self._changing:
@@ -172,7 +174,7 @@ class WireNetwork:
     def packets_hit(self) -> PacketsHit:
         """Return how many packets on each link were affected by faults, by effect. See `rashomon.faults.cluster.Cluster`."""
         hit: PacketsHit = {}
-        for name, packets in self._ask(counts=True)["counts"].items():
+        for name, packets in self._request(counts=True)["counts"].items():
             link, _, effect = name.partition(" ")
             hit.setdefault(link, {})[effect] = packets
         return hit
@@ -181,13 +183,13 @@ class WireNetwork:
         """Return the number of data packets that the clients have sent to each replica, excluding pings and probe
         messages.
         """
-        packets: dict[str, int] = self._ask(counts=True)["requests"]
+        packets: dict[str, int] = self._request(counts=True)["requests"]
         return packets
 
     def ping(self, link: Link, timeout_seconds: float) -> Ping:
         began = time.monotonic()
         try:
-            response = self._ask(timeout_seconds, ping=[link.source, link.target, timeout_seconds])
+            response = self._request(timeout_seconds, ping=[link.source, link.target, timeout_seconds])
         except NetworkError as error:
             return Ping(link, "unprobed", time.monotonic() - began, str(error))
         return Ping(link, response["outcome"], response["seconds"])
@@ -217,11 +219,11 @@ class WireNetwork:
                     return received
                 received.close()  # a late response to an earlier call
 
-    def _ask(self, extra_seconds: float = 0.0, **request: Any) -> dict[str, Any]:
+    def _request(self, extra_seconds: float = 0.0, **request: Any) -> dict[str, Any]:
         """Send a request to the forwarding process and return its response. Raises `NetworkError` on failure."""
         response: Future[dict[str, Any]] = Future()
         number = next(self._numbers)
-        self._answers[number] = response
+        self._pending_responses[number] = response
         try:
             self._send(id=number, **request)
             return response.result(_CALL_SECONDS + extra_seconds)
@@ -232,18 +234,18 @@ class WireNetwork:
         except OSError as error:
             raise NetworkError("the process that forwards all packets has ended") from error
         finally:
-            self._answers.pop(number, None)
+            self._pending_responses.pop(number, None)
 
     def _send(self, **request: Any) -> None:
         with self._writing:
             self._requests.sendall(json.dumps(request).encode() + b"\n")
 
-    def _read_answers(self) -> None:
+    def _read_responses(self) -> None:
         assert self._process.stdout is not None
         with self._process.stdout as responses:
             for line in responses:
                 response = json.loads(line)
-                if future := self._answers.get(response.pop("id")):
+                if future := self._pending_responses.get(response.pop("id")):
                     future.set_result(response)
 
 

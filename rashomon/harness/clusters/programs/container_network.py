@@ -61,11 +61,11 @@ class ContainerNetwork(PacketForwarder):
                 self.names[packed] = name
                 self.addresses.setdefault(name, packed)
                 routes = peers if number else [*peers, *clients]  # clients use the first address
-                device = self.devices[packed] = self._ask(
+                device = self.devices[packed] = self._open_in_container(
                     name, device=f"rashomon{number}", address=address, routes=routes
                 )
                 self.watch(device, partial(self.forward_from, device))
-            listener = socket.socket(fileno=self._ask(name, port=ECHO_PORT))
+            listener = socket.socket(fileno=self._open_in_container(name, port=ECHO_PORT))
             listener.setblocking(False)
             self.watch(listener.fileno(), partial(self.echo, listener))
         for namespace in self.namespaces.values():
@@ -76,17 +76,17 @@ class ContainerNetwork(PacketForwarder):
     def open_socket(self, member: str, kind: socket.SocketKind = socket.SOCK_STREAM) -> socket.socket:
         if member not in self.holders:
             return super().open_socket(member, kind)
-        return socket.socket(fileno=self._ask(member, kind=kind))
+        return socket.socket(fileno=self._open_in_container(member, kind=kind))
 
-    def answer(self, request: dict[str, Any]) -> None:
-        super().answer(request)
+    def handle_request(self, request: dict[str, Any]) -> None:
+        super().handle_request(request)
         if "rules" in request:  # a link's rule applies in every network that the two replicas share
             for source, target in itertools.permutations(self.names, 2):
                 link = self.addresses[self.names[source]], self.addresses[self.names[target]]
                 if link in self.rules:
                     self.rules[source, target] = self.rules[link]
 
-    def _ask(self, name: str, **request: Any) -> int:
+    def _open_in_container(self, name: str, **request: Any) -> int:
         """Make the container's `hold` process open a device or socket in its network, and return the descriptor."""
         holder = self.holders[name]
         holder.sendall(json.dumps(request).encode() + b"\n")

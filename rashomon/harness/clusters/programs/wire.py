@@ -206,7 +206,7 @@ class PacketForwarder:
         is_probe = packet[9] == _UDP and ports[2:] in self.probe_ports
         self.is_measurement = is_probe or _ECHO in (ports[:2], ports[2:])
         if not is_probe and rule["streams"] != ("requests" if is_response else "responses"):
-            due = self.obstruct(packet, start, target, link, is_response, rule)
+            due = self.apply_mode(packet, start, target, link, is_response, rule)
         if due is None:
             return
         if random.random() < rule["lost"]:
@@ -224,8 +224,8 @@ class PacketForwarder:
         else:
             _write(target, packet)
 
-    def obstruct(
-        self, packet: bytes, start: int, target: int, link: tuple[Address, Address], is_answer: bool, rule: Rule
+    def apply_mode(
+        self, packet: bytes, start: int, target: int, link: tuple[Address, Address], is_response: bool, rule: Rule
     ) -> float | None:
         """Apply the link's mode (drop, refuse, reset, latency or a bandwidth limit) to a packet.
 
@@ -245,7 +245,7 @@ class PacketForwarder:
             return None
         if mode == "reset":
             has_data = len(packet) > start + (packet[start + 12] >> 4) * 4
-            if not has_data or is_answer or random.random() >= rule["share"]:
+            if not has_data or is_response or random.random() >= rule["share"]:
                 return 0.0
             # Deliver every second request despite the reset, so that half of the affected operations take effect.
             self.count(link, "reset")
@@ -256,19 +256,19 @@ class PacketForwarder:
         now = time.monotonic()
         if mode == "latency":
             return float(now + rule["latency_ms"] / 1000)
-        free_at = max(self.free_at.get((*link, is_answer), 0.0), now)
+        free_at = max(self.free_at.get((*link, is_response), 0.0), now)
         if free_at > now + _MAX_BACKLOG_SECONDS:
             self.count(link, "lost")
             return None
-        self.free_at[(*link, is_answer)] = free_at + len(packet) / rule["rate_bytes_per_second"]
-        return self.free_at[(*link, is_answer)]
+        self.free_at[(*link, is_response)] = free_at + len(packet) / rule["rate_bytes_per_second"]
+        return self.free_at[(*link, is_response)]
 
     def call_at(self, due: float, action: Callable[[], None]) -> None:
         heapq.heappush(self.timers, (due, next(self.numbers), action))
 
-    def count(self, link: tuple[Address, Address], what: str) -> None:
+    def count(self, link: tuple[Address, Address], effect: str) -> None:
         if not self.is_measurement:
-            self.counts[f"{self.names[link[0]]}->{self.names[link[1]]} {what}"] += 1
+            self.counts[f"{self.names[link[0]]}->{self.names[link[1]]} {effect}"] += 1
 
     # Pings
 
@@ -392,7 +392,7 @@ class PacketForwarder:
                 self.unwatch(0)
             *lines, pending = (pending + data).split(b"\n")
             for line in lines:
-                self.answer(json.loads(line))
+                self.handle_request(json.loads(line))
 
         self.watch(0, read_requests)
         print(json.dumps({"namespaces": self.namespaces}), flush=True)
@@ -411,7 +411,7 @@ class PacketForwarder:
         with self.open_socket(member) as new_socket, socket.socket(fileno=os.dup(0)) as receiver:
             socket.send_fds(receiver, [struct.pack("!Q", number)], [new_socket.fileno()])
 
-    def answer(self, request: dict[str, Any]) -> None:
+    def handle_request(self, request: dict[str, Any]) -> None:
         def reply(**content: Any) -> None:
             print(json.dumps({"id": request["id"], **content}), flush=True)
 

@@ -37,7 +37,7 @@ Faults = Mapping[str, Mapping[str, Any]]
 SHAPES: dict[str, Faults] = _PLAYBOOK["shapes"]
 
 
-class Draw(NamedTuple):
+class GeneratedRun(NamedTuple):
     """A generated run as a campaign entry, with the name of its fault pattern."""
 
     shape: str
@@ -67,20 +67,20 @@ class Plan:
         self.subject = subject
         self._seed = seed
         self.shapes: list[str] = []
-        self.left_out: dict[str, str] = {}
+        self.reason_by_skipped_shape: dict[str, str] = {}
         """The fault patterns that the campaign allows but that cannot be run, each with the reason."""
         workload = next(iter(subject.workloads))
         for shape in SHAPES:
             if (entry := self._with_shape(workload, shape, False, rng_for(seed, "possible"))) is None:
                 continue
             if reason := why_impossible(entry):
-                self.left_out[shape] = reason
+                self.reason_by_skipped_shape[shape] = reason
             else:
                 self.shapes.append(shape)
-        self.shapes += [name for name in subject.own_faults if name not in self.shapes]
+        self.shapes += [name for name in subject.campaign_faults if name not in self.shapes]
         self.shapes = self.shapes or ["none"]
 
-    def draw(self, workload: str, number: int) -> Draw:
+    def generate(self, workload: str, number: int) -> GeneratedRun:
         """Return the run with this sequence number.
 
         Every fourth run uses the first fault pattern. The other runs go through all combinations of pattern and load in
@@ -94,17 +94,19 @@ class Plan:
             rng_for(self._seed, self.subject.name, workload, "round", round).shuffle(combinations)
             shape, is_heavy = combinations[index]
         entry = self._with_shape(workload, shape, is_heavy, rng)
-        if entry is None or shape in self.subject.own_faults:
-            faults = self.subject.own_faults.get(shape, [])
+        if entry is None or shape in self.subject.campaign_faults:
+            faults = self.subject.campaign_faults.get(shape, [])
             is_heavy = is_heavy and not any(case.loses_power for case in self.subject.cases)
             entry = self._entry(workload, is_heavy, rng, self.subject.cases[0].duration_seconds, shape, faults)
-        return Draw(shape, entry)
+        return GeneratedRun(shape, entry)
 
     def without_faults(self, workload: str) -> Entry:
         """Return a short run without faults, which tests whether the client's methods mean what the workload assumes."""
         return self._entry(workload, False, rng_for(self._seed, self.subject.name, workload), _QUIET_SECONDS, "", [])
 
-    def at_moment(self, trigger: Mapping[str, Any], reaction: Reaction, seen_in: Entry, keep: bool) -> Entry | None:
+    def with_triggered_fault(
+        self, trigger: Mapping[str, Any], reaction: Reaction, seen_in: Entry, keep: bool
+    ) -> Entry | None:
         """Return the run `seen_in` with a fault added that waits for `trigger`, or None if such a run is impossible.
 
         The run's original faults are kept only if `reaction.keeps_faults` and `keep` are true and the campaign allows
@@ -117,7 +119,7 @@ class Plan:
         faults = [*faults_of(seen_in), item]
         if not (reaction.keeps_faults and keep and self.subject.can_overlap([next(iter(fault)) for fault in faults])):
             faults = [item]
-        entry = with_faults(seen_in, f"{reaction.words} when {describe_moment(trigger)}", faults)
+        entry = with_faults(seen_in, f"{reaction.words} when {describe_trigger(trigger)}", faults)
         if reaction.is_alone:
             entry["replicas"] = 1
         return None if why_impossible(entry) else entry
@@ -133,7 +135,7 @@ class Plan:
         # A power loss is injected only once, because discarding the unsynced writes takes an unpredictable time.
         times = 1 if is_heavy or loses_power else 2
         duration = _QUIET_SECONDS + times * (seconds + _QUIET_SECONDS)
-        scale = min(1.0, self.subject.kept.get("duration_seconds", duration) / duration)
+        scale = min(1.0, self.subject.fixed_keys.get("duration_seconds", duration) / duration)
         starts = [_QUIET_SECONDS + number * (seconds + _QUIET_SECONDS) for number in range(times)]
         items = list(self._items(SHAPES[shape], [start * scale for start in starts], seconds * scale, rng))
         if len(items) < len(SHAPES[shape]):
@@ -168,9 +170,9 @@ class Plan:
                 workload, {**_workload_options(workload, rng), **rng.choice(subject.workloads[workload])}
             ),
             "replicas": rng.choice(subject.replicas),
-            **subject.kept,
-            "duration_seconds": round(min(seconds, subject.kept.get("duration_seconds", seconds)), 2),
-            "clients": {**(_HEAVY_CLIENTS if is_heavy else _LIGHT_CLIENTS), **subject.kept.get("clients", {})},
+            **subject.fixed_keys,
+            "duration_seconds": round(min(seconds, subject.fixed_keys.get("duration_seconds", seconds)), 2),
+            "clients": {**(_HEAVY_CLIENTS if is_heavy else _LIGHT_CLIENTS), **subject.fixed_keys.get("clients", {})},
             "seeds": rng.randrange(1, 1_000_000),
         }
         return with_faults(entry, name, faults)
@@ -198,6 +200,6 @@ def with_faults(entry: Entry, name: str, faults: list[FaultItem]) -> Entry:
     return {**entry, "faults": {name: faults} if faults else "none"}
 
 
-def describe_moment(trigger: Mapping[str, Any]) -> str:
+def describe_trigger(trigger: Mapping[str, Any]) -> str:
     """Describe a trigger in words, such as `data/*.dump is replaced` or `a replica logs "snapshot written"`."""
     return f"{trigger['file']} is {trigger['is']}" if "file" in trigger else f'a replica logs "{trigger["log"]}"'

@@ -19,7 +19,7 @@ from rashomon.harness.errors import RunFailed
 from rashomon.harness.explore.real.search import RealFinding, SearchState
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.files import write_atomically
-from rashomon.harness.runs.directories import campaign_folder, files_beside
+from rashomon.harness.runs.directories import campaign_directory, referenced_files
 from rashomon.harness.sources import files_of_system
 
 STATE = "explore-real.json"
@@ -32,14 +32,16 @@ def fingerprint(subjects: Sequence[Subject]) -> str:
     for description in [Path(subject.cases[0].system.name) for subject in subjects]:
         for file in files_of_system(description):
             digest.update(file.read_bytes())
-        for file in [file for file in files_beside(description) if file.is_file()]:
+        for file in [file for file in referenced_files(description) if file.is_file()]:
             digest.update(f"{file.stat().st_size} {file.stat().st_mtime_ns}".encode())
     return digest.hexdigest()
 
 
 def find_state(results: Path, campaign: str, fingerprint: str) -> tuple[Path, SearchState] | None:
     """Return the directory and state of the latest readable search with this fingerprint, or None if there is none."""
-    for path in sorted(campaign_folder(results, campaign).glob(f"*/{STATE}"), key=lambda path: path.parent.name)[::-1]:
+    for path in sorted(campaign_directory(results, campaign).glob(f"*/{STATE}"), key=lambda path: path.parent.name)[
+        ::-1
+    ]:
         with suppress(OSError, ValidationError):
             state = SearchState.model_validate_json(path.read_bytes())
             if state.fingerprint == fingerprint:

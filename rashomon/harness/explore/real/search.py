@@ -21,10 +21,10 @@ from typing import Literal
 from pydantic import BaseModel
 
 from rashomon.harness.checkers.result import Verdict
-from rashomon.harness.explore.real.moments import MOST_MOMENTS, MomentKey
 from rashomon.harness.explore.real.plan import REACTIONS, Plan
 from rashomon.harness.explore.real.reduce import smaller_versions
 from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, why_impossible
+from rashomon.harness.explore.real.trigger_events import MAX_TRIGGER_EVENTS, TriggerKey
 
 REPETITIONS = 4
 _MIN_SIGHTINGS = 2  # an event that was seen only once may contain a random name, and never occur again
@@ -55,7 +55,7 @@ class RunOutcome:
     reason: str
     folder: str
     anomalies: Sequence[str] = ()
-    moments: Mapping[MomentKey, int] = field(default_factory=dict)
+    moments: Mapping[TriggerKey, int] = field(default_factory=dict)
 
 
 class Run(BaseModel):
@@ -167,7 +167,7 @@ class Search:
         )
         purposes = [run.purpose for run in self.state.runs]
         searches = [purpose for purpose in purposes if purpose in ("shape", "moment")]
-        sources = [self._shapes(), self._moments()]
+        sources = [self._shapes(), self._triggered_trials()]
         if searches[-1:] == ["shape"]:
             sources.reverse()
         sources.insert(0, self._first_tries())
@@ -195,7 +195,7 @@ class Search:
         else:
             state.moments[trial.number].tried += 1
             state.moments[trial.number].next_reaction = trial.reaction + 1
-            self._skip_moments_that_need_others(trial, outcome)
+            self._skip_events_that_need_peers(trial, outcome)
         return self._add_finding(trial, outcome) if outcome.verdict == "violation" else None
 
     def anomalies(self, subject: int) -> list[str]:
@@ -216,12 +216,12 @@ class Search:
             if not self.state.first_tries.get(f"{number} {workload}")
         ]
 
-    def shape(self, draw: int) -> Trial:
+    def shape(self, number: int) -> Trial:
         """Return the planned run with this sequence number. The combinations of system and workload take turns."""
         workloads = self.workloads()
-        subject, workload = workloads[draw % len(workloads)]
-        shape, entry = self.plans[subject].draw(workload, draw // len(workloads))
-        return Trial("shape", subject, entry, shape, draw)
+        subject, workload = workloads[number % len(workloads)]
+        shape, entry = self.plans[subject].generate(workload, number // len(workloads))
+        return Trial("shape", subject, entry, shape, number)
 
     def _first_tries(self) -> Iterator[Trial]:
         for number, plan in enumerate(self.plans):
@@ -235,7 +235,7 @@ class Search:
             if not is_known and not why_impossible(trial.entry):
                 yield trial
 
-    def _moments(self) -> Iterator[Trial]:
+    def _triggered_trials(self) -> Iterator[Trial]:
         """Yield runs that inject a fault at a learned trigger event, in order of priority.
 
         File events and log events take turns, because a system has about ten times as many kinds of log lines as of
@@ -255,7 +255,9 @@ class Search:
             reactions = REACTIONS[_event_kind(event)] if may_occur and event.count >= _MIN_SIGHTINGS else ()
             for index in range(event.next_reaction, len(reactions)):
                 plan = self.plans[event.subject]
-                if entry := plan.at_moment(event.trigger, reactions[index], event.seen_in, event.keeps_faults):
+                if entry := plan.with_triggered_fault(
+                    event.trigger, reactions[index], event.seen_in, event.keeps_faults
+                ):
                     yield Trial("moment", event.subject, entry, number=number, reaction=index)
 
     def _learn(self, trial: Trial, outcome: RunOutcome) -> None:
@@ -268,13 +270,13 @@ class Search:
                 known[key].count += count
                 if keeps and not known[key].keeps_faults:
                     known[key].seen_in, known[key].keeps_faults = trial.entry, True
-            elif len(known) < MOST_MOMENTS:
+            elif len(known) < MAX_TRIGGER_EVENTS:
                 known[key] = SavedTrigger(
                     subject=trial.subject, trigger=dict(key), count=count, seen_in=trial.entry, keeps_faults=keeps
                 )
                 self.state.moments.append(known[key])
 
-    def _skip_moments_that_need_others(self, trial: Trial, outcome: RunOutcome) -> None:
+    def _skip_events_that_need_peers(self, trial: Trial, outcome: RunOutcome) -> None:
         """If an awaited event never occurred with a single replica, skip the single-replica run for the other absent
         events too.
         """

@@ -42,7 +42,7 @@ class Subject:
         self.name = str(first.system.model_copy(update={"options": _stated(first.system)}))
         self.system = make_system(first.system.name)
         self.explore = first.explore or ExploreSpec()
-        self.kept = {key: value for key, value in entry.items() if key not in _NOT_KEPT}
+        self.fixed_keys = {key: value for key, value in entry.items() if key not in _NOT_KEPT}
         """The campaign keys that are copied into every generated run."""
         self.system_options = _stated(first.system)
         self.workloads: dict[str, list[dict[str, Any]]] = {}
@@ -51,16 +51,18 @@ class Subject:
             self.workloads = {name: [{}] for name in distinct_workloads(self.system)}
         for case in cases if "workloads" in entry else ():
             self.workloads.setdefault(case.workload.name, []).append(_stated(case.workload))
-        self.own_faults: dict[str, list[FaultItem]] = {}
+        self.campaign_faults: dict[str, list[FaultItem]] = {}
         """The lists of faults that the campaign defines, keyed by nemesis name."""
         for case in cases if "faults" in entry else ():
             items, name = [_as_item(stream) for stream in case.nemesis.streams], case.nemesis.name
-            if items not in self.own_faults.values():
-                self.own_faults[f"{name} ({len(self.own_faults) + 1})" if name in self.own_faults else name] = items
-        self.replicas: list[Any] = self.explore.replicas or [entry.get("replicas") or self._usual_replicas()]
+            if items not in self.campaign_faults.values():
+                self.campaign_faults[
+                    f"{name} ({len(self.campaign_faults) + 1})" if name in self.campaign_faults else name
+                ] = items
+        self.replicas: list[Any] = self.explore.replicas or [entry.get("replicas") or self._default_replicas()]
         """The cluster sizes to choose from, as values of the campaign key `replicas`."""
 
-    def _usual_replicas(self) -> int:
+    def _default_replicas(self) -> int:
         """Return the default cluster size. It is 3, unless the system fixes the size or the campaign names a replica
         such as n5.
         """

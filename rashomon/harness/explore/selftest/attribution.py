@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.explore.draw_run import draw_run
+from rashomon.harness.explore.generate_run import generate_run
 from rashomon.harness.explore.selftest.cases import focus_faults
 from rashomon.harness.explore.shrink.passes import RunSize
 from rashomon.harness.explore.shrink.shrink import shrink
@@ -48,7 +48,7 @@ def attribute_finding(case: RunSpec, seed: int, kind: FindingKind, shrink_second
     """Determine the conditions that a run's finding depends on. Shrink the run for up to `shrink_seconds`, unless that
     is 0.
     """
-    spec = draw_run(focus_faults(case, seed), seed)
+    spec = generate_run(focus_faults(case, seed), seed)
     without_bug = _finding_without_bug(spec) if spec.system.bugs else None
     if shrink_seconds:
         for candidate, candidate_kind in _runs_to_shrink(case, spec, kind):
@@ -68,7 +68,7 @@ def _runs_to_shrink(case: RunSpec, spec: RunSpec, kind: FindingKind) -> Iterator
     """
     yield spec, kind
     for seed in range(spec.seed + 1, spec.seed + 1 + MAX_OTHER_RUNS):
-        other = draw_run(focus_faults(case, seed), seed)
+        other = generate_run(focus_faults(case, seed), seed)
         if findings := findings_of(other):
             yield other, findings[0].kind
 
@@ -112,8 +112,8 @@ def _find_needed_scheduled_faults(spec: RunSpec, kind: FindingKind) -> tuple[str
     """
     killed: tuple[str, ...] = ("kill",)  # the liveness check kills replicas too
     without_check = spec.model_copy(update={"simulation": spec.simulation.model_copy(update={"liveness_seconds": 0.0})})
-    if kind.is_standstill or has_finding(without_check, kind):
-        spec, killed = (spec if kind.is_standstill else without_check), ()
+    if kind.is_stall or has_finding(without_check, kind):
+        spec, killed = (spec if kind.is_stall else without_check), ()
     streams = spec.nemesis.streams
     for name in dict.fromkeys(choice.fault for stream in streams for choice in stream.choices):
         rest = [fewer for stream in streams if (fewer := without_fault(stream, name)) is not None]

@@ -13,7 +13,7 @@ import yaml
 
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.draw_run import without_seed
+from rashomon.harness.explore.generate_run import without_seed
 from rashomon.harness.fault_catalogue import built_in_faults
 from rashomon.harness.spec import ExploreSpec, FaultChoice, NemesisSpec, RunSpec
 from rashomon.node.bugs import Bug, bugs_of
@@ -26,9 +26,9 @@ TOLERANCE = Path(__file__).with_name("tolerance.yaml")
 # Extra cluster sizes to choose from, because triggered faults do harm more often in small clusters.
 FEW_REPLICAS = [3, 3, 3]
 
-LARGEST_CLUSTER = 7  # the maximum cluster size of an exploration, if the campaign does not set `replicas`
+DEFAULT_MAX_REPLICAS = 7  # the maximum cluster size of an exploration, if the campaign does not set `replicas`
 
-Sort = Literal["bug", "limit", "harmless", "correct"]
+CaseCategory = Literal["bug", "limit", "harmless", "correct"]
 """The category of a self-test case, which determines whether a finding is expected:
 
     bug        a seeded bug                                                a finding is expected
@@ -36,7 +36,7 @@ Sort = Literal["bug", "limit", "harmless", "correct"]
     harmless   a seeded bug that does not break this protocol              no finding is expected
     correct    a correct protocol, with faults that it tolerates           no finding is expected
 """
-SORTS: tuple[Sort, ...] = get_args(Sort)
+CASE_CATEGORIES: tuple[CaseCategory, ...] = get_args(CaseCategory)
 
 
 @dataclass(frozen=True)
@@ -44,7 +44,7 @@ class Case:
     """One case of the self-test: a protocol, possibly with a seeded bug, and the faults to explore it with."""
 
     protocol: str
-    sort: Sort
+    sort: CaseCategory
     name: str
     """The name of the seeded bug, or for a known limit, a description of what goes wrong.
 
@@ -102,7 +102,7 @@ def promised_keys(protocol: str) -> dict[str, Any]:
     except UnknownName:  # loading the campaign will report this error
         names = []
     return {
-        "replicas": LARGEST_CLUSTER,
+        "replicas": DEFAULT_MAX_REPLICAS,
         "faults": campaign["faults"],
         **next((promised[name] for name in names if name in promised), {}),
     }
@@ -131,7 +131,7 @@ def cases(protocols: Sequence[str] = (), bugs: Sequence[str] = (), sorts: Sequen
         raise BadInput(
             f"--only {', '.join(sorts)}: no case matches. Use `--dry-run` without `--only` to list the cases"
         )
-    return sorted(chosen, key=lambda case: SORTS.index(case.sort))
+    return sorted(chosen, key=lambda case: CASE_CATEGORIES.index(case.sort))
 
 
 def check_names(protocols: Sequence[str], bugs: Sequence[str]) -> None:

@@ -30,7 +30,7 @@ from rashomon.harness.errors import (
     BadInput,
     RunFailed,
 )
-from rashomon.harness.explore.selftest.cases import Case, Sort
+from rashomon.harness.explore.selftest.cases import Case, CaseCategory
 from rashomon.harness.files import write_atomically
 
 FORMAT = 1
@@ -50,7 +50,7 @@ class SelftestRow:
     protocol: str
     form: str
     """The protocol's name with its non-default options, such as `quorum(read_quorum=1)`."""
-    sort: Sort
+    sort: CaseCategory
     name: str
     """The name of the seeded bug, or a description of the known limit. It is usually empty for a correct protocol."""
     verdict: Verdict
@@ -214,7 +214,7 @@ class ResultTable(NamedTuple):
     """The result of each case, paired with the text of its table cells."""
 
 
-_TITLES: dict[Sort, str] = {
+_TITLES: dict[CaseCategory, str] = {
     "bug": "Seeded bugs",
     "limit": "Limits of promises",
     "harmless": "Bugs that a correct protocol survives",
@@ -266,15 +266,15 @@ def markdown_table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> str
 # Files
 
 
-def write(folder: Path, summary: SelftestSummary) -> tuple[Path, Path]:
+def write(directory: Path, summary: SelftestSummary) -> tuple[Path, Path]:
     """Write `selftest.json` and `selftest.md`, and return their paths. Raises `RunFailed` if that fails."""
     try:
-        folder.mkdir(parents=True, exist_ok=True)
-        data = write_atomically(folder / "selftest.json", as_json_text(summary))
-        return data, write_atomically(folder / "selftest.md", as_markdown(summary))
+        directory.mkdir(parents=True, exist_ok=True)
+        data = write_atomically(directory / "selftest.json", as_json_text(summary))
+        return data, write_atomically(directory / "selftest.md", as_markdown(summary))
     except OSError as error:
         raise RunFailed(
-            f"cannot write in {folder} ({error.strerror}): free some space, or choose another directory with --results"
+            f"cannot write in {directory} ({error.strerror}): free some space, or choose another directory with --results"
         ) from error
 
 

@@ -79,7 +79,7 @@ class RunSize:
         return self.operations <= MAX_SMALL_OPERATIONS and self.faults <= MAX_SMALL_FAULTS
 
     @classmethod
-    def of(cls, spec: RunSpec) -> RunSize:
+    def from_spec(cls, spec: RunSpec) -> RunSize:
         scenario = spec.scenario or ScenarioSpec()
         sizes = (len(scenario.operations), len(scenario.faults), len(scenario.messages))
         return cls(*sizes, spec.replicas, round(spec.duration_seconds, 3))
@@ -106,7 +106,7 @@ class ShrinkBudget:
         no_attempts_left = self._max_attempts is not None and self.attempts >= self._max_attempts * share
         return no_attempts_left or self._is_over(share, 0.0)
 
-    def begin_again(self) -> None:
+    def refund_elapsed_time(self) -> None:
         """Give the time spent so far back to the budget, up to `EXTRA_SECONDS`."""
         self._began = min(time.monotonic(), self._began + EXTRA_SECONDS)
 
@@ -175,7 +175,7 @@ class Shrinker:
                 self._has_begun = True
                 self._skip_liveness_check()
                 self._cut_after_finding()
-                self._leave_out_groups()
+                self._remove_groups()
             before = None
             while before != self.smallest:
                 before = self.smallest
@@ -185,7 +185,7 @@ class Shrinker:
 
     def perturb(self) -> bool:
         """Remove random operations or faults and shift the others slightly. Return whether the run still has the finding."""
-        size = RunSize.of(self.smallest)
+        size = RunSize.from_spec(self.smallest)
         fewer_faults = size.faults * MAX_SMALL_OPERATIONS > size.operations * MAX_SMALL_FAULTS
         changed = perturb(self.smallest, self._rng, fewer_faults)
         try:
@@ -236,14 +236,14 @@ class Shrinker:
             return False
         self._budget.attempts += 1
         helped = self._has_finding(candidate, self._stop_at_violation)
-        self._progress(RunSize.of(self.smallest), self._budget.attempts)
+        self._progress(RunSize.from_spec(self.smallest), self._budget.attempts)
         if helped:
             self.smallest = candidate
         return helped
 
     def _has_finding(self, spec: RunSpec, stop_at_violation: bool) -> bool:
         findings = findings_of(spec, stop_at_violation, self._budget.interrupt(self._share))
-        return any(finding.is_like(self.finding) for finding in findings)
+        return any(finding.reproduces(self.finding) for finding in findings)
 
     def _try_scenario(self, **changes: Any) -> bool:
         return self._try(scenario=self._scenario.model_copy(update=changes))
@@ -265,19 +265,19 @@ class Shrinker:
 
     def _skip_liveness_check(self) -> None:
         """Try to disable the liveness check at the end of the run, unless the finding is a lack of progress."""
-        if not self.kind.is_standstill and self.smallest.simulation.liveness_seconds:
+        if not self.kind.is_stall and self.smallest.simulation.liveness_seconds:
             self._try_simulation(liveness_seconds=0.0)
 
     def _cut_after_finding(self) -> None:
         """Try to remove everything after the last event that proves the finding."""
-        if self.finding.time_ns is None or self.kind.is_standstill:
+        if self.finding.time_ns is None or self.kind.is_stall:
             return
         end = self.finding.time_ns / 1e9
         earlier = [operation for operation in self._scenario.operations if operation.at_seconds <= end]
         scenario = self._scenario.model_copy(update={"operations": earlier})
         self._try(scenario=scenario, duration_seconds=round(end + _SECONDS_AFTER_LAST_OPERATION[0], 3))
 
-    def _leave_out_groups(self) -> None:
+    def _remove_groups(self) -> None:
         """Try to remove whole keys, kinds of faults, message types, replicas and client processes."""
         self._try_scenario(messages={})
         self._skip_beginning()
@@ -288,7 +288,7 @@ class Shrinker:
         self._end_earlier()
         faults = self._scenario.faults
         minimize_by_group(faults, lambda fault: fault.fault, lambda kept: self._try_scenario(faults=kept))
-        self._leave_out_message_types()
+        self._remove_message_types()
         self._partition_for_messages()
         self._fewer_replicas()
         operations = self._scenario.operations
@@ -296,7 +296,7 @@ class Shrinker:
             operations, lambda operation: operation.process, lambda kept: self._try_scenario(operations=kept)
         )
 
-    def _leave_out_message_types(self) -> None:
+    def _remove_message_types(self) -> None:
         messages = list(self._scenario.messages.items())
         minimize_by_group(
             messages, lambda message: message_type(message[0]), lambda kept: self._try_scenario(messages=dict(kept))
@@ -304,7 +304,7 @@ class Shrinker:
 
     def _skip_beginning(self) -> None:
         """Try to remove the first 80%, 50% or 25% of the run."""
-        if self.kind.is_standstill:
+        if self.kind.is_stall:
             return
         for share in _SKIPPED_SHARES:
             begin = round(self.smallest.duration_seconds * share, 3)
@@ -330,9 +330,9 @@ class Shrinker:
         scenario = self._scenario
         times = {operation.at_seconds for operation in scenario.operations}
         times |= {fault.at_seconds for fault in scenario.faults}
-        if self.kind.is_standstill or len(times) > _MAX_BEGINNINGS:
+        if self.kind.is_stall or len(times) > _MAX_BEGINNINGS:
             return
-        swaps = [] if RunSize.of(self.smallest).is_small else list(combinations(self.smallest.replica_names, 2))
+        swaps = [] if RunSize.from_spec(self.smallest).is_small else list(combinations(self.smallest.replica_names, 2))
         for event_time in sorted(times, reverse=True):
             begin = round(event_time - _SECONDS_BEFORE_FIRST_EVENT, 3)
             if begin <= 0:
@@ -378,7 +378,7 @@ class Shrinker:
 
     def _end_earlier(self) -> None:
         """Try to end the run shortly after its last operation."""
-        if self.kind.is_standstill and self._scenario.operations:
+        if self.kind.is_stall and self._scenario.operations:
             return
         last = max((operation.at_seconds for operation in self._scenario.operations), default=0.0)
         for seconds in _SECONDS_AFTER_LAST_OPERATION:
@@ -440,11 +440,15 @@ class Shrinker:
 
     def _delays_as_messages(self) -> None:
         """Try to pin the delay of every message, so that removing one message does not change the delays of later ones."""
-        if self.smallest.simulation.jitter_ms and not RunSize.of(self.smallest).is_small and not self._is_used_up():
+        if (
+            self.smallest.simulation.jitter_ms
+            and not RunSize.from_spec(self.smallest).is_small
+            and not self._is_used_up()
+        ):
             simulated = simulate(self.smallest, trace=True, interrupt=self._budget.interrupt(self._share))
             fixed = delays_as_messages(self.smallest, simulated)
             if self._try(simulation=fixed.simulation, scenario=fixed.scenario):
-                self._leave_out_message_types()
+                self._remove_message_types()
 
     def _default_timeouts(self) -> None:
         """Try to reset the protocol's timeouts to their defaults, with and without scaling the scenario's times to match."""

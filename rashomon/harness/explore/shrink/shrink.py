@@ -27,7 +27,7 @@ from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.executor import POLL_SECONDS, RemoteExecutor, as_rashomon_error
 from rashomon.harness.explore.shrink.passes import EXTRA_SECONDS, Progress, RunSize, ShrinkBudget, Shrinker
 from rashomon.harness.explore.shrink.to_scenario import as_scenario
-from rashomon.harness.explore.shrink.variations import draw_similar_run
+from rashomon.harness.explore.shrink.variations import generate_similar_run
 from rashomon.harness.explore.simulate_and_check import (
     FindingKind,
     RunFinding,
@@ -98,12 +98,12 @@ def shrink(
     scenario_run = spec if spec.scenario is not None else as_scenario(spec, simulated, finding.kind)
     kept = finding if scenario_run is spec and finding.sentence else _same_finding(scenario_run, finding, deadline)
     was_in_time = not deadline.is_set()
-    budget.begin_again()
-    before = RunSize.of(scenario_run)
+    budget.refund_elapsed_time()
+    before = RunSize.from_spec(scenario_run)
     best = search.run(None if kept is None or search_number else search.shrinker(scenario_run, kept), before)
     if best is None:
         if not was_in_time:
-            raise time_is_up(cancelled(), "before a smaller run with this finding was found")
+            raise out_of_time_error(cancelled(), "before a smaller run with this finding was found")
         raise NotReproduced(
             f"the run no longer shows {str(finding.kind)!r} after it is converted to a scenario: "
             "shrink another run that has this finding"
@@ -111,10 +111,10 @@ def shrink(
     final_deadline = ShrinkBudget(EXTRA_SECONDS, None, lambda: False).interrupt()
     simulated, findings = simulate_and_check(best.smallest, final_deadline)
     if final_deadline.is_set():
-        operations = RunSize.of(best.smallest).operations
-        raise time_is_up(cancelled(), f"when the run still had {operations:,} operations, too many to be shown")
+        operations = RunSize.from_spec(best.smallest).operations
+        raise out_of_time_error(cancelled(), f"when the run still had {operations:,} operations, too many to be shown")
     finding = next((candidate for candidate in findings if candidate.kind == best.kind), best.finding)
-    after, similar = RunSize.of(best.smallest), search.has_used_similar_run
+    after, similar = RunSize.from_spec(best.smallest), search.has_used_similar_run
     return ShrinkResult(best.smallest, finding, simulated, before, after, budget.attempts, best.minimal, similar)
 
 
@@ -135,7 +135,7 @@ def shrink_in_parallel(
     called several times per second. If no search has a result, the first search error is raised, or `KeyboardInterrupt`
     after cancellation.
     """
-    numbers = range(searches if spec.scenario is None and not kind.is_standstill else 1)
+    numbers = range(searches if spec.scenario is None and not kind.is_stall else 1)
     search = partial(shrink, spec, kind, limit_seconds, min_replicas=min_replicas, found_at_ns=found_at_ns)
     executor.timeout_seconds = limit_seconds + _MAX_SECONDS_AFTER_LIMIT
     running = {executor.submit(search, search_number=number) for number in numbers}
@@ -166,7 +166,7 @@ def _simulate_until_found(
             return simulated, finding
     if deadline.is_set():
         if kind is None:
-            raise time_is_up(False, "before the run had a finding")
+            raise out_of_time_error(False, "before the run had a finding")
         return simulated, RunFinding(kind, "")
     if not findings:
         raise NotReproduced("the run has no finding, so there is nothing to shrink: name a run with a violation")
@@ -174,14 +174,16 @@ def _simulate_until_found(
     raise NotReproduced(f"the run has no finding of the kind {str(kind)!r}: it has {kinds}")
 
 
-def time_is_up(cancelled: bool, when: str) -> BaseException:
+def out_of_time_error(cancelled: bool, when: str) -> BaseException:
     """Return the exception to raise when shrinking ends without a result, because of cancellation or the time limit."""
     return KeyboardInterrupt(when) if cancelled else RunFailed(f"the time was up {when}: raise --time-limit")
 
 
 def _same_finding(spec: RunSpec, finding: RunFinding, interrupt: threading.Event) -> RunFinding | None:
     """Simulate a run and return its finding that matches `finding` in kind and cause, or None if there is no such finding."""
-    return next((candidate for candidate in findings_of(spec, interrupt=interrupt) if candidate.is_like(finding)), None)
+    return next(
+        (candidate for candidate in findings_of(spec, interrupt=interrupt) if candidate.reproduces(finding)), None
+    )
 
 
 class _ShrinkSearch:
@@ -208,7 +210,7 @@ class _ShrinkSearch:
     def shrinker(self, spec: RunSpec, finding: RunFinding) -> Shrinker:
         return Shrinker(spec, finding, self._budget, self._progress, self._min_replicas)
 
-    def run(self, own: Shrinker | None, size: RunSize) -> Shrinker | None:
+    def run(self, original: Shrinker | None, size: RunSize) -> Shrinker | None:
         """Return the shrinker that holds the smallest run, or None if no run has the finding.
 
         `original` shrinks the original run, whose size is `size`. If its result is still too large to read, the budget
@@ -217,15 +219,15 @@ class _ShrinkSearch:
             0 %                       40 %                                   80 %                                     100 %
             shrink the original run   generate similar runs and shrink each  perturb the smallest run and shrink it again
         """
-        is_standstill = self._finding.kind.is_standstill
+        is_standstill = self._finding.kind.is_stall
         use_similar_runs = self._spec.scenario is None and not is_standstill
-        best = own
+        best = original
         if best is not None:
             best.shrink(_END_OF_ORIGINAL_RUN if use_similar_runs else 1.0)
-        while not self._budget.is_used_up() and not (best is not None and RunSize.of(best.smallest).is_small):
+        while not self._budget.is_used_up() and not (best is not None and RunSize.from_spec(best.smallest).is_small):
             try_similar = use_similar_runs and (best is None or not self._budget.is_used_up(_END_OF_SIMILAR_RUNS))
             if try_similar:
-                self._progress(size if best is None else RunSize.of(best.smallest), self._budget.attempts)
+                self._progress(size if best is None else RunSize.from_spec(best.smallest), self._budget.attempts)
                 best = self._shrink_if_smaller(best, self._next_similar_run())
             if best is None or not best.minimal:
                 if try_similar:
@@ -246,7 +248,7 @@ class _ShrinkSearch:
         if other is None:
             return best
         other.shrink()
-        if best is not None and _weight(RunSize.of(best.smallest)) <= _weight(RunSize.of(other.smallest)):
+        if best is not None and _weight(RunSize.from_spec(best.smallest)) <= _weight(RunSize.from_spec(other.smallest)):
             return best
         self.has_used_similar_run = True
         return other
@@ -257,7 +259,7 @@ class _ShrinkSearch:
         """
         self._similar_runs += 1
         self._budget.attempts += 1
-        spec = draw_similar_run(self._spec, self._similar_runs, self._min_replicas)
+        spec = generate_similar_run(self._spec, self._similar_runs, self._min_replicas)
         interrupt = self._budget.interrupt()
         if _same_finding(spec, self._finding, interrupt) is None:
             return None

@@ -13,7 +13,7 @@ import random
 from typing import TypeVar
 
 from rashomon.faults.schedule import MIN_INJECTION_SECONDS, subseed
-from rashomon.harness.explore.draw_run import MIN_REPLICAS, without_seed
+from rashomon.harness.explore.generate_run import MIN_REPLICAS, without_seed
 from rashomon.harness.spec import (
     FaultChoice,
     FaultStream,
@@ -41,7 +41,7 @@ _MOVES_SECONDS = (0.001, 0.01, 0.05, 0.2)  # standard deviations by which `pertu
 Item = TypeVar("Item")
 
 
-def draw_similar_run(spec: RunSpec, number: int, min_replicas: int = 1) -> RunSpec:
+def generate_similar_run(spec: RunSpec, number: int, min_replicas: int = 1) -> RunSpec:
     """Generate a small random run that resembles `spec`, with no scenario and no new kinds of faults. `number` selects
     the run.
     """
@@ -50,7 +50,7 @@ def draw_similar_run(spec: RunSpec, number: int, min_replicas: int = 1) -> RunSp
     duration = rng.choice(_DURATIONS_SECONDS)
     operations = rng.choice(_OPERATION_COUNTS)
     concurrency = min(rng.choice((2, 2, 3, 4)), spec.clients.concurrency)
-    min_size = max(MIN_REPLICAS, min_replicas, spec.clients.least_replicas)
+    min_size = max(MIN_REPLICAS, min_replicas, spec.clients.min_replicas)
     replicas = rng.choice((spec.replicas, min(spec.replicas, min_size)))
     if spec.clients.mode == "pinned":  # every replica needs a client, or the surviving replicas may have none
         concurrency = max(concurrency, min(replicas, spec.clients.concurrency))

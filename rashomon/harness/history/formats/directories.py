@@ -15,7 +15,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from rashomon.harness.errors import BadInput
-from rashomon.harness.files import refuse_links
+from rashomon.harness.files import reject_links
 
 RUN_HISTORY = "history.jsonl"
 _JEPSEN_HISTORIES = ("history.edn", "history.txt")
@@ -39,7 +39,7 @@ def find_history(path: Path) -> Path:
         if not path.is_dir():
             return path
         if (path / RUN_HISTORY).exists():
-            refuse_links(path)
+            reject_links(path)
             return path / RUN_HISTORY
         run = _latest_run(path)
         if history := jepsen_history_in(run):

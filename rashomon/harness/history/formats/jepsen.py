@@ -36,7 +36,7 @@ from rashomon.harness.history.values import canonical, show
 
 RETURNING = frozenset({"read", "get", "dequeue", "pop", "contains"})
 """Functions whose result is the value of the completion, even if it equals the value of the invocation."""
-OWN_RESULT = "rashomon/result"
+RESULT_ENTRY = "rashomon/result"
 """The key of the extra entry in an operation map that holds a result which Jepsen's `:value` cannot express."""
 KEYED = "rashomon/keyed"
 """The key of an extra entry in the first operation map, which states whether values are `[key value]` pairs.
@@ -115,7 +115,7 @@ class ResultTracker:
     """Converts Jepsen-style completions, whose `value` is the result, into events with separate `value` and `result`."""
 
     def __init__(self) -> None:
-        self._open_values: dict[Any, Any] = {}
+        self._pending_values: dict[Any, Any] = {}
         """The argument of each process's pending operation."""
 
     def add_result(self, event: Event) -> Event:
@@ -126,9 +126,9 @@ class ResultTracker:
         if not isinstance(process, int | str) or not isinstance(event["f"], str):
             return event  # `pair_events` will reject this event with a proper message
         if kind == "invoke":
-            self._open_values[process] = event["value"]
+            self._pending_values[process] = event["value"]
             return event
-        value, event["value"] = event["value"], self._open_values.pop(process, event["value"])
+        value, event["value"] = event["value"], self._pending_values.pop(process, event["value"])
         if "result" in event:
             event["type"] = "ok"
         elif kind == "ok":
@@ -297,8 +297,8 @@ def _from_map(line: int, item: Any, required: Sequence[str]) -> Event:
     for name in ("time", "key", "error", "replica"):
         if item.get(name) is not None:
             event[name] = item[name]
-    if OWN_RESULT in item:
-        event["result"] = item[OWN_RESULT]
+    if RESULT_ENTRY in item:
+        event["result"] = item[RESULT_ENTRY]
     if KEYED in item:
         event[KEYED] = item[KEYED]
     return event

@@ -29,7 +29,7 @@ from rashomon.harness.history.formats.rows import (
     add_result,
     has_results_as_values,
     is_operation,
-    refuse_changed_value,
+    reject_changed_value,
 )
 from rashomon.harness.history.formats.text import (
     MAX_LINE_LENGTH,
@@ -83,7 +83,7 @@ def read_jsonl(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOpe
         if keyed and event.get("process") != NEMESIS:
             take_key(number, event)
         if results is None and not rows.are_transactions:
-            refuse_changed_value(number, event, pending_values)
+            reject_changed_value(number, event, pending_values)
         yield number, event if results is None else add_result(event, results)
 
 
@@ -112,7 +112,7 @@ def _has_item_per_line(path: Path) -> bool:
     return not first.startswith("[") and first != "{"
 
 
-def has_torn_line(path: Path) -> bool:
+def has_incomplete_last_line(path: Path) -> bool:
     """Return whether a file of JSON lines ends in the middle of a line. The reader silently skips such a line."""
     if not _has_item_per_line(path):
         return False

@@ -17,7 +17,7 @@ from rashomon.harness.history.formats.rows import (
     add_result,
     has_results_as_values,
     is_operation,
-    refuse_changed_value,
+    reject_changed_value,
     with_plain_values,
 )
 from rashomon.harness.history.formats.text import BadLine
@@ -136,5 +136,5 @@ def _events(items: Iterable[Mapping[str, Any] | HistoryOperation]) -> Iterator[E
         if keyed and event.get("process") != NEMESIS:
             take_key(number, event)
         if results is None:
-            refuse_changed_value(number, event, pending_values)
+            reject_changed_value(number, event, pending_values)
         yield event if results is None else add_result(event, results)

@@ -31,7 +31,7 @@ from rashomon.harness.history.formats.jepsen import (
     read_keyed_edn,
     read_log,
 )
-from rashomon.harness.history.formats.jsonl import has_torn_line, read_jsonl, read_operations
+from rashomon.harness.history.formats.jsonl import has_incomplete_last_line, read_jsonl, read_operations
 from rashomon.harness.history.formats.porcupine import is_porcupine_log, read_porcupine
 from rashomon.harness.history.formats.recognize import JEPSEN_MAGIC, recognize
 from rashomon.harness.history.formats.rows import Rows, interpret_results
@@ -55,7 +55,7 @@ from rashomon.harness.history.formats.transactions import (
     with_results,
     with_unknown_outcome_if_error,
 )
-from rashomon.harness.history.garbage import garbage_collection_paused
+from rashomon.harness.history.gc_pause import garbage_collection_paused
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events, set_positions_by_time
 from rashomon.node.registry import unknown_name
 
@@ -133,14 +133,14 @@ class HistoryReader:
         """Whether the file is a table of transactions, or one of its first operations is a transaction."""
         rows = Rows(are_transactions=True)
         # Reading the file will report a bad line.
-        with self._errors_with_place(), suppress(BadLine):
+        with self._errors_with_location(), suppress(BadLine):
             items = islice(_PARSERS[self.format](self._file, rows), ITEMS_TO_RECOGNIZE)
             if any(holds_transaction(item) for _, item in items):
                 return True
         return rows.has_steps_column
 
     @property
-    def may_be_cut(self) -> bool:
+    def may_be_truncated(self) -> bool:
         """Whether the file's last line has no line break, which suggests that its writer was killed in the middle of
         the line.
         """
@@ -150,8 +150,8 @@ class HistoryReader:
     def is_complete(self) -> bool:
         """Whether the last event is recognizably complete even without a line break, for example by its closing bracket."""
         if self.format == "jsonl" or (self.format == "porcupine" and not is_porcupine_log(self._file)):
-            with self._errors_with_place():
-                if has_torn_line(self._file):
+            with self._errors_with_location():
+                if has_incomplete_last_line(self._file):
                     return False
         if self._ends_with_bracket:
             return self._end.rstrip(b"\0 \t\r\n")[-1:] in (b"}", b"]", b")")
@@ -163,7 +163,7 @@ class HistoryReader:
 
     @property
     def _end(self) -> bytes:
-        with self._errors_with_place(), self._file.open("rb") as file:
+        with self._errors_with_location(), self._file.open("rb") as file:
             file.seek(max(0, file.seek(0, os.SEEK_END) - 64))
             return file.read()
 
@@ -183,7 +183,7 @@ class HistoryReader:
         given, the operations are transactions, and their steps are passed to it.
         """
         self._report = report
-        with self._errors_with_place(), garbage_collection_paused():
+        with self._errors_with_location(), garbage_collection_paused():
             record = self._read_ordinary_jsonl(collector) or self._read_any(whole, collector)
         self._lines = record.lines
         if not all(map(lt, record.lines, islice(record.lines, 1, None))):
@@ -202,7 +202,7 @@ class HistoryReader:
 
     def _read_any(self, whole: bool, collector: StepCollector | None) -> PairedOperations:
         self._rows = Rows(are_transactions=collector is not None)
-        items = self._peek(self._items() if whole else self._items_before_cut())
+        items = self._peek(self._items() if whole else self._items_before_truncation())
         if self.has_intervals:
             rows = items if collector is None else collect_rows(items, partial(self._collect, collector))
             record = self._read_rows(rows, whole)
@@ -234,7 +234,7 @@ class HistoryReader:
         operations = self._operations = list(rows)
         self.has_all_rows = whole or self._rows.ends_with_time
         if not whole:
-            self._rows.steps.forget_doubts_from(self.line)
+            self._rows.steps.accept_keys_from_line(self.line)
         if not whole and self.has_all_rows:
             _return_late(operations[-1], operations)
         return self._rows.finish(record_from_intervals(operations, self._lines.__getitem__))
@@ -244,7 +244,7 @@ class HistoryReader:
 
         If the file is a table of operations, the events are generated from its rows by `events_of`.
         """
-        with self._errors_with_place():
+        with self._errors_with_location():
             self._rows = Rows()
             items = self._peek(self._items())
             if self.has_intervals:
@@ -264,7 +264,7 @@ class HistoryReader:
             yield event
 
     def _transaction_events(self) -> Iterator[Event]:
-        with self._errors_with_place():
+        with self._errors_with_location():
             self._rows = Rows(are_transactions=True)
             items = self._peek(self._items())
             if self.has_intervals:
@@ -289,7 +289,7 @@ class HistoryReader:
             yield event
 
     @contextmanager
-    def _errors_with_place(self) -> Iterator[None]:
+    def _errors_with_location(self) -> Iterator[None]:
         """Convert parse errors and I/O errors inside the block into `BadInput` with the file name and line number."""
         try:
             yield
@@ -315,7 +315,7 @@ class HistoryReader:
             if number % _ITEMS_PER_REPORT == 0:
                 self._report(number)
 
-    def _items_before_cut(self) -> Iterator[Any]:
+    def _items_before_truncation(self) -> Iterator[Any]:
         """Yield the file's events or operations, except for the contents of the last line if that line may be truncated."""
         last = max((number for number, line in numbered_lines(self._file) if line.strip()), default=0)
         items, is_first = self._items(), True

@@ -22,7 +22,7 @@ from typing import Any, Literal, NamedTuple
 from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
 from rashomon.harness.history.formats.jepsen import ResultTracker
 from rashomon.harness.history.formats.steps import StepParser
-from rashomon.harness.history.formats.text import MAX_TIME_NS, NOTHING, SECOND, BadLine, in_seconds
+from rashomon.harness.history.formats.text import MAX_TIME_NS, NULL_WORDS, SECOND, BadLine, in_seconds
 from rashomon.harness.history.operations import TXN, HistoryOperation, PairedOperations
 from rashomon.harness.history.values import PLAIN_TYPES, canonical, json_value, show
 
@@ -84,13 +84,13 @@ _OUTCOMES = {
     "failed": ("failure",),
     "invoke": (),
 }
-OUTCOME_OF = {word: outcome for outcome, others in _OUTCOMES.items() for word in (outcome, *others)}
+OUTCOME_BY_WORD = {word: outcome for outcome, others in _OUTCOMES.items() for word in (outcome, *others)}
 """The outcome that each word in the `type` column stands for. The keys are lowercase and have no leading colon."""
 _ROLLED_BACK = frozenset(("abort", "aborted", "rollback", "rolled back", "rolled_back", "rolledback"))
 """Outcome words that mean a transaction had no effect. They do not apply to single operations, which may still take
 effect.
 """
-_NO_ERROR = frozenset(("", "ok", "success", "false", "no", "0", *NOTHING))
+_NO_ERROR = frozenset(("", "ok", "success", "false", "no", "0", *NULL_WORDS))
 
 RETURNS_VALUE = frozenset(("read", "get", "dequeue", "pop"))
 """The functions that return a previously written value."""
@@ -146,7 +146,7 @@ class Columns(NamedTuple):
     are_documented: bool
 
 
-def are_of_operation(fields: Container[str | None]) -> bool:
+def describes_operation(fields: Container[str | None]) -> bool:
     """Return whether these fields describe a whole operation rather than an event. A missing `call` is reported later."""
     return "call" in fields or "return" in fields or "type" not in fields or has_steps_column(fields)
 
@@ -158,7 +158,7 @@ def has_steps_column(fields: Container[str | None]) -> bool:
 
 def is_operation(item: Mapping[str, Any]) -> bool:
     """Return whether the first mapping of a history is a whole operation rather than an event."""
-    return are_of_operation([find_field(str(name))[0] for name in item])
+    return describes_operation([find_field(str(name))[0] for name in item])
 
 
 @lru_cache(maxsize=1024)
@@ -190,7 +190,7 @@ class Rows:
         self._untimed_count = 0
         """The number of rows without times so far. Only transactions may lack them."""
         self._columns: dict[tuple[str, ...], Columns] = {}
-        self._taken: dict[str, str] = {}
+        self._field_by_synonym: dict[str, str] = {}
         """The field that each nonstandard column name was interpreted as."""
         self._ignored: dict[str, None] = {}
         self._has_units = False
@@ -239,7 +239,7 @@ class Rows:
                 self._has_units = self._has_units or unit is not None
                 is_documented = self.has_steps_column and name.strip().lower() == "client"
                 if re.split(r"[\W_]", name.strip().lower())[0] != field and not is_documented:
-                    self._taken[name.strip()] = field
+                    self._field_by_synonym[name.strip()] = field
         self._ignored |= dict.fromkeys(ignored)
         nameless = [number for number, name in enumerate(names) if not name.strip()]
         self._columns[names] = columns = Columns(positions, units, nameless, list(positions) == list(names))
@@ -249,7 +249,7 @@ class Rows:
         """Describe how nonstandard names were interpreted, as in `start = call; ignored: node`. Return "" if there were
         none.
         """
-        parts = [", ".join(f"{name} = {field}" for name, field in self._taken.items())]
+        parts = [", ".join(f"{name} = {field}" for name, field in self._field_by_synonym.items())]
         parts += ["`r KEY` without a value = read of null"] if self.steps.has_implicit_null else []
         parts += [f"ignored: {', '.join(self._ignored)}"] if self._ignored else []
         return "; ".join(filter(None, parts))
@@ -389,8 +389,8 @@ class Rows:
             raise BadLine(
                 self._written_nan, "it wrote NaN, which could be a number or a missing value: use None if missing"
             )
-        self.steps.reject_doubtful_keys()
-        record.is_of_rows = True
+        self.steps.reject_suspicious_keys()
+        record.is_from_rows = True
         record.has_times = record.has_invocations = self.has_times
         operations = [*record.operations, *record.failed]
         calls = {operation.call_ns for operation in operations}
@@ -474,7 +474,7 @@ def find_outcome(word: object, has_returned: bool, has_error: bool, line: int) -
     if word == "ok" or not word:
         outcome: str | None = "ok" if word or has_returned else "info"
     else:
-        outcome = OUTCOME_OF.get(str(word).strip().lstrip(":").casefold())
+        outcome = OUTCOME_BY_WORD.get(str(word).strip().lstrip(":").casefold())
     if outcome is None or outcome == "invoke":
         raise BadLine(line, f"type {word!r} is not one of ok, fail, info")
     if outcome == "fail" or (outcome == "failed" and not has_error):
@@ -636,7 +636,7 @@ def add_result(event: Event, results: ResultTracker) -> Event:
     return results.add_result({"process": None, "type": None, "f": None, "value": None, **event})
 
 
-def refuse_changed_value(line: int, event: Event, pending_values: dict[Any, Any]) -> None:
+def reject_changed_value(line: int, event: Event, pending_values: dict[Any, Any]) -> None:
     """Raise `BadLine` if a completion's `value` differs from its invocation's, since a result there would be misread."""
     process = event.get("process")
     if process in (NEMESIS, HARNESS) or not isinstance(process, int | str):

@@ -13,7 +13,7 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from rashomon.harness.history.events import BadHistory
-from rashomon.harness.history.formats.text import NOTHING, BadLine
+from rashomon.harness.history.formats.text import NULL_WORDS, BadLine
 from rashomon.harness.history.values import MAX_DEPTH, parse_json
 
 READ_FUNCTIONS = frozenset(("r", "read", ":r"))
@@ -62,7 +62,7 @@ class StepParser:
         """Whether any read in a committed transaction was written without a value, and so was interpreted as reading null."""
         self._read_keys: set[str] = set()
         self._written_keys: set[str] = set()
-        self._doubtful_keys: dict[str, tuple[int, str]] = {}
+        self._suspicious_keys: dict[str, tuple[int, str]] = {}
         """Keys that may be typing errors, as in `r x: 1` or `r x:1`, each with the line and text of its first step."""
 
     def parse(self, text: str, is_committed: bool, line: int) -> list[Any]:
@@ -94,17 +94,17 @@ class StepParser:
         is_implicit_null = is_committed and not values
         self.has_implicit_null |= is_implicit_null
         if key.word.endswith(("=", ":")) or (is_implicit_null and ":" in key.word[1:]):
-            self._doubtful_keys.setdefault(key.word, (line, typed))
+            self._suspicious_keys.setdefault(key.word, (line, typed))
 
-    def forget_doubts_from(self, line: int) -> None:
+    def accept_keys_from_line(self, line: int) -> None:
         """Stop treating keys as suspicious if they first occur on or after this line, because the line may be truncated."""
-        self._doubtful_keys = {key: place for key, place in self._doubtful_keys.items() if place[0] < line}
+        self._suspicious_keys = {key: place for key, place in self._suspicious_keys.items() if place[0] < line}
 
-    def reject_doubtful_keys(self) -> None:
+    def reject_suspicious_keys(self) -> None:
         """Raise `BadLine` if a `:` or `=` in a key is more likely a separator between key and value, as in
         `w x 1; r x: 1`.
         """
-        for key, (line, typed) in self._doubtful_keys.items():
+        for key, (line, typed) in self._suspicious_keys.items():
             stem = key.rstrip("=:")
             needs_writer = stem == key or stem in self._written_keys
             if key not in self._written_keys if needs_writer else stem in self._read_keys:
@@ -215,7 +215,7 @@ def _has_operator(key: _Term, values: list[_Term]) -> bool:
 def _parse_word(word: str) -> Any:
     """Return a bare word as a number, a boolean or null, or else as a string."""
     lowercase = word.casefold()
-    if lowercase in NOTHING:
+    if lowercase in NULL_WORDS:
         return None
     if lowercase in _BOOLEANS:
         return _BOOLEANS[lowercase]

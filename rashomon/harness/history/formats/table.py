@@ -44,13 +44,13 @@ from rashomon.harness.history.formats.rows import (
     TAKES_NO_VALUE,
     Columns,
     Rows,
-    are_of_operation,
+    describes_operation,
     find_field,
     has_steps_column,
     is_no_error,
     make_operation,
 )
-from rashomon.harness.history.formats.text import MAX_TIME_NS, NOTHING, BadLine, numbered_lines
+from rashomon.harness.history.formats.text import MAX_TIME_NS, NULL_WORDS, BadLine, numbered_lines
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import parse_json, visible
 
@@ -58,7 +58,7 @@ _DELIMITERS = ",;\t|"
 _MAX_LINES_ABOVE = 20
 _NO_ROW = re.compile(r"[-+|:=\s]+|\(\d+ rows?\)\s*")
 """Matches a decorative line of a table, such as the rule below the header or a `(3 rows)` footer."""
-_NO_TIME = frozenset(("", "-", *NOTHING))
+_NO_TIME = frozenset(("", "-", *NULL_WORDS))
 _NOT_IN_NAMES = re.compile("[\0\r\ud800-\udfff]")
 """Characters that a cell can only hold as JSON escapes."""
 _BOOLEANS = {"true": True, "false": False}
@@ -108,7 +108,7 @@ def read_csv(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOpera
                     )
                 del row[len(names) :]
             row.append("")  # missing columns are read from this empty cell
-            if cells.are_of_operation:
+            if cells.describes_operation:
                 yield line, cells.operation(row, line)
             else:
                 event = cells.event(row, line)
@@ -120,7 +120,7 @@ def read_csv(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOpera
         is_complete and cells is not None and find_field(names[-1])[0] in ("return", "time", "replica", "")
     )
     if cells is not None:
-        cells.refuse_ambiguous()
+        cells.reject_ambiguous_cells()
 
 
 def _find_header(path: Path) -> tuple[int, str, bool]:
@@ -137,7 +137,7 @@ def _is_decoration(row: list[str]) -> bool:
 
 def _columns(names: list[str], rows: Rows, line: int) -> Columns:
     fields = [find_field(name)[0] for name in names]
-    wanted: tuple[str, ...] = ("f", "call", "return") if are_of_operation(fields) else ("process", "type", "f")
+    wanted: tuple[str, ...] = ("f", "call", "return") if describes_operation(fields) else ("process", "type", "f")
     if has_steps_column(fields):
         if not rows.are_transactions:
             raise BadLine(line, "this is a table of transactions: omit --model, or set it to an isolation level")
@@ -154,7 +154,7 @@ class _Cells:
 
     def __init__(self, columns: Columns, rows: Rows, delimiter: str) -> None:
         at = columns.positions
-        self.are_of_operation = are_of_operation(at)
+        self.describes_operation = describes_operation(at)
         self._steps_position = at.get(STEPS)
         self.f_position = at["f"] if self._steps_position is None else self._steps_position
         self._is_timed = rows.is_timed(at)
@@ -163,13 +163,13 @@ class _Cells:
         self._units = columns.units
         self._nameless = columns.nameless
         self._rows = rows
-        self._has_commas = delimiter != ","
+        self._allows_decimal_comma = delimiter != ","
         """Whether times may use a decimal comma, which is possible if the delimiter is not a comma."""
-        self._first_with: dict[str, tuple[int, str]] = {}
+        self._first_time_by_mark: dict[str, tuple[int, str]] = {}
         """The line and text of the first time that uses each decimal mark (`.` or `,`)."""
         self._has_decimals = False
         """Whether some time has a mark that is certainly a decimal mark rather than a thousands separator."""
-        self._least_with_three = Decimal("inf")
+        self._min_ambiguous_time = Decimal("inf")
         """The smallest time with exactly three digits after its mark, which could therefore be a thousands separator."""
         self._largest_whole = Decimal(-1)
         self._written_word: tuple[int, str] | None = None
@@ -182,7 +182,7 @@ class _Cells:
         """Convert a row into an operation. The row must end with an extra empty cell, which stands in for missing columns."""
         process, kind, f, key, value, result, replica, error, call, returned, _ = self._pick(row)
         if self._nameless:
-            self._refuse_nameless(row, line)
+            self._reject_unnamed_cells(row, line)
         f = f.strip()
         if returned and returned.strip().casefold() in _NO_TIME:
             returned = ""
@@ -217,7 +217,7 @@ class _Cells:
         """Convert a row into an event. The row must end with an extra empty cell, which stands in for missing columns."""
         process, kind, f, key, value, result, replica, error, _, _, time = self._pick(row)
         if self._nameless:
-            self._refuse_nameless(row, line)
+            self._reject_unnamed_cells(row, line)
         process, f = parse_cell(process), f.strip()
         if process != NEMESIS and kind != "invoke":
             is_invocation = kind.strip().lstrip(":").casefold() == "invoke"
@@ -232,7 +232,7 @@ class _Cells:
                 event[name] = cell
         return event
 
-    def _refuse_nameless(self, row: list[str], line: int) -> None:
+    def _reject_unnamed_cells(self, row: list[str], line: int) -> None:
         for number in self._nameless:
             if row[number].strip() and not row[number].isdecimal():
                 raise BadLine(line, f"{row[number][:40]!r} is in a column without a name: give it one, or remove it")
@@ -259,7 +259,7 @@ class _Cells:
 
     def _nanoseconds(self, cell: str, name: str, line: int) -> int:
         text = cell.strip()
-        if self._has_commas:
+        if self._allows_decimal_comma:
             text = self._with_point(text, line)
         try:
             time = Decimal(text)
@@ -280,18 +280,20 @@ class _Cells:
         if mark is None:
             self._largest_whole = max(self._largest_whole, Decimal(whole))
             return text
-        self._first_with.setdefault(mark, (line, text))
+        self._first_time_by_mark.setdefault(mark, (line, text))
         text = f"{whole}.{decimals}"
         if len(decimals) == 3 and len(whole) < 4 and whole != "0":
-            self._least_with_three = min(self._least_with_three, Decimal(text))
+            self._min_ambiguous_time = min(self._min_ambiguous_time, Decimal(text))
         else:
             self._has_decimals = True
         return text
 
-    def refuse_ambiguous(self) -> None:
+    def reject_ambiguous_cells(self) -> None:
         """Raise `BadLine` if the table has a time or value with two interpretations that would give different histories."""
-        if len(self._first_with) > 1 or (not self._has_decimals and self._largest_whole > self._least_with_three):
-            line, text = max(self._first_with.values())
+        if len(self._first_time_by_mark) > 1 or (
+            not self._has_decimals and self._largest_whole > self._min_ambiguous_time
+        ):
+            line, text = max(self._first_time_by_mark.values())
             raise BadLine(
                 line,
                 f"the time {text} is ambiguous: write all times without thousands separators, and with the same decimals",
@@ -313,7 +315,7 @@ def parse_cell(text: str) -> Any:
     try:
         return parse_json(text)
     except ValueError:
-        return None if text.isspace() or text.strip().casefold() in NOTHING else text
+        return None if text.isspace() or text.strip().casefold() in NULL_WORDS else text
 
 
 def format_cell(value: Any) -> str:

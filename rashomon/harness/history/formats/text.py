@@ -19,7 +19,7 @@ SECOND = 1_000_000_000
 MAX_TIME_NS = 10**30
 """The largest accepted time, in nanoseconds. It even allows for Unix timestamps in nanoseconds that are read as seconds."""
 
-NOTHING = frozenset(("none", "nil", "<nil>", "null", "(null)", "nan", "<na>", "undefined", r"\n"))
+NULL_WORDS = frozenset(("none", "nil", "<nil>", "null", "(null)", "nan", "<na>", "undefined", r"\n"))
 """The lowercase words that programming languages, databases and pandas print for a null value."""
 
 

@@ -81,7 +81,7 @@ class Timestamps:
         self._latest_as_written: Any = 0
         self._latest_finished_call = self._origin - _MAX_SWAP_NS
         """The latest time of an invocation whose operation has completed."""
-        self._open_by_process: dict[int | str, tuple[int, int]] = {}
+        self._pending_by_process: dict[int | str, tuple[int, int]] = {}
         """For each process, the time of its pending invocation, and the value of `_latest_finished_call` at that point."""
         self._last_by_process: dict[int | str, tuple[int, Any]] = {}
         """The last time of each process, in nanoseconds and as written. Used only for histories that have no invocations."""
@@ -171,14 +171,14 @@ class Timestamps:
         """
         earliest = self._latest - _MAX_SWAP_NS
         if is_invocation:
-            self._open_by_process[process] = time, self._latest_finished_call
+            self._pending_by_process[process] = time, self._latest_finished_call
             if self._must_be_sorted and self._latest_completion:
                 # This operation would be ordered after another that it overlaps, so the delay must also be small
                 # relative to the history's length.
                 return max(earliest, self._latest_completion - (self._latest_completion - self._origin) // 10)
             return earliest
         self._latest_completion = max(self._latest_completion, time)
-        call, preceding_call = self._open_by_process.pop(process, (earliest, earliest))
+        call, preceding_call = self._pending_by_process.pop(process, (earliest, earliest))
         self._latest_finished_call = max(self._latest_finished_call, call)
         return max(earliest, preceding_call)
 

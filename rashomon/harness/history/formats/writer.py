@@ -25,7 +25,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.files import atomic_file
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.formats import edn
-from rashomon.harness.history.formats.jepsen import KEYED, OWN_RESULT, RETURNING, is_transaction
+from rashomon.harness.history.formats.jepsen import KEYED, RESULT_ENTRY, RETURNING, is_transaction
 from rashomon.harness.history.formats.table import write_csv
 from rashomon.harness.history.values import canonical, show
 from rashomon.node.registry import unknown_name
@@ -176,7 +176,7 @@ def _write_maps(events: Iterable[Event], keyed: bool, file: TextIO) -> None:
         names = ("time", "index", "error") if keyed else ("key", "time", "index", "error")
         parts += [f":{name} {edn.dumps(event[name])}" for name in names if name in event]
         if event["type"] == "ok" and not nemesis and not _implies_result(event, kind):
-            parts.append(f":{OWN_RESULT} {edn.dumps(event.get('result'))}")
+            parts.append(f":{RESULT_ENTRY} {edn.dumps(event.get('result'))}")
         if not nemesis and not has_declared_keys:
             has_declared_keys = True
             if isinstance(value, list) and not has_steps:

@@ -96,14 +96,14 @@ class Narrator:
         except (KeyError, TypeError, ValueError):  # the trace was written by another version of the protocol
             return describe_message(fields)
 
-    def label_arrow(self, message: Fields, peer: str, answers_query: bool) -> str:
+    def label_arrow(self, message: Fields, peer: str, is_reply_to_query: bool) -> str:
         """Return the label of a request, a reply or a message between replicas in a diagram."""
         if "f" in message:
             return describe_operation(message)
         if peer != CLIENT:
             return self.describe_message(message)
         content = message.get("result", message.get("error"))
-        has_content = content is not None or (message.get("type") == "ok" and answers_query)
+        has_content = content is not None or (message.get("type") == "ok" and is_reply_to_query)
         return f"{message.get('type')}" + (f" {json.dumps(content, ensure_ascii=False)}" if has_content else "")
 
     # ---- clients
@@ -143,10 +143,10 @@ class Narrator:
         verb = "persists" if len(replicas) == 1 else "persist"
         return Line(time_ns, "store", f"{' '.join(replicas)} {verb}: {description}")
 
-    def replica_event(self, time_ns: int, replica: str, what: str, why: str = "") -> Line:
+    def replica_event(self, time_ns: int, replica: str, kind: str, reason: str = "") -> Line:
         """Describe an event such as a kill or a restart of a replica. `kind` is a key of `REPLICA_PHRASES`."""
-        phrase = REPLICA_PHRASES[what]
-        detail = phrase.detail.format(why=why) if self._detailed else ""
+        phrase = REPLICA_PHRASES[kind]
+        detail = phrase.detail.format(why=reason) if self._detailed else ""
         return Line(time_ns, "fault", f"{replica} {phrase.predicate}{detail}", replica)
 
     def new_leader(self, time_ns: int, replica: str, role: str | None) -> Line:

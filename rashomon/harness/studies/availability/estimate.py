@@ -18,7 +18,7 @@ from rashomon.harness.studies.availability.failures import Episode, Failures
 from rashomon.harness.studies.availability.outages import (
     CAUSES,
     AvailabilityVariant,
-    Lost,
+    Downtime,
     Measured,
     machine_for,
     measure,
@@ -35,7 +35,7 @@ class Estimate:
 
     title: str
     nines: float | None
-    seconds_a_year: Lost
+    seconds_a_year: Downtime
     error: float
     """The relative standard error of the total downtime per year."""
     nines_with_half_mttr: float | None
@@ -98,7 +98,7 @@ def protocol_notes(
 
 def estimate(variant: AvailabilityVariant, failures: Failures, kills: int, replay_seconds: float) -> Estimate:
     """Estimate a variant's availability by simulating failure episodes with at least `kills` kills. Raises `RunFailed`."""
-    episodes = failures.draw_episodes(kills)
+    episodes = failures.generate_episodes(kills)
     spans = [span for episode in episodes for span in episode]
     measured = measure(variant, failures, spans, replay_seconds)
     return add_up(variant.title, failures, episodes, measured)
@@ -108,7 +108,7 @@ def compare(
     variant: AvailabilityVariant, failures: Failures, seconds: float, replay_seconds: float
 ) -> PeriodComparison:
     """Simulate one period twice, once skipping the steady time between failures and once in full. Raises `RunFailed`."""
-    spans = failures.draw_period(seconds)
+    spans = failures.generate_period(seconds)
     added_up, whole = (
         sum(sum(measurement.lost.values()) for measurement in measure(variant, failures, spans, replay_seconds, whole))
         for whole in (False, True)
@@ -130,14 +130,14 @@ def add_up(title: str, failures: Failures, episodes: Sequence[Episode], measured
     return Estimate(title, _nines(shares), seconds, error, half_mttr, double_mttf)
 
 
-def _nines(shares: Lost) -> float | None:
+def _nines(shares: Downtime) -> float | None:
     share = sum(shares.values())
     return max(0.0, -math.log10(share)) if share else None
 
 
 def _shares_of_time(
     sampled: Failures, wanted: Failures, episodes: Sequence[Episode], measured: Sequence[Measured]
-) -> tuple[Lost, float]:
+) -> tuple[Downtime, float]:
     """Return the fraction of time lost to each cause under the failure rates `wanted`, and the relative standard error.
 
     `sampled` holds the failure rates with which the episodes were generated.
@@ -154,12 +154,12 @@ def _shares_of_time(
     return shares, statistics.stdev(totals) / math.sqrt(len(totals)) / mean
 
 
-def _weigh(sampled: Failures, wanted: Failures, episode: Episode, measured: Iterator[Measured]) -> Lost:
+def _weigh(sampled: Failures, wanted: Failures, episode: Episode, measured: Iterator[Measured]) -> Downtime:
     """Return an episode's importance-weighted downtime by cause. Consumes one item of `measured` for each of its spans."""
     lost, weight = dict.fromkeys(CAUSES, 0.0), 1.0
     for span, measurement in zip(episode, measured, strict=False):
         kill_rate, restart_rate = wanted.rates(span.down + (-1 if span.is_kill else 1))
-        weight *= (kill_rate if span.is_kill else restart_rate) / (kill_rate + restart_rate) / span.drawn_share
+        weight *= (kill_rate if span.is_kill else restart_rate) / (kill_rate + restart_rate) / span.sampling_probability
         rate, sampled_rate = sum(wanted.rates(span.down)), sum(sampled.rates(span.down))
         seconds = measurement.lost
         if measurement.steady_after_seconds is None:

@@ -34,7 +34,7 @@ class Span(NamedTuple):
     seconds: float
     down: int
     """The number of replicas that are down during this span."""
-    drawn_share: float = 1.0
+    sampling_probability: float = 1.0
     """The probability with which the generator chose this kind of event (kill or restart) at this point of the episode."""
 
 
@@ -59,27 +59,27 @@ class Failures:
         """Return the cluster's rates of kills and of restarts, per second, while `down` replicas are down."""
         return (self.replicas - down) / self.mttf_seconds, down / self.mttr_seconds
 
-    def draw_episodes(self, kills: int) -> list[Episode]:
+    def generate_episodes(self, kills: int) -> list[Episode]:
         """Generate at least two episodes with at least `kills` kills in total. Overlapping failures are oversampled on
         purpose.
         """
         episodes: list[Episode] = []
         while kills > 0 or len(episodes) < 2:
-            episodes.append(list(self._draw_episode(len(episodes), _MIN_OVERLAP_PROBABILITY)))
+            episodes.append(list(self._generate_episode(len(episodes), _MIN_OVERLAP_PROBABILITY)))
             kills -= sum(span.is_kill for span in episodes[-1])
         return episodes
 
-    def draw_period(self, seconds: float) -> list[Span]:
+    def generate_period(self, seconds: float) -> list[Span]:
         """Generate the spans of a period that begins with a kill. Overlapping failures occur with their true probability."""
         spans = []
-        for span in itertools.chain.from_iterable(self._draw_episode(number, 0.0) for number in itertools.count()):
+        for span in itertools.chain.from_iterable(self._generate_episode(number, 0.0) for number in itertools.count()):
             spans.append(span._replace(seconds=min(span.seconds, seconds)))
             seconds -= span.seconds
             if seconds <= 0:
                 break
         return spans
 
-    def _draw_episode(self, number: int, min_kill_probability: float) -> Iterator[Span]:
+    def _generate_episode(self, number: int, min_kill_probability: float) -> Iterator[Span]:
         rng = rng_for(self.seed, "failures", number)
         up, down = [f"n{index + 1}" for index in range(self.replicas)], list[str]()
         is_kill, probability = True, 1.0

@@ -42,7 +42,7 @@ CAUSES = {
     "other": "a replica rejoins, or the client looks for the leader",
 }
 
-Lost = dict[str, float]
+Downtime = dict[str, float]
 """The seconds during which no write was acknowledged, keyed by cause (see `CAUSES`)."""
 
 _WRITES = {  # for each state machine: the write function, and a workload that uses the machine
@@ -64,7 +64,7 @@ _BACKOFF_AFTER_NS = 2 * SECOND  # in a longer outage the two delays above grow, 
 class Measured(NamedTuple):
     """The downtime that was measured between one kill or restart and the next, and the cluster's state at the end."""
 
-    lost: Lost
+    lost: Downtime
     steady_after_seconds: float | None
     """The time after which the cluster's availability stopped changing, or None if the span ended before that."""
     is_blocked: bool
@@ -98,7 +98,7 @@ def measure(
     try:
         cluster = _Cluster(variant, failures.replicas, failures.seed, replay_seconds, whole)
         cluster.start()
-        return [cluster.go_through(span) for span in spans]
+        return [cluster.simulate_span(span) for span in spans]
     except TooManyEvents as error:
         raise RunFailed(str(error)) from error
 
@@ -147,24 +147,24 @@ class _Cluster:
         """Client names that have no pending request and can be reused. Protocols expect one request at a time from each
         client.
         """
-        self._asked = spec.replica_names[0]
+        self._last_responder = spec.replica_names[0]
         """The replica that most recently acknowledged a write. The next write is sent to it first."""
-        self._open: dict[str, tuple[int, int]] = {}
+        self._pending: dict[str, tuple[int, int]] = {}
         """The number and send time of the latest write to each replica, for as long as that write is pending."""
         self._first_awaited = 0
         """The lowest write number whose acknowledgment ends the current wait. Acknowledgments of older writes are ignored."""
-        self._answered_at: int | None = None
+        self._acknowledged_at: int | None = None
 
     def start(self) -> None:
         for replica in self._cluster.hosts.values():
             replica.start()
         self._world.begin()
-        if self._pass(_BLOCKED_NS / SECOND, after_kill=False).is_blocked:
+        if self._run_for(_BLOCKED_NS / SECOND, after_kill=False).is_blocked:
             raise RunFailed(
                 f"with {len(self._statuses)} replicas it acknowledges no write, although nothing has failed"
             )
 
-    def go_through(self, span: Span) -> Measured:
+    def simulate_span(self, span: Span) -> Measured:
         replica = self._cluster.hosts[span.replica]
         if not span.is_kill:
             replica.start()
@@ -172,9 +172,9 @@ class _Cluster:
             replica.kill()
             if self._replaying is not None and self._replaying[0] == replica.id:
                 self._replaying = None
-        return self._pass(span.seconds, span.is_kill)
+        return self._run_for(span.seconds, span.is_kill)
 
-    def _pass(self, seconds: float, after_kill: bool) -> Measured:
+    def _run_for(self, seconds: float, after_kill: bool) -> Measured:
         """Simulate `seconds` of virtual time while the client writes, and return the measured downtime."""
         loop, began, lost = self._loop, self._loop.now, defaultdict[str, float](float)
         self._end, self._steady_at = began + round(seconds * SECOND), None
@@ -186,13 +186,13 @@ class _Cluster:
             if sum(outage.values()) >= _MIN_OUTAGE_NS:
                 for cause, nanoseconds in outage.items():
                     lost[cause] += nanoseconds / SECOND
-                if is_blocked := self._answered_at is None and sum(outage.values()) >= _BLOCKED_NS:
+                if is_blocked := self._acknowledged_at is None and sum(outage.values()) >= _BLOCKED_NS:
                     break
                 steady_from, self._steady_at = loop.now + _STEADY_NS, None
             interval = SECOND // 5
             if loop.now >= steady_from:
                 self._steady_at = self._steady_at or loop.now
-                self._leave_out()
+                self._skip_steady_time()
                 interval = SECOND
             loop.run(min(self._end, (loop.now // interval + 1) * interval))
         for replica in self._cluster.hosts.values():
@@ -200,7 +200,7 @@ class _Cluster:
                 raise RunFailed(replica.deaths[0].sentence)
         return Measured(dict(lost), None if self._steady_at is None else (self._steady_at - began) / SECOND, is_blocked)
 
-    def _leave_out(self) -> int:
+    def _skip_steady_time(self) -> int:
         """Shorten the current span because the cluster is in a steady state. Return the number of nanoseconds skipped."""
         if self._cycle_ns is None:
             return 0
@@ -223,32 +223,32 @@ class _Cluster:
                 continue
             backoff = max(1.0, (before - began) / _BACKOFF_AFTER_NS) ** 2
             patience = min(SECOND, _PATIENCE_NS * backoff) if before - began >= _MIN_OUTAGE_NS else 0
-            for replica in self._statuses if before > began else [self._asked]:
-                if replica not in self._open or before - self._open[replica][1] >= patience:
+            for replica in self._statuses if before > began else [self._last_responder]:
+                if replica not in self._pending or before - self._pending[replica][1] >= patience:
                     self._send(replica)
             loop.run(min(self._end, before + min(SECOND, round(_RETRY_NS * backoff))))
-            if self._answered_at is not None and before == began:
+            if self._acknowledged_at is not None and before == began:
                 return waited
             waits_for_lease = any(_detail(status, "waits_for_lease") for status in self._statuses.values())
-            waited["lease" if waits_for_lease else "other"] += (self._answered_at or loop.now) - before
+            waited["lease" if waits_for_lease else "other"] += (self._acknowledged_at or loop.now) - before
             if self._follow_roles() and after_kill:
                 waited["detection"] += waited.pop("other", 0)
-            if self._answered_at is None and loop.now - began >= _BLOCKED_NS:
+            if self._acknowledged_at is None and loop.now - began >= _BLOCKED_NS:
                 self._steady_at = loop.now if (self._steady_at or 0) <= began else self._steady_at
-                waited["other"] += self._leave_out()
-        if self._answered_at is None and len(self._statuses) < len(self._cluster.hosts):
+                waited["other"] += self._skip_steady_time()
+        if self._acknowledged_at is None and len(self._statuses) < len(self._cluster.hosts):
             return {"repair": sum(waited.values())}
         return waited
 
     def _is_waiting(self) -> bool:
-        return self._answered_at is None and self._loop.now < self._end
+        return self._acknowledged_at is None and self._loop.now < self._end
 
     def _forget_writes(self) -> None:
         """Ignore all writes sent so far, so that only the acknowledgment of a new write shows that the cluster is
         available.
         """
-        self._first_awaited, self._answered_at = self._writes + 1, None
-        self._open.clear()
+        self._first_awaited, self._acknowledged_at = self._writes + 1, None
+        self._pending.clear()
 
     def _follow_roles(self) -> bool:
         """Refresh the replicas' statuses, and start a log replay if a standby has taken over. Return whether any view
@@ -262,7 +262,7 @@ class _Cluster:
                 updates := _detail(before[name], "to_replay")
             ):
                 self._replaying = name, self._loop.now + updates * self._replay_ns
-                self._answered_at = None
+                self._acknowledged_at = None
         return has_reacted
 
     def _read_statuses(self) -> dict[str, Status]:
@@ -270,17 +270,17 @@ class _Cluster:
 
     def _send(self, replica: str) -> None:
         number = self._writes = self._writes + 1
-        self._open[replica] = number, self._loop.now
+        self._pending[replica] = number, self._loop.now
         client = self._free_clients.pop() if self._free_clients else f"p{number}"
         on_outcome = partial(self._on_outcome, replica, client, number)
         self._cluster.requests.send(replica, client, number, self._operation(number), on_outcome)
 
     def _on_outcome(self, replica: str, client: str, number: int, outcome: Outcome) -> None:
         self._free_clients.append(client)
-        if replica in self._open and self._open[replica][0] == number:
-            del self._open[replica]
-        if outcome.type == "ok" and number >= self._first_awaited and self._answered_at is None:
-            self._answered_at, self._asked = self._loop.now, replica
+        if replica in self._pending and self._pending[replica][0] == number:
+            del self._pending[replica]
+        if outcome.type == "ok" and number >= self._first_awaited and self._acknowledged_at is None:
+            self._acknowledged_at, self._last_responder = self._loop.now, replica
 
     def _operation(self, number: int) -> Operation:
         if self._machine == "transactions":  # two keys that `partitioned` has in different groups

@@ -21,7 +21,7 @@ def format_seconds(seconds: float) -> str:
     return f"{seconds:,.0f}" if seconds >= 10 or not seconds else f"{seconds:.{1 if seconds >= 1 else 2}f}"
 
 
-def draw(title: str, estimates: Sequence[Estimate]) -> str:
+def render_svg(title: str, estimates: Sequence[Estimate]) -> str:
     """Return the source of an SVG chart that shows the availability estimates."""
     bottom = _TOP + _ROW * len(estimates)
     all_nines = (nines for estimate in estimates for nines in _all_nines(estimate) if nines is not None)

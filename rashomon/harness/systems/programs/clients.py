@@ -151,7 +151,7 @@ class Rollback:
         """Whether an aborted transaction was rolled back, or None if that has not been tested yet."""
         self._lock = threading.Lock()
 
-    def find_out(self, session: Session, f: str) -> None:
+    def probe(self, session: Session, f: str) -> None:
         """Write a value in a transaction, abort the transaction, and check that the value is not visible."""
         if self.works is not None or not self._lock.acquire(blocking=False):
             return
@@ -181,14 +181,14 @@ class Session:
     def __init__(
         self, client_class: Any, options: dict[str, Any], shared: Any = None, rollback: Rollback | None = None
     ) -> None:
-        self.kind, self.options, self.shared = client_class, options, shared
+        self.client_class, self.options, self.shared = client_class, options, shared
         self.rollback = rollback or Rollback()
         self.client: Any = None
         self.loop: asyncio.AbstractEventLoop | None = None
         self.address: tuple[str, float] = ("", 0.0)
         """The arguments of the client's `connect` method: the host, and the timeout in seconds."""
 
-    def answer(self, request: dict[str, Any]) -> str:
+    def handle(self, request: dict[str, Any]) -> str:
         """Execute a request and return the response as JSON."""
         began = time.monotonic()
         steps = Steps(request["value"]) if request.get("f") == "transaction" else None
@@ -223,7 +223,7 @@ class Session:
             seconds = time.monotonic() - began
             is_early = _is_timeout(error) and seconds < _MIN_TIMEOUT_FRACTION * self.address[1]
             early = operation_errors.early_timeout(seconds, self.address[1]) if is_early else ""
-            text, is_client_bug = describe(error, self.kind, is_listed, early)
+            text, is_client_bug = describe(error, self.client_class, is_listed, early)
             if "connect" in request:
                 return json.dumps({"fail": text})
             if steps is not None and self.client is None:
@@ -237,7 +237,7 @@ class Session:
         """Create and connect an instance of the client class, unless this session already has an instance."""
         if self.client is not None:
             return
-        self.client = self.kind()
+        self.client = self.client_class()
         self.client.options = self.options
         try:
             self.call("connect", *self.address)
@@ -262,7 +262,7 @@ class Session:
                 self.shared.record({"key": key, "value": value})
         if written := next((f for f, _, _ in requested if f != "r"), None):
             self._connect()
-            self.rollback.find_out(self, written)
+            self.rollback.probe(self, written)
         if self.rollback.works is False:
             raise ValueError(operation_errors.NO_ROLLBACK)
         self._connect()
@@ -322,9 +322,9 @@ def _is_listed(error: BaseException, client: Any) -> bool:
     listed = not_done(client)
     file = _file_of(type(client))
     cause = _blindly_caught_cause(error, file) or error
-    steps = _steps(cause)
+    steps = _traceback_entries(cause)
     is_builtin = type(cause).__module__ == "builtins" and not isinstance(cause, OSError)
-    if is_builtin and steps and _is_own(steps[-1], file):
+    if is_builtin and steps and _is_client_code(steps[-1], file):
         return isinstance(cause, tuple(kind for kind in listed if kind not in (Exception, BaseException)))
     return isinstance(error, listed)
 
@@ -352,7 +352,9 @@ def _is_timeout(error: BaseException | None) -> bool:
     return False
 
 
-def describe(error: BaseException, kind: Any, is_listed: bool = False, bug_reason: str = "") -> tuple[str, bool]:
+def describe(
+    error: BaseException, client_class: Any, is_listed: bool = False, bug_reason: str = ""
+) -> tuple[str, bool]:
     """Return a description of the error, and whether it is a bug in `client_class` (see the table in the module
     docstring).
 
@@ -362,10 +364,10 @@ def describe(error: BaseException, kind: Any, is_listed: bool = False, bug_reaso
     """
     if error.__cause__ is not None and str(error) == "coroutine raised StopIteration":
         error = error.__cause__  # undo Python's conversion to RuntimeError
-    steps, file = _steps(error), _file_of(kind)
-    client_frames = [step for step in steps if _is_own(step, file)]
+    steps, file = _traceback_entries(error), _file_of(client_class)
+    client_frames = [step for step in steps if _is_client_code(step, file)]
     if not bug_reason and (caught := _blindly_caught_cause(error, file)):
-        text, is_client_bug = describe(caught, kind, is_listed)
+        text, is_client_bug = describe(caught, client_class, is_listed)
         if is_client_bug:
             return text, True
     was_raised = bool(steps) and _is_raise(steps[-1])
@@ -380,12 +382,12 @@ def describe(error: BaseException, kind: Any, is_listed: bool = False, bug_reaso
         is_client_bug = is_programming_error and not (was_raised and is_listed and client_frames)
     message = (bug_reason or str(error)) + (_quote_response(error, client_frames) if is_client_bug else "")
     has_location = is_client_bug or (client_frames and not isinstance(error, OSError) and not _is_http(file))
-    location = _place(client_frames, file) if has_location else ""
+    location = _error_location(client_frames, file) if has_location else ""
     described = operation_errors.OperationError(type(error).__name__, message, location, is_client_bug)
     return str(described).strip(": ")[:3000], is_client_bug
 
 
-def _steps(error: BaseException) -> list[TracebackType]:
+def _traceback_entries(error: BaseException) -> list[TracebackType]:
     """Return the entries of the error's traceback, from the frame that caught it to the frame that raised it."""
     steps: list[TracebackType] = []
     step = error.__traceback__
@@ -399,7 +401,7 @@ def _file_of(client_class: Any) -> Path:
     return Path(getattr(sys.modules.get(client_class.__module__), "__file__", None) or "?")
 
 
-def _is_own(step: TracebackType, file: Path) -> bool:
+def _is_client_code(step: TracebackType, file: Path) -> bool:
     """Return whether a traceback entry belongs to a file in the same directory as the client's file."""
     return Path(step.tb_frame.f_code.co_filename).parent == file.parent
 
@@ -412,7 +414,7 @@ def _blindly_caught_cause(error: BaseException, file: Path) -> BaseException | N
     """
     cause = error.__cause__ or error.__context__
     step = cause.__traceback__ if cause is not None and cause is not error else None
-    if step is None or not _is_own(step, file) or _is_http(file):
+    if step is None or not _is_client_code(step, file) or _is_http(file):
         return None
     names = {kind.__name__ for kind in type(cause).__mro__}
     for first, last, clauses in _try_statements(step.tb_frame.f_code.co_filename):
@@ -454,7 +456,7 @@ def _is_http(file: Path) -> bool:
     return file.parent == Path(__file__).parent
 
 
-def _place(client_frames: list[TracebackType], file: Path) -> str:
+def _error_location(client_frames: list[TracebackType], file: Path) -> str:
     if _is_http(file):
         return "the description"
     if not client_frames:  # the method was called with the wrong arguments, or its result is not a JSON value
@@ -478,7 +480,7 @@ def _quote_response(error: BaseException, client_frames: list[TracebackType]) ->
     return f" in {frame.f_locals[match[1]]!r}" if match and match[1] in frame.f_locals else ""
 
 
-def steps_by_turns(stream: Any) -> Iterator[list[Any]]:
+def interactive_steps(stream: Any) -> Iterator[list[Any]]:
     """Yield the steps of a transaction as the harness sends them.
 
     Each `{"next": true}` message tells the harness that all earlier steps have been executed. The harness replies with
@@ -495,22 +497,24 @@ def steps_by_turns(stream: Any) -> Iterator[list[Any]]:
         yield turn["step"]
 
 
-def serve(connection: socket.socket, kind: Any, options: dict[str, Any], shared: Any, rollback: Rollback) -> None:
+def serve(
+    connection: socket.socket, client_class: Any, options: dict[str, Any], shared: Any, rollback: Rollback
+) -> None:
     # The harness may have disconnected. Closing the stream then fails too, because it flushes the remaining output.
     with suppress(OSError), connection, connection.makefile("rwb") as stream:
-        session = Session(kind, options, shared, rollback)
+        session = Session(client_class, options, shared, rollback)
         try:
             for line in stream:
                 request = json.loads(line)
                 if "transaction" in request:
-                    request["transaction"] = steps_by_turns(stream)
-                stream.write(session.answer(request).encode() + b"\n")
+                    request["transaction"] = interactive_steps(stream)
+                stream.write(session.handle(request).encode() + b"\n")
                 stream.flush()
         finally:
             session.close()
 
 
-def lead_names(address_by_host: dict[str, list[Any]]) -> None:
+def override_host_names(address_by_host: dict[str, list[Any]]) -> None:
     """Patch `socket.getaddrinfo` so that each given host name resolves to a fixed address, regardless of the requested
     port.
     """
@@ -525,7 +529,7 @@ def lead_names(address_by_host: dict[str, list[Any]]) -> None:
 def main() -> None:
     path, name, options, *host_overrides = sys.argv[1:]
     if host_overrides:
-        lead_names(json.loads(host_overrides[0]))
+        override_host_names(json.loads(host_overrides[0]))
     try:
         client_class = load_class(name)
     except ModuleNotFoundError as error:

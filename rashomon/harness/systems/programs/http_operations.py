@@ -106,14 +106,14 @@ class HttpOperations:
             )
         return (NotDone if is_not_done else RuntimeError)(operation_errors.unexpected_status(status) + quoted)
 
-    def headers(self, own: dict[str, str], values: dict[str, Any]) -> dict[str, bytes]:
+    def headers(self, operation_headers: dict[str, str], values: dict[str, Any]) -> dict[str, bytes]:
         """Return the headers of a request, with environment variables, options and operation arguments substituted."""
 
         def replace(word: re.Match[str]) -> str:
             variable, name = word[1] or word[2], word[3]
             return os.environ[variable] if variable else _text(values[name]) if name in values else word[0]
 
-        stated = {**self.options["headers"], **own}
+        stated = {**self.options["headers"], **operation_headers}
         if "content-type" not in map(str.lower, stated):
             stated["Content-Type"] = "application/json"
         return {name: _WORD.sub(replace, text).encode() for name, text in stated.items()}

@@ -37,12 +37,12 @@ class SharedState:
     """
 
     def __init__(self, client_class: Any) -> None:
-        self._kind = client_class
+        self._client_class = client_class
         file = getattr(sys.modules.get(client_class.__module__), "__file__", None)
-        self._folder = Path(file).resolve().parent if file else None
+        self._directory = Path(file).resolve().parent if file else None
         self._keys: set[str] = set()
         self._values: set[int] = set()
-        self._at_first = {atom for _, value in self._roots() for atom in self._atoms(value)}
+        self._initial_atoms = {atom for _, value in self._roots() for atom in self._atoms(value)}
 
     def record(self, operation: Mapping[str, Any]) -> None:
         """Remember the key and values of an operation, so that `find` can search for them."""
@@ -65,7 +65,7 @@ class SharedState:
         names = [
             name
             for name, value in self._roots()
-            if any(atom not in self._at_first and is_of_operation(atom) for atom in self._atoms(value))
+            if any(atom not in self._initial_atoms and is_of_operation(atom) for atom in self._atoms(value))
         ]
         return list(dict.fromkeys(names)) if self._keys else []
 
@@ -75,20 +75,20 @@ class SharedState:
         """
         seen: set[int] = set()
         for module in list(sys.modules.values()):
-            for name, value in list(vars(module).items()) if self._is_own(module) else ():
+            for name, value in list(vars(module).items()) if self._is_client_module(module) else ():
                 if isinstance(value, (type, FunctionType)):
                     if value.__module__ == module.__name__:
                         yield from _held_by(value, name, seen)
                 elif not name.startswith("__"):
                     yield f"`{name}` in {Path(str(module.__file__)).name}", value
 
-    def _is_own(self, module: Any) -> bool:
+    def _is_client_module(self, module: Any) -> bool:
         """Return whether the module's file is in or below the client's directory, and is not an installed package."""
         file = getattr(module, "__file__", None) if type(module) is ModuleType else None
-        if self._folder is None or file is None:
+        if self._directory is None or file is None:
             return False
         path = Path(file).resolve()
-        return self._folder in path.parents and "-packages" not in str(path.relative_to(self._folder))
+        return self._directory in path.parents and "-packages" not in str(path.relative_to(self._directory))
 
     def _atoms(self, value: Any) -> Iterator[Any]:
         """Yield the strings, bytes and integers that a value contains. The value's methods are not called, since they
@@ -99,14 +99,16 @@ class SharedState:
             current = waiting.pop()
             if isinstance(current, (str, bytes, int)):
                 yield current
-            elif id(current) not in seen and self._is_looked_into(type(current)):
+            elif id(current) not in seen and self._should_traverse(type(current)):
                 seen.add(id(current))
                 waiting += gc.get_referents(current)
 
-    def _is_looked_into(self, kind: type) -> bool:
-        if issubclass(kind, (type, ModuleType, FunctionType, self._kind)):
+    def _should_traverse(self, kind: type) -> bool:
+        if issubclass(kind, (type, ModuleType, FunctionType, self._client_class)):
             return False  # an instance of the client class may keep its own state
-        return issubclass(kind, (list, tuple, deque, Mapping, Set)) or self._is_own(sys.modules.get(kind.__module__))
+        return issubclass(kind, (list, tuple, deque, Mapping, Set)) or self._is_client_module(
+            sys.modules.get(kind.__module__)
+        )
 
 
 def _held_by(value: Any, name: str, seen: set[int]) -> Iterator[tuple[str, Any]]:

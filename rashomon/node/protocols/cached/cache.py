@@ -65,16 +65,16 @@ class Cache:
             if not self.running and self.channel.backlog + self.log.backlog > _MAX_BACKLOG:
                 return
             transaction = self.running = self.running or self._next_in_queue()
-            if transaction.asked:
+            if transaction.pending_request:
                 return
             if missing := self.concurrency.read(transaction):
-                self._ask(transaction, {"type": "want", "items": missing})
+                self._send_request(transaction, {"type": "want", "items": missing})
                 return
             result, changes = self._execute(transaction)
             if changes and not (self.options.writes_back and all(self.items.state(key) in WRITABLE for key in changes)):
-                self._ask_to_commit(transaction, result, changes)
+                self._request_commit(transaction, result, changes)
             elif self.has_lease():
-                self._commit_alone(transaction, result, changes)
+                self._commit_locally(transaction, result, changes)
             else:
                 return
 
@@ -100,7 +100,7 @@ class Cache:
     def _next_version(self, version: int) -> int:
         return version + 1
 
-    def _ask_to_commit(self, transaction: Transaction, result: Any, changes: Changes) -> None:
+    def _request_commit(self, transaction: Transaction, result: Any, changes: Changes) -> None:
         """Send a `commit` request. With `write-back` it lists only the written keys, and the server replies with a
         `grant`.
         """
@@ -109,22 +109,22 @@ class Cache:
         transaction.is_validated = True
         if not self.options.writes_back:
             message["changes"], self.result, transaction.may_be_committed = changes, result, True
-        self._ask(transaction, message)
+        self._send_request(transaction, message)
 
-    def _commit_alone(self, transaction: Transaction, result: Any, changes: Changes) -> None:
+    def _commit_locally(self, transaction: Transaction, result: Any, changes: Changes) -> None:
         transaction.may_be_committed = bool(changes)
         self.items.copies.update(changes)
         self.items.changed.update(changes)
-        self.log.append(changes, lambda: self._answer(transaction, Outcome.ok(result)))
+        self.log.append(changes, lambda: self._reply(transaction, Outcome.ok(result)))
         self._finish(transaction)
 
-    def _answer(self, transaction: Transaction, outcome: Outcome) -> None:
+    def _reply(self, transaction: Transaction, outcome: Outcome) -> None:
         if self.unanswered.pop(transaction.request.token, None):
             self.io.reply(transaction.request, outcome)
 
     def _end_attempt(self, transaction: Transaction) -> None:
         self.concurrency.end(transaction)
-        transaction.asked, transaction.is_validated = 0, False
+        transaction.pending_request, transaction.is_validated = 0, False
         callbacks, self.callbacks = self.callbacks, {}
         self._release(callbacks)
         if self.options.cache == "none":
@@ -145,9 +145,9 @@ class Cache:
 
     # ---- the session with the server
 
-    def _ask(self, transaction: Transaction, message: Message) -> None:
+    def _send_request(self, transaction: Transaction, message: Message) -> None:
         self.requests += 1
-        transaction.asked = self.requests
+        transaction.pending_request = self.requests
         self._send({**message, "request": self.requests})
 
     def _send(self, message: Message) -> None:
@@ -178,7 +178,7 @@ class Cache:
         """Handle a session that ended during a commit. The outcome is unknown, so the copies of the written items may
         be stale.
         """
-        self._answer(transaction, Outcome.info("the session with the server has ended during the commit"))
+        self._reply(transaction, Outcome.info("the session with the server has ended during the commit"))
         self._finish(transaction)
         for key, mode in transaction.steps:
             if mode == WRITE:
@@ -197,27 +197,27 @@ class Cache:
             elif received["type"] == "callback":
                 self._on_callback(received["items"])
             else:
-                self._on_answer(received)
+                self._on_response(received)
             self._run()  # before the next message, which may call back the items that this message granted
 
-    def _on_answer(self, message: Message) -> None:
-        transaction = self.running if self.running and self.running.asked == message["request"] else None
+    def _on_response(self, message: Message) -> None:
+        transaction = self.running if self.running and self.running.pending_request == message["request"] else None
         if transaction or self.options.cache != "none":
             self._take(message.get("items", {}))
         if transaction is None:
             return
         match message["type"]:
             case "grant":
-                transaction.asked, transaction.is_validated = 0, False
+                transaction.pending_request, transaction.is_validated = 0, False
             case "committed":
-                self._answer(transaction, Outcome.ok(self.result))
+                self._reply(transaction, Outcome.ok(self.result))
                 self._finish(transaction)
             case "conflict":
                 self._restart(transaction, f"the server has a newer version of {message['key']}")
             case "deadlock":
                 self._restart(transaction, "deadlock")
             case "timeout":
-                self._answer(transaction, Outcome.fail(message["why"]))
+                self._reply(transaction, Outcome.fail(message["why"]))
                 self._finish(transaction)
 
     def _take(self, items: Mapping[str, list[Any]]) -> None:
@@ -234,7 +234,9 @@ class Cache:
         locked = {key: keeps for key, keeps in items.items() if self.concurrency.is_locked(key)}
         if locked:
             self.callbacks.update(locked)
-            self._send({"type": "locked", "keys": list(locked), "request": self.running and self.running.asked})
+            self._send(
+                {"type": "locked", "keys": list(locked), "request": self.running and self.running.pending_request}
+            )
         self._release({key: keeps for key, keeps in items.items() if key not in locked})
         for key, keeps in items.items():
             if self.running and keeps is None and self.concurrency.is_aborted(self.running, key):
@@ -256,7 +258,7 @@ class Cache:
         # A sealed cache stays silent until the server starts its next incarnation.
         if self.channel and not self.log.own.is_sealed:
             self.channel.send_once({"type": "renew", "at": now})
-            self.channel.repeat(self.options.retry_seconds)
+            self.channel.retransmit(self.options.retry_seconds)
         while self.unanswered and (transaction := next(iter(self.unanswered.values()))).deadline <= now:
             self._expire(transaction)
         self._run()
@@ -264,7 +266,7 @@ class Cache:
     def _expire(self, transaction: Transaction) -> None:
         if transaction.may_be_committed:
             committer = "the log of the cache" if self.options.writes_back else "the server"
-            self._answer(transaction, Outcome.info(f"{committer} hasn't confirmed the commit"))
+            self._reply(transaction, Outcome.info(f"{committer} hasn't confirmed the commit"))
             return
         if self.channel is None:
             reason = "no server has asked this cache what it holds"
@@ -272,7 +274,7 @@ class Cache:
             reason = "the cache has no lease"
         else:
             reason = f"the cache is still waiting for {'its log' if self.log.backlog else self.channel.peer}"
-        self._answer(transaction, Outcome.fail(reason))
+        self._reply(transaction, Outcome.fail(reason))
         if transaction is self.running:
             self._finish(transaction)
         elif self.queue and self.queue[0] is transaction:

@@ -54,7 +54,7 @@ class Channel:
                 self._received += 1
                 yield self._early.pop(self._received)
 
-    def repeat(self, seconds: float) -> None:
+    def retransmit(self, seconds: float) -> None:
         """Resend the messages that have been unacknowledged for at least `seconds`."""
         latest = self._host.io.now() - seconds
         for sent_at, message in itertools.islice(self._unacknowledged, _MAX_RETRANSMISSIONS):

@@ -77,9 +77,9 @@ class Seal:
 
     life: int
     on_changes: Callable[[Changes], None]
-    answers: dict[str, tuple[int, Changes]] = field(default_factory=dict)
+    responses: dict[str, tuple[int, Changes]] = field(default_factory=dict)
     """The log position and the changes that each replica has reported from its copy."""
-    asked_at: float = 0.0
+    requested_at: float = 0.0
 
 
 class ClientLog:
@@ -217,17 +217,17 @@ class ClientLog:
         `on_changes` is then called once, with the newest version of every item in the log.
         """
         self._seals[owner] = Seal(life, on_changes)
-        self._ask_to_seal(owner)
+        self._request_seal(owner)
 
     def stop_sealing(self) -> None:
         """Cancel all seal requests, because this replica is no longer the server."""
         self._seals.clear()
 
-    def _ask_to_seal(self, owner: str) -> None:
+    def _request_seal(self, owner: str) -> None:
         seal = self._seals[owner]
-        seal.asked_at = self._io.now()
+        seal.requested_at = self._io.now()
         for replica in self.replicas_of(owner):
-            if replica in seal.answers:
+            if replica in seal.responses:
                 continue
             if replica != self._io.id:
                 self._io.send(replica, {"type": "seal", "owner": owner, "life": seal.life})
@@ -240,10 +240,10 @@ class ClientLog:
         seal = self._seals.get(owner)
         if seal is None or seal.life != life:
             return
-        seal.answers[replica] = (position, dict(changes))
-        if len(seal.answers) > len(self.replicas_of(owner)) // 2:
+        seal.responses[replica] = (position, dict(changes))
+        if len(seal.responses) > len(self.replicas_of(owner)) // 2:
             del self._seals[owner]
-            seal.on_changes(max(seal.answers.values(), key=lambda response: response[0])[1])
+            seal.on_changes(max(seal.responses.values(), key=lambda response: response[0])[1])
 
     # ---- messages and time
 
@@ -273,8 +273,8 @@ class ClientLog:
         if self._sent_at <= latest and not self.own.is_sealed:
             self._send()
         for owner, seal in list(self._seals.items()):
-            if seal.asked_at <= latest:
-                self._ask_to_seal(owner)
+            if seal.requested_at <= latest:
+                self._request_seal(owner)
 
     # ---- the disk
 

@@ -19,7 +19,7 @@ class Transaction:
     read: Changes = field(default_factory=dict)
     """The `[version, value]` that the current attempt has read for each key, including the keys that it will write."""
     restarts: int = 0
-    asked: int = 0
+    pending_request: int = 0
     """The number of the transaction's pending request to the server, or 0 if there is none."""
     is_validated: bool = False
     """Whether the pending request is a `commit`, in which case the server decides if the versions read are still current."""

@@ -82,7 +82,7 @@ class CachedOptions(DetectorOptions):
     )
 
     @model_validator(mode="after")
-    def _fit_together(self) -> Self:
+    def _check_combination(self) -> Self:
         if self.lock_order and self.concurrency != "locking":
             raise ValueError("lock_order needs locks: set `concurrency: locking`, or remove lock_order")
         if self.concurrency == "locking" and self.cache == "none":

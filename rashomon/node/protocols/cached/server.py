@@ -45,7 +45,7 @@ class Holder:
     is_known: bool = False
     """Whether `holds` lists every item that the cache might hold."""
     channel: Channel | None = None
-    has_answered: bool = False
+    has_reported: bool = False
     """Whether the cache has reported its items during the current session."""
     heard_at: float = -math.inf
     is_being_evicted: bool = False
@@ -66,7 +66,7 @@ class WaitingRequest:
     needs: Mapping[str, str]
     since: float
 
-    def answer(self, type: str, **fields: Any) -> None:
+    def respond(self, type: str, **fields: Any) -> None:
         if self.holder.channel is self.channel:
             self.channel.send({"type": type, "request": self.message["request"], **fields})
 
@@ -89,7 +89,7 @@ class CacheServer:
         earlier_leases_end = self._earlier_leases_end(renewed_at)
         self.holders = {name: Holder(name, self.store.life(name), earlier_leases_end) for name in self.io.replicas}
         self.is_serving = False
-        self.line: dict[str, WaitingRequest] = {}
+        self.queue: dict[str, WaitingRequest] = {}
         """The waiting requests by cache, oldest first. A cache runs one transaction at a time, so it has at most one
         request.
         """
@@ -155,7 +155,7 @@ class CacheServer:
         now = self.io.now()
         # Without this check, a cache that renews its lease but ignores callbacks would keep its items forever.
         is_late = now - min(holder.callbacks.values(), default=now) > self.options.lease_seconds
-        seconds = max(0.0, self.lease_ends - now) if holder.has_answered and not is_late else 0.0
+        seconds = max(0.0, self.lease_ends - now) if holder.has_reported and not is_late else 0.0
         if seconds:
             self._count_lease(holder)
         channel.send_once({"type": "lease", "since": message["at"], "seconds": seconds})
@@ -171,7 +171,7 @@ class CacheServer:
         cache's log.
         """
         holder.is_being_evicted, holder.channel = True, None
-        self.line.pop(holder.name, None)
+        self.queue.pop(holder.name, None)
         self.io.log(f"the lease of {holder.name} has expired")
 
         def on_evicted() -> None:
@@ -202,14 +202,14 @@ class CacheServer:
             if now - holder.heard_at > options.heartbeat_seconds + options.retry_seconds:
                 self.host.deliver(holder.name, {"type": "poll", "term": self.term, "life": holder.life})
             if holder.channel:
-                holder.channel.repeat(options.retry_seconds)
-        for name, waiting in list(self.line.items()):
+                holder.channel.retransmit(options.retry_seconds)
+        for name, waiting in list(self.queue.items()):
             if now - waiting.since > options.wait_seconds:
-                waiting.answer("timeout", why=self._why_waiting(waiting))
-                del self.line[name]
+                waiting.respond("timeout", why=self._describe_wait(waiting))
+                del self.queue[name]
         self._serve()
 
-    def _why_waiting(self, waiting: WaitingRequest) -> str:
+    def _describe_wait(self, waiting: WaitingRequest) -> str:
         if not self.is_serving:
             unknown = ", ".join(name for name, holder in self.holders.items() if not holder.is_known)
             return f"the server {self.io.id} doesn't know yet what {unknown} holds"
@@ -224,8 +224,8 @@ class CacheServer:
         if session[:2] != [self.term, holder.life] or holder.is_being_evicted:
             return
         if holder.channel is None or holder.channel.session < session:
-            holder.channel, holder.has_answered = Channel(self.host, sender, session), False
-            self.line.pop(sender, None)
+            holder.channel, holder.has_reported = Channel(self.host, sender, session), False
+            self.queue.pop(sender, None)
         channel = holder.channel
         if channel.session != session:
             return
@@ -247,15 +247,15 @@ class CacheServer:
 
     def _on_holds(self, holder: Holder, message: Message) -> None:
         holder.holds, holder.callbacks, holder.locked = dict(message["items"]), {}, set()
-        holder.is_known = holder.has_answered = True
+        holder.is_known = holder.has_reported = True
         self._count_lease(holder)
         self._store(message["changes"])
 
     def _on_locked(self, holder: Holder, message: Message) -> None:
         holder.locked.update(message["keys"])
-        waiting = self.line.get(holder.name)
+        waiting = self.queue.get(holder.name)
         if waiting and waiting.message["request"] != message["request"]:  # its transaction has given up
-            del self.line[holder.name]
+            del self.queue[holder.name]
 
     def _on_released(self, holder: Holder, message: Message) -> None:
         for key, keeps in message["items"].items():
@@ -268,12 +268,12 @@ class CacheServer:
         self._store(message["changes"])
 
     def _on_request(self, holder: Holder, channel: Channel, message: Message) -> None:
-        self.line.pop(holder.name, None)
+        self.queue.pop(holder.name, None)
         if message["type"] == "want":
             needs = message["items"]
         else:
             needs = dict.fromkeys(message["read"], READ) | dict.fromkeys(message["written"], WRITE)
-        self.line[holder.name] = WaitingRequest(holder, channel, message, needs, self.io.now())
+        self.queue[holder.name] = WaitingRequest(holder, channel, message, needs, self.io.now())
 
     # ---- the request queue
 
@@ -289,15 +289,15 @@ class CacheServer:
             self.io.log(
                 f"serves in term {self.term}; caches hold {sum(len(holder.holds) for holder in self.holders.values())} items"
             )
-        while self.line:
+        while self.queue:
             earlier: set[str] = set()
-            for name, waiting in list(self.line.items()):
+            for name, waiting in list(self.queue.items()):
                 if waiting.message["type"] == "commit" and self.options.concurrency == "locking":
-                    del self.line[name]
+                    del self.queue[name]
                     self._install(waiting, WRITE)  # it already has its locks, which earlier requests may need
                 elif earlier.isdisjoint(waiting.needs) and self._is_free(waiting):
-                    del self.line[name]
-                    self._go_on(waiting)
+                    del self.queue[name]
+                    self._proceed(waiting)
                 else:
                     earlier.update(waiting.needs)
             if not self._break_deadlock():
@@ -324,7 +324,7 @@ class CacheServer:
         for holder, key in conflicts:
             # Send no callback while a commit of the key is in progress, because the response to the commit gives the
             # cache a new copy.
-            if key not in holder.callbacks and key not in self.changing and holder.has_answered:
+            if key not in holder.callbacks and key not in self.changing and holder.has_reported:
                 holder.callbacks[key] = self.io.now()
                 callbacks.setdefault(holder.name, {})[key] = READ if waiting.needs[key] == READ else None
         for name, items in callbacks.items():
@@ -332,14 +332,14 @@ class CacheServer:
                 channel.send({"type": "callback", "items": items})
         return not conflicts
 
-    def _go_on(self, waiting: WaitingRequest) -> None:
+    def _proceed(self, waiting: WaitingRequest) -> None:
         message = waiting.message
         if message["type"] == "commit" and (changed := self._first_changed(message)):
-            waiting.answer("conflict", key=changed)
+            waiting.respond("conflict", key=changed)
         elif message["type"] == "commit" and not self.options.writes_back:
             self._install(waiting, READ)
         else:
-            waiting.answer("grant", items=self._give(waiting.holder, waiting.needs))
+            waiting.respond("grant", items=self._give(waiting.holder, waiting.needs))
 
     def _first_changed(self, commit: Message) -> str | None:
         """Validate a commit request. Returns a key that has changed since the transaction read it, or None."""
@@ -357,7 +357,7 @@ class CacheServer:
         changes = waiting.message["changes"]
         items = {key: [mode, *change] for key, change in changes.items()}
         self._give(waiting.holder, dict.fromkeys(changes, mode))
-        self._submit("commit", {"changes": changes}, lambda: waiting.answer("committed", items=items))
+        self._submit("commit", {"changes": changes}, lambda: waiting.respond("committed", items=items))
 
     # ---- deadlocks
 
@@ -368,20 +368,20 @@ class CacheServer:
         if not any(holder.locked for holder in self.holders.values()):
             return False
         waits_for: dict[str, list[str]] = {}
-        for name, waiting in self.line.items():
-            earlier = [other for other in waits_for if not self.line[other].needs.keys().isdisjoint(waiting.needs)]
+        for name, waiting in self.queue.items():
+            earlier = [other for other in waits_for if not self.queue[other].needs.keys().isdisjoint(waiting.needs)]
             waits_for[name] = earlier + [
                 holder.name for holder, key in self._conflicts(waiting) if key in holder.locked
             ]
         for name in reversed(waits_for):
-            if cycle := _path(waits_for, [name], set()):
+            if cycle := _find_cycle(waits_for, [name], set()):
                 self.io.log(f"deadlock: {' waits for '.join(cycle)}; restarting the transaction of {name}")
-                self.line.pop(name).answer("deadlock", circle=cycle)
+                self.queue.pop(name).respond("deadlock", circle=cycle)
                 return True
         return False
 
 
-def _path(waits_for: Mapping[str, Iterable[str]], path: list[str], seen: set[str]) -> list[str] | None:
+def _find_cycle(waits_for: Mapping[str, Iterable[str]], path: list[str], seen: set[str]) -> list[str] | None:
     """Extend `path` through the wait-for graph until it returns to its first cache. Returns None if there is no such
     cycle.
     """
@@ -390,6 +390,6 @@ def _path(waits_for: Mapping[str, Iterable[str]], path: list[str], seen: set[str
             return [*path, successor]
         if successor not in seen:
             seen.add(successor)
-            if cycle := _path(waits_for, [*path, successor], seen):
+            if cycle := _find_cycle(waits_for, [*path, successor], seen):
                 return cycle
     return None

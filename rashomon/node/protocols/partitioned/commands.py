@@ -15,7 +15,7 @@ from rashomon.node.protocol import Io, Message, Outcome
 from rashomon.node.protocols.group import Group
 from rashomon.node.protocols.partitioned.group_state import Result
 
-REFUSALS = frozenset({"run", "begin"})
+REJECTED_IN_LOG = frozenset({"run", "begin"})
 """The commands that are rejected permanently, through a `refuse` log entry, if they wait too long for a lock."""
 
 
@@ -33,21 +33,21 @@ class Commands:
         self._group = group
         self._lock_seconds = lock_seconds
         self._send = send
-        self._open: dict[tuple[str, int], Command] = {}
+        self._pending: dict[tuple[str, int], Command] = {}
         """The pending commands by sender and command id, in order of arrival."""
 
     def add(self, sender: str, message: Message) -> None:
         id = (sender, message["ask"])
-        if id in self._open:
+        if id in self._pending:
             if self._group.is_leader:  # tell the sender that it need not try other members
                 self._send(sender, {**_answer(message, None), "leader": self._io.id})
             return
-        command = self._open[id] = Command(sender, message, self._io.now())
+        command = self._pending[id] = Command(sender, message, self._io.now())
         self._try(command)
 
     def update(self) -> None:
         """Retry all waiting commands. Called when the group's state has changed or time has passed."""
-        for command in list(self._open.values()):
+        for command in list(self._pending.values()):
             if not command.is_submitted:
                 self._try(command)
 
@@ -71,7 +71,7 @@ class Commands:
             return
         f, value = command.message["type"], command.message["value"]
         reason = f"waited {self._lock_seconds:g} s for {blocker}"
-        if f in REFUSALS:
+        if f in REJECTED_IN_LOG:
             request = {"client": value["client"], "sequence": value["sequence"], "reason": reason}
             self._submit(command, "refuse", request)
         elif f == "lock":
@@ -92,7 +92,7 @@ class Commands:
         self._group.submit(f, value, on_outcome)
 
     def _answer(self, command: Command, result: Result | None, leader: str | None = None) -> None:
-        del self._open[command.sender, command.message["ask"]]
+        del self._pending[command.sender, command.message["ask"]]
         answer = _answer(command.message, result)
         self._send(command.sender, answer if result is not None else {**answer, "leader": leader})
 

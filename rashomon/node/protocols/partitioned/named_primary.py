@@ -186,7 +186,7 @@ class NamedPrimary(Protocol):
         for peer in self.io.peers:
             self.io.send(peer, {"type": "hello", "view": self.number, "hears": hears})
         if self.led:
-            self._repeat()
+            self._retransmit()
             self._change_members()
 
     def status(self) -> Status:
@@ -216,13 +216,13 @@ class NamedPrimary(Protocol):
         elif not self.led and self.asked_for < number:
             # This replica led this view before it restarted. Start a new view, so that backups cannot confuse the
             # messages of the two incarnations.
-            self._ask_for(self.view["members"])
+            self._request_view(self.view["members"])
         if self.led == number:
             lease_seconds = self.options.lease_seconds * (1 - self.options.max_drift)
             self.lease_until = max(self.lease_until, asked_at + lease_seconds)
             self._answer_reads()
 
-    def _ask_for(self, members: Sequence[str]) -> None:
+    def _request_view(self, members: Sequence[str]) -> None:
         """Request the next view from the map, with these members and this replica as the primary."""
         self.asked_for = self.view["number"]
         value = {"number": self.view["number"], "primary": self.io.id, "members": list(members)}
@@ -243,7 +243,7 @@ class NamedPrimary(Protocol):
         self.stored = {}
         self.began_at = self.io.now()
         self._write_snapshot()
-        self._repeat()
+        self._retransmit()
         self._commit()
 
     def _stop_leading(self) -> None:
@@ -260,14 +260,14 @@ class NamedPrimary(Protocol):
         needed = {*members, *([self.joining] if self.joining else [])} - {self.io.id}
         silent = [name for name in needed if max(self.heard_at.get(name, 0), self.began_at) < limit]
         if silent:
-            self._ask_for([name for name in members if name not in silent])
+            self._request_view([name for name in members if name not in silent])
         elif self.is_synced:
             ready = [name for name in self.io.peers if name not in members and self.stored.get(name) == self.index]
             if ready:
                 # Wait for this replica's acknowledgments from now on, because the map may make it the primary at any
                 # time.
                 self.joining = ready[0]
-                self._ask_for([*members, ready[0]])
+                self._request_view([*members, ready[0]])
 
     # ---- the log
 
@@ -335,7 +335,7 @@ class NamedPrimary(Protocol):
     def _has_entries_after(self, index: int) -> bool:
         return index == self.index or index + 1 in self.entries
 
-    def _repeat(self) -> None:
+    def _retransmit(self) -> None:
         """Send each live peer the state or the entries that it lacks."""
         limit = self.io.now() - self.options.failure_timeout_seconds
         for peer in self.io.peers:

@@ -76,7 +76,7 @@ class PartitionedOptions(ProtocolOptions):
     )
 
     @model_validator(mode="after")
-    def _checks_group_options(self) -> PartitionedOptions:
+    def _check_group_options(self) -> PartitionedOptions:
         self.for_group("")
         return self
 

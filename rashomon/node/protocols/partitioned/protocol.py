@@ -89,9 +89,9 @@ from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed, Observation
 from rashomon.node.protocol import Io, Message, Record, Request, Status
 from rashomon.node.protocols.group import Group, GroupHost
-from rashomon.node.protocols.partitioned.asks import Asks
+from rashomon.node.protocols.partitioned.command_sender import CommandSender
 from rashomon.node.protocols.partitioned.commands import Commands
-from rashomon.node.protocols.partitioned.courses import Course, Courses, Move
+from rashomon.node.protocols.partitioned.coordinator import RangeMover, TransactionCoordinator, TransactionCoordinators
 from rashomon.node.protocols.partitioned.group_state import GroupState, make_group_state
 from rashomon.node.protocols.partitioned.map_state import make_map_state
 from rashomon.node.protocols.partitioned.named_primary import NamedPrimary, NamedPrimaryOptions
@@ -166,7 +166,7 @@ class Partitioned(GroupHost):
     message_templates = _templates()
 
     group_state: ClassVar[type[GroupState]] = GroupState
-    course: ClassVar[type[Course]] = Course
+    course: ClassVar[type[TransactionCoordinator]] = TransactionCoordinator
     map_commands: ClassVar[type[MapCommands]] = MapCommands
 
     options: PartitionedOptions
@@ -178,7 +178,7 @@ class Partitioned(GroupHost):
         if options.coordinator == "single":
             self.cluster = {**self.cluster, COORDINATOR: self.cluster[MAP][:1]}
         self.groups = {name: self._make_group(name) for name, members in self.cluster.items() if io.id in members}
-        self.asks = Asks(io, self.cluster, options.retry_seconds, self.deliver)
+        self.asks = CommandSender(io, self.cluster, options.retry_seconds, self.deliver)
         self.requests = ClientRequests(io, self.asks, self.cluster, options.answer_seconds, self.deliver)
         self.commands = {
             name: (self.map_commands if name == MAP else Commands)(io, group, options.lock_seconds, self.deliver)
@@ -188,11 +188,11 @@ class Partitioned(GroupHost):
         if isinstance(lease, NamedPrimaryOptions) and isinstance(commands := self.commands.get(MAP), MapCommands):
             commands.lease = lease
         self.courses = {
-            name: Courses(group, self.asks, options.vote_seconds, self.course)
+            name: TransactionCoordinators(group, self.asks, options.vote_seconds, self.course)
             for name, group in self.groups.items()
             if name != MAP
         }
-        self.move = Move(self.groups[MAP], self.asks) if MAP in self.groups else None
+        self.move = RangeMover(self.groups[MAP], self.asks) if MAP in self.groups else None
         self.seen: dict[str, int] = {}
         """The value of each group's change counter when `_notice_changes` last examined that group."""
         self.led: set[str] = set()
@@ -216,7 +216,7 @@ class Partitioned(GroupHost):
         state = self.state_class(name, type(self.machine), self.owners, self.cluster)
         group = Group(self, name, self.cluster[name], protocol, state(), options)
         if isinstance(group.protocol, NamedPrimary):
-            group.protocol.ask_map = lambda f, value, on_result, seconds: self.asks.ask(
+            group.protocol.ask_map = lambda f, value, on_result, seconds: self.asks.send_command(
                 MAP, f, {**value, "group": name}, on_result, seconds
             )
         return group
@@ -279,7 +279,7 @@ class Partitioned(GroupHost):
             case "map":
                 self.requests.on_map(message)
             case "answer":
-                self.asks.on_answer(sender, message)
+                self.asks.on_response(sender, message)
             case _:
                 self.commands[message["for"]].add(sender, message)
 

@@ -8,13 +8,13 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from rashomon.node.protocol import Io, Message, Outcome, Request
-from rashomon.node.protocols.partitioned.asks import Asks
+from rashomon.node.protocols.partitioned.command_sender import CommandSender
 from rashomon.node.protocols.partitioned.group_state import Result
 from rashomon.node.protocols.partitioned.placement import COORDINATOR, MAP, Groups, share_of
 
 
 @dataclass
-class Open:
+class RoutedTransaction:
     """A client's transaction that this replica is routing and that has no outcome yet."""
 
     request: Request
@@ -22,7 +22,7 @@ class Open:
     ends_at: float
     map_version: int = -1
     """The version of the map that was used to choose the transaction's group."""
-    refused_by: dict[str, str] = field(default_factory=dict)
+    rejected_by: dict[str, str] = field(default_factory=dict)
     """The error message of each group that rejected the transaction for not owning its keys. Such a rejection is
     permanent.
     """
@@ -32,14 +32,14 @@ class ClientRequests:
     def __init__(
         self,
         io: Io,
-        asks: Asks,
+        asks: CommandSender,
         groups: Groups,
         answer_seconds: float,
         send: Callable[[str, Message], None],
     ) -> None:
         """`send` must be able to deliver messages to this replica itself as well as to peers."""
         self._io = io
-        self._asks = asks
+        self._sender = asks
         self._order = [group for group in groups if group != MAP]
         self._map_members = groups[MAP]
         self._single = COORDINATOR in groups
@@ -50,13 +50,13 @@ class ClientRequests:
         ownership itself.
         """
         self._version = -1
-        self._waiting: list[Open] = []
+        self._waiting: list[RoutedTransaction] = []
         """The transactions that are waiting for the first map or for a newer map."""
 
     def add(self, request: Request, is_query: bool) -> None:
-        self._start(Open(request, is_query, self._io.now() + self._answer_seconds))
+        self._start(RoutedTransaction(request, is_query, self._io.now() + self._answer_seconds))
 
-    def _start(self, transaction: Open) -> None:
+    def _start(self, transaction: RoutedTransaction) -> None:
         if self._owners is None:
             self._wait_for_map(transaction)
             return
@@ -70,8 +70,8 @@ class ClientRequests:
             parts.setdefault(owner, []).append(index)
         parts = {group: parts[group] for group in self._order if group in parts}
         home = COORDINATOR if self._single and len(parts) > 1 else next(iter(parts))
-        if home in transaction.refused_by:
-            self._io.reply(transaction.request, Outcome.fail(transaction.refused_by[home]))
+        if home in transaction.rejected_by:
+            self._io.reply(transaction.request, Outcome.fail(transaction.rejected_by[home]))
             return
         transaction.map_version = self._version
         request = {"client": transaction.request.client, "sequence": transaction.request.sequence, "steps": steps}
@@ -81,23 +81,23 @@ class ClientRequests:
             self._on_result(transaction, home, result)
 
         if len(parts) > 1:
-            self._asks.ask(home, "begin", {**request, "parts": parts}, on_result, seconds)
+            self._sender.send_command(home, "begin", {**request, "parts": parts}, on_result, seconds)
         elif transaction.is_query:
-            self._asks.ask(home, "read", {"steps": steps}, on_result, seconds)
+            self._sender.send_command(home, "read", {"steps": steps}, on_result, seconds)
         else:
-            self._asks.ask(home, "run", request, on_result, seconds)
+            self._sender.send_command(home, "run", request, on_result, seconds)
 
-    def _on_result(self, transaction: Open, group: str, result: Result | None) -> None:
+    def _on_result(self, transaction: RoutedTransaction, group: str, result: Result | None) -> None:
         match result:
             case ["ok", steps]:
                 outcome = Outcome.ok(steps)
             case ["fail", reason]:
                 outcome = Outcome.fail(reason)
-                self._ask_for_map()  # the cause may be a range move, so refresh the map for the next transaction
+                self._request_map()  # the cause may be a range move, so refresh the map for the next transaction
             case ["info", reason]:
                 outcome = Outcome.info(reason)
             case ["moved", reason]:
-                transaction.refused_by[group] = reason
+                transaction.rejected_by[group] = reason
                 if self._version > transaction.map_version:
                     self._start(transaction)
                 else:
@@ -109,12 +109,12 @@ class ClientRequests:
 
     # ---- the map
 
-    def _wait_for_map(self, transaction: Open) -> None:
+    def _wait_for_map(self, transaction: RoutedTransaction) -> None:
         self._waiting.append(transaction)
         if len(self._waiting) == 1:
-            self._ask_for_map()
+            self._request_map()
 
-    def _ask_for_map(self) -> None:
+    def _request_map(self) -> None:
         """Request the map from all members of the `map` group, because some may be down or out of date."""
         for member in self._map_members:
             self._send(member, {"type": "ask-map"})
@@ -130,7 +130,7 @@ class ClientRequests:
         now = self._io.now()
         for transaction in [transaction for transaction in self._waiting if now >= transaction.ends_at]:
             self._waiting.remove(transaction)
-            reason = next(reversed(transaction.refused_by.values()), "no replica could be asked for the map")
+            reason = next(reversed(transaction.rejected_by.values()), "no replica could be asked for the map")
             self._io.reply(transaction.request, Outcome.fail(reason))
         if self._waiting:
-            self._ask_for_map()
+            self._request_map()

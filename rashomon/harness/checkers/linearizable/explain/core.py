@@ -100,7 +100,7 @@ def find_core(
         return None
     test, candidates = first_failure
     core = find_smallest(sorted(candidates, key=lambda operation: operation.result is False), test.fails)
-    is_minimal = test is exact and not exact.was_unsure
+    is_minimal = test is exact and not exact.was_inconclusive
     if not is_minimal:
         is_minimal = True
         for operation in list(core):
@@ -246,16 +246,16 @@ class _Test:
         self.timeline = timeline
         self.repeats = repeats
         self._starts: list[_Start] = []
-        self._is_hopeless = False
+        self._has_given_up = False
         """Whether repeating operations has produced too many configurations, for example in a queue that only grows."""
-        self.was_unsure = False
+        self.was_inconclusive = False
         """Whether any call of `fails` had too many configurations to decide."""
 
     def fails(self, certain: Collection[HistoryOperation]) -> bool | None:
         """Return whether the operations in `certain` have no linearization, or None if there are too many configurations."""
         if not certain:
             return False
-        if self._is_hopeless:
+        if self._has_given_up:
             return None
         if not self._starts:
             self._starts = list(self._find_starts())
@@ -263,15 +263,15 @@ class _Test:
         start = self._starts[bisect_right(self._starts, first_call, key=lambda start: start.position) - 1]
         try:
             sweep = _Sweep(self.timeline, set(certain), self.repeats, start)
-            for entry, returns in self.timeline.events[start.place :]:
+            for entry, returns in self.timeline.events[start.event_index :]:
                 if not sweep.pass_event(entry, returns):
                     self.timeline.last_states = sweep.last_states
                     return True
                 if returns and entry.operation.ended == last_return:
                     break
         except _TooManyConfigurations:
-            self._is_hopeless = self.repeats
-            self.was_unsure = True
+            self._has_given_up = self.repeats
+            self.was_inconclusive = True
             return None
         return False
 
@@ -293,7 +293,7 @@ class _Test:
                     yield _Start(entry.operation.began, event_index, sweep.configurations(), list(sweep.writers))
                 sweep.pass_event(entry, returns)
         except _TooManyConfigurations:
-            self._is_hopeless = self.repeats
+            self._has_given_up = self.repeats
 
 
 @dataclass(slots=True)
@@ -301,7 +301,7 @@ class _Start:
     """A point at which a test can start: the configurations that are possible just before the event at `event_index`."""
 
     position: int
-    place: int
+    event_index: int
     configurations: list[_Configuration]
     writers: list[_TimelineEntry]
 

@@ -28,7 +28,7 @@ from rashomon.harness.checkers.linearizable.explain.values import project, value
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.history.operations import HistoryOperation
 
-_MAX_SHORT = 200
+_MAX_UNSPLIT_OPERATIONS = 200
 """A history with at most this many operations is searched as a whole. Longer histories are searched in parts."""
 _MAX_PART_OPERATIONS = 200
 """The maximum size of a part that is searched for the first violation. A tenth of the history is allowed if that is more."""
@@ -84,11 +84,11 @@ class _ViolationSearch:
         """Yield the violations. `result` is the failed check of the whole partition, and leads to the first violation."""
         while not result.linearizable:
             part, result = self._part(result)
-            is_whole = len(part) == len(self._rest(self.operations))
+            is_whole = len(part) == len(self._apply_weakening(self.operations))
             yield from self._find_in(part, result)  # one wrong result often contradicts several others
             if is_whole:
                 return
-            result = self._decide(self._rest(self.operations))
+            result = self._decide(self._apply_weakening(self.operations))
 
     def _find_in(self, part: Sequence[HistoryOperation], result: PartitionResult) -> Iterator[Counterexample]:
         explained = -1
@@ -98,13 +98,13 @@ class _ViolationSearch:
                 yield counterexample
                 explained = return_of(counterexample.failing_operation)
             self.model = explainer_of(self.model).model_after_violation()
-            part = self._rest(part)
+            part = self._apply_weakening(part)
             result = self._decide(part)
 
     def _decide(self, operations: Sequence[HistoryOperation]) -> PartitionResult:
         return decide(operations, self.model, self.budget)
 
-    def _rest(self, operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
+    def _apply_weakening(self, operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
         """Return the operations with each weakened operation replaced or removed, and without the values in `unwritten`."""
         rest = [self.weakened.get(operation.index, operation) for operation in operations]
         kept = [operation for operation in rest if operation is not None]
@@ -115,8 +115,8 @@ class _ViolationSearch:
 
         Returns the whole history instead if that part is too large, or is linearizable on its own.
         """
-        operations = self._rest(self.operations)
-        if not result.proof or len(operations) <= _MAX_SHORT:
+        operations = self._apply_weakening(self.operations)
+        if not result.proof or len(operations) <= _MAX_UNSPLIT_OPERATIONS:
             return operations, result
         part = explainer_of(self.model).operations_around(result.proof, operations)
         if part is None or len(part) > max(_MAX_PART_OPERATIONS, len(operations) // 10):

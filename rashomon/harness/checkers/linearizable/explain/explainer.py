@@ -29,7 +29,7 @@ from rashomon.harness.history.values import canonical
 
 MAX_SMALL_PROOF = 5
 """If an algorithm's proof has more operations than this, we look for a smaller proof, even if the proof is minimal."""
-MAX_NAMED = 30
+MAX_REPORTED_OPERATIONS = 30
 """The maximum size of an algorithm's proof within which we look for the core. Otherwise we search the whole history."""
 
 
@@ -127,7 +127,7 @@ class ModelExplainer(Generic[ModelType]):
         """Return whether an algorithm's minimal proof (`named`) is small enough to show without looking for a smaller
         proof.
         """
-        if len(named) > 2 and len(operations) <= MAX_NAMED:
+        if len(named) > 2 and len(operations) <= MAX_REPORTED_OPERATIONS:
             return False  # a smaller proof may exist
         return len(named) <= MAX_SMALL_PROOF
 

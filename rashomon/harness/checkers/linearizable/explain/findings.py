@@ -24,7 +24,7 @@ from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.user_model import GuardedModel, guard_model, limit_guarded_model
 from rashomon.harness.checkers.result import Finding, sort_findings
-from rashomon.harness.history.garbage import garbage_collection_paused
+from rashomon.harness.history.gc_pause import garbage_collection_paused
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical
 
@@ -34,7 +34,7 @@ _MAX_FINDINGS = 20
 _MAX_FINDINGS_PER_KEY = 5
 _MAX_UNPROVED_OPERATIONS = 12
 """The maximum number of operations shown in a finding whose proof could not be minimized."""
-MOST_EXTRA_SECONDS = 5.0
+MAX_EXTRA_SECONDS = 5.0
 EXTRA_TIME_SHARE = 0.1
 """The fraction of the time limit that is granted for explaining violations if the verdicts have used up the limit.
 
@@ -87,7 +87,7 @@ def explain_violations(
 
 
 def _with_extra_time(seconds_left: float, limits: Limits) -> float:
-    return max(seconds_left, min(EXTRA_TIME_SHARE * limits.time_seconds, MOST_EXTRA_SECONDS))
+    return max(seconds_left, min(EXTRA_TIME_SHARE * limits.time_seconds, MAX_EXTRA_SECONDS))
 
 
 def _explain_in_process(
@@ -186,9 +186,9 @@ class _View:
             operation.index: operation for operation in (*self.partition.operations, *self.partition.failed)
         }
 
-    def original(self, one: HistoryOperation) -> HistoryOperation:
+    def original(self, operation: HistoryOperation) -> HistoryOperation:
         """Return the partition's original operation for an operation that may have been translated."""
-        return self._originals[one.index]
+        return self._originals[operation.index]
 
     def shown(self, counterexample: Counterexample) -> list[HistoryOperation]:
         """Return the original operations to show in the finding, including any that justify the translation."""

@@ -19,7 +19,7 @@ from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.linearizable.decide import decide
 from rashomon.harness.checkers.linearizable.decision import PartitionResult
 from rashomon.harness.checkers.linearizable.explain.core import find_smallest
-from rashomon.harness.checkers.linearizable.explain.explainer import MAX_NAMED, explainer_of
+from rashomon.harness.checkers.linearizable.explain.explainer import MAX_REPORTED_OPERATIONS, explainer_of
 from rashomon.harness.checkers.linearizable.explain.prefixes import prefix_until, return_of
 from rashomon.harness.checkers.linearizable.explain.values import (
     project,
@@ -92,7 +92,7 @@ def prove(
 
     history = as_recorded(operations)
     core, assumes_owners = None, False
-    is_named = explainer.is_self_contained(named) and 0 < len(named) <= MAX_NAMED
+    is_named = explainer.is_self_contained(named) and 0 < len(named) <= MAX_REPORTED_OPERATIONS
     try:
         if is_named:
             history = as_recorded(named)

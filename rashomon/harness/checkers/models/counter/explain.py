@@ -113,22 +113,22 @@ def _out_of_bounds(
         for early in (None, *(observer for observer in observers if precedes(observer, late))):
             bounds = _Bounds(early, late, counted, adds, by_sums)
             before = [] if early is None else [fact(early, _did)]
-            if late.result < bounds.least:
-                applied = bounds.done
+            if late.result < bounds.lowest:
+                applied = bounds.applied
                 sentence = finding_lines(
                     "The counter returned a sum that was too low.",
                     *([*before, *_listed(applied)] or ["No negative amount can have been added."]),
                     fact(late, _did),
-                    f"The sum must have been at least {bounds.least} by then.",
+                    f"The sum must have been at least {bounds.lowest} by then.",
                 )
                 return Explanation("counter too low", sentence, tuple(applied[:_MAX_LISTED]))
-            if late.result > bounds.most:
+            if late.result > bounds.highest:
                 sentence = finding_lines(
                     "The counter returned a sum that was too high.",
                     *before,
                     fact(late, _did),
                     _count_of_adds(bounds.possible_increases, late, early is not None, by_sums),
-                    f"The sum can have been at most {bounds.most} by then.",
+                    f"The sum can have been at most {bounds.highest} by then.",
                 )
                 return Explanation("counter too high", sentence)
     return None
@@ -156,8 +156,8 @@ class _Bounds:
         first = 0 if early is None else early.result
         own_amount = late.value if late.f == "add" else 0
         last = late.result - own_amount
-        self.least = self.most = first + own_amount
-        self.done: list[HistoryOperation] = []
+        self.lowest = self.highest = first + own_amount
+        self.applied: list[HistoryOperation] = []
         """The adds that are treated as certainly applied between the two sums."""
         self.possible_increases = 0
         """The number of adds with a positive amount that may have been applied between the two sums."""
@@ -169,12 +169,12 @@ class _Bounds:
                 continue
             is_applied = is_placed or (precedes(add, late) and (early is None or precedes(early, add)))
             if is_applied and add in counted:
-                self.done.append(add)
-                self.least += add.value
-                self.most += add.value
+                self.applied.append(add)
+                self.lowest += add.value
+                self.highest += add.value
             else:
-                self.least += min(0, add.value)
-                self.most += max(0, add.value)
+                self.lowest += min(0, add.value)
+                self.highest += max(0, add.value)
             self.possible_increases += add.value > 0
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rashomon.harness.checkers.linearizable.explain.gone import Found
+from rashomon.harness.checkers.linearizable.explain.lost_operations import LossCount
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.history.operations import HistoryOperation
 
@@ -14,7 +14,7 @@ def count_lost(
     changes: Sequence[HistoryOperation],
     last_reads: Sequence[HistoryOperation],
     model: Model,
-) -> Found:
+) -> LossCount:
     """Return the smallest number of adds that accounts for the shortfall in the final sum, and all acknowledged adds.
 
     Reports no loss if the amounts have both signs.

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from itertools import accumulate
 
 from rashomon.harness.checkers.models.shared.wording import action, finding_lines
-from rashomon.harness.checkers.single_pass.base import MOST_FINDINGS, KeyHistory, SinglePassChecker
+from rashomon.harness.checkers.single_pass.base import MAX_FINDINGS, KeyHistory, SinglePassChecker
 from rashomon.harness.history.operations import HistoryOperation, precedes
 
 
@@ -68,7 +68,7 @@ class CounterChecker(SinglePassChecker):
             return
         low = read.result < lower_bound
         self.count("too_low" if low else "too_high")
-        if len(self.findings) >= MOST_FINDINGS:
+        if len(self.findings) >= MAX_FINDINGS:
             return
         verb = "read" if read.f == "read" else f"added {own_amount} and got the sum"
         sentence = finding_lines(

@@ -15,7 +15,7 @@ from rashomon.harness.checkers.models.kv.model import KeyValue
 from rashomon.harness.checkers.models.register import fast as register
 from rashomon.harness.checkers.models.register.algorithms import decide_windows, prove_stale_value
 from rashomon.harness.checkers.models.shared.last_operations import search_last_operations
-from rashomon.harness.history.garbage import garbage_collection_paused
+from rashomon.harness.history.gc_pause import garbage_collection_paused
 from rashomon.harness.history.operations import HistoryOperation
 
 

@@ -101,13 +101,13 @@ class _Appends:
         """True if results are split from the end, because no value is a suffix of another. If False, no value is a
         prefix of another, and results are split from the start.
         """
-        self.split: _Text = ""
+        self.split_prefix: _Text = ""
         """The text that `_split_from_beginning` split most recently, cached because later results often extend it."""
-        self.splits: dict[int, HistoryOperation] = {}
+        self.writer_by_end: dict[int, HistoryOperation] = {}
         """The writer of each value in `split_prefix`, by the offset at which the value ends."""
-        self.before: dict[HistoryOperation, HistoryOperation | None] = {}
+        self.predecessor_by_writer: dict[HistoryOperation, HistoryOperation | None] = {}
         """Maps each writer whose value was read to the writer of the preceding value, or to None if its value came first."""
-        self.read_in: dict[HistoryOperation, tuple[_Text, int, HistoryOperation]] = {}
+        self.sighting_by_writer: dict[HistoryOperation, tuple[_Text, int, HistoryOperation]] = {}
         """Maps each writer whose value was read to the first get that returned it, as (whole result, end offset of the
         value, get).
         """
@@ -167,16 +167,16 @@ class _Appends:
                 raise self._impossible_result(get)
             if later is None:
                 last = writer
-            elif self.before.setdefault(later, writer) is not writer:
+            elif self.predecessor_by_writer.setdefault(later, writer) is not writer:
                 raise self._appended_twice(later, get)
-            sighting = self.read_in.setdefault(writer, (whole, end, get))
+            sighting = self.sighting_by_writer.setdefault(writer, (whole, end, get))
             if sighting[2] is not get and sighting[1] == end and sighting[0][:end] == whole[:end]:
                 break  # an earlier get with the same prefix has been checked
             end -= len(writer.value)
             if writer.f == "put" and end:
                 raise self._impossible_result(get)
             if not end:
-                if self.before.setdefault(writer, None) is not None:
+                if self.predecessor_by_writer.setdefault(writer, None) is not None:
                     raise self._appended_twice(writer, get)
                 break
             later = writer
@@ -194,16 +194,16 @@ class _Appends:
 
     def _split_from_beginning(self, whole: _Text) -> dict[int, HistoryOperation]:
         """Split `whole` from its start as far as possible. Return the writer of each value, by the value's end offset."""
-        if self.split[: len(whole)] == whole:
-            return self.splits
-        end = len(self.split)
-        if whole[:end] != self.split:
-            end, self.splits = 0, {}
+        if self.split_prefix[: len(whole)] == whole:
+            return self.writer_by_end
+        end = len(self.split_prefix)
+        if whole[:end] != self.split_prefix:
+            end, self.writer_by_end = 0, {}
         while writer := self._writer_from(whole, end):
             end += len(writer.value)
-            self.splits[end] = writer
-        self.split = whole[:end]
-        return self.splits
+            self.writer_by_end[end] = writer
+        self.split_prefix = whole[:end]
+        return self.writer_by_end
 
     def _writer_from(self, whole: _Text, start: int) -> HistoryOperation | None:
         """Return the writer of the value that begins at offset `start` of `whole`, or None if there is none."""
@@ -215,9 +215,9 @@ class _Appends:
     def _translated(self, operation: HistoryOperation, results: dict[HistoryOperation, Any]) -> HistoryOperation:
         if operation.f == "get":
             return replace(operation, f="read", result=results.get(operation))
-        if operation.f == "put" or operation not in self.before:
+        if operation.f == "put" or operation not in self.predecessor_by_writer:
             return replace(operation, f="write", result=None)
-        before = self.before[operation]
+        before = self.predecessor_by_writer[operation]
         expected = self.initial if before is None else before.value
         return replace(
             operation, f="cas", value=[expected, operation.value], result=True if operation.type == "ok" else None
@@ -226,8 +226,8 @@ class _Appends:
     def _evidence_for(self, operation: HistoryOperation) -> list[HistoryOperation]:
         if operation.f == "get":
             return self._writers_in(operation) if operation.type == "ok" else []
-        if operation.f == "append" and operation in self.before:
-            get = self.read_in[operation][2]
+        if operation.f == "append" and operation in self.predecessor_by_writer:
+            get = self.sighting_by_writer[operation][2]
             return [*self._writers_in(get), get]
         return []
 
@@ -247,7 +247,7 @@ class _Appends:
         return Contradiction("no order of the writes produces the value that was read", proof, is_minimal=True)
 
     def _appended_twice(self, append: HistoryOperation, get: HistoryOperation) -> Contradiction:
-        gets = sorted({self.read_in[append][2], get}, key=lambda operation: operation.began)
+        gets = sorted({self.sighting_by_writer[append][2], get}, key=lambda operation: operation.began)
         proof = [*self._writers_in(*gets), *gets]
         return Contradiction("an append was read at two positions", proof, is_minimal=True)
 

@@ -78,12 +78,12 @@ class _Lock:
 
     def __init__(self, operations: Sequence[HistoryOperation], budget: Budget) -> None:
         self.budget = budget
-        self.refused = [operation for operation in operations if operation.result is False]
-        self.of_owner: defaultdict[Hashable, list[HistoryOperation]] = defaultdict(list)
+        self.rejected = [operation for operation in operations if operation.result is False]
+        self.successful_by_owner: defaultdict[Hashable, list[HistoryOperation]] = defaultdict(list)
         """The successful acquires and releases of each owner."""
-        self.crashed_releases: defaultdict[Hashable, list[HistoryOperation]] = defaultdict(list)
+        self.indeterminate_releases: defaultdict[Hashable, list[HistoryOperation]] = defaultdict(list)
         """The indeterminate releases of each owner, the most recently invoked first."""
-        self.crashed_acquires: list[HistoryOperation] = []
+        self.indeterminate_acquires: list[HistoryOperation] = []
         for operation in budget.checking(operations):
             if operation.value is None:
                 raise Undecided("an owner has no name")
@@ -91,15 +91,15 @@ class _Lock:
             if operation.result is False:
                 continue
             if operation.type == "ok":
-                successful = self.of_owner[owner]
+                successful = self.successful_by_owner[owner]
                 if successful and end_of(successful[-1]) > operation.began:
                     raise Undecided("an owner had two concurrent operations")
                 successful.append(operation)
             elif operation.f == "acquire":
-                self.crashed_acquires.append(operation)
+                self.indeterminate_acquires.append(operation)
             else:
-                self.crashed_releases[owner].insert(0, operation)
-        self.may_have_another_hold = any(map(self._may_be_released, self.crashed_acquires))
+                self.indeterminate_releases[owner].insert(0, operation)
+        self.may_have_another_hold = any(map(self._may_be_released, self.indeterminate_acquires))
         """Whether an indeterminate acquire may have been released, which would add a hold that this algorithm does not
         consider.
         """
@@ -112,8 +112,8 @@ class _Lock:
 
     def _may_be_released(self, indeterminate: HistoryOperation) -> bool:
         owner = canonical(indeterminate.value)
-        successful = self.of_owner.get(owner)
-        return owner in self.crashed_releases or (
+        successful = self.successful_by_owner.get(owner)
+        return owner in self.indeterminate_releases or (
             successful is not None and end_of(successful[-1]) > indeterminate.began
         )
 
@@ -122,50 +122,55 @@ class _Lock:
         successful = [operation for operation in proof if operation.type == "ok" and operation.result is not False]
         released = {canonical(operation.value) for operation in successful if operation.f == "release"}
         acquired = {canonical(operation.value) for operation in successful if operation.f == "acquire"}
-        return not (acquired - released).isdisjoint(self.crashed_releases)
+        return not (acquired - released).isdisjoint(self.indeterminate_releases)
 
     def linearize(self) -> list[HistoryOperation]:
         self.budget.check()
         holds = sorted(
-            (hold for owner in self.of_owner for hold in self._holds(owner)), key=lambda hold: end_of(hold.acquire)
+            (hold for owner in self.successful_by_owner for hold in self._holds(owner)),
+            key=lambda hold: end_of(hold.acquire),
         )
         self._release_all(holds)
         self._check_fencing_tokens(holds)
         certain = [hold for hold in holds if hold.is_certain()]
         earliest, latest = self._windows(certain)
         if len(certain) == len(holds):
-            return self._with_refused(earliest, latest, NEVER)
+            return self._with_rejected(earliest, latest, NEVER)
         try:
             earliest, latest = self._windows(holds)
         except Contradiction as contradiction:
             raise Undecided(f"an indeterminate release makes the order of holders uncertain: {contradiction}") from None
         uncertain_from = min(hold.acquire.began for hold in holds if not hold.is_certain())
-        return self._with_refused(earliest, latest, uncertain_from)
+        return self._with_rejected(earliest, latest, uncertain_from)
 
     def _holds(self, owner: Hashable) -> list[_Hold]:
         holds: list[_Hold] = []
-        for operation in self.of_owner[owner]:
+        for operation in self.successful_by_owner[owner]:
             if operation.f == "acquire":
                 if holds and holds[-1].release is None:
-                    self._use_crashed_release(holds[-1], operation)
+                    self._use_indeterminate_release(holds[-1], operation)
                 holds.append(_Hold(operation))
             elif holds and holds[-1].release is None:
                 holds[-1].release = operation
             else:
-                proof = [operation] if not holds else self.of_owner[owner][: self.of_owner[owner].index(operation) + 1]
+                proof = (
+                    [operation]
+                    if not holds
+                    else self.successful_by_owner[owner][: self.successful_by_owner[owner].index(operation) + 1]
+                )
                 raise Contradiction("released without holding", proof[-3:], is_minimal=True)
         return holds
 
-    def _crashed_releases_of(self, hold: _Hold) -> list[HistoryOperation]:
+    def _unused_releases_of(self, hold: _Hold) -> list[HistoryOperation]:
         """Return the indeterminate releases of the hold's owner that are still unused, the most recently invoked first."""
-        return self.crashed_releases.get(canonical(hold.acquire.value), [])
+        return self.indeterminate_releases.get(canonical(hold.acquire.value), [])
 
-    def _use_crashed_release(self, hold: _Hold, next_acquire: HistoryOperation) -> None:
+    def _use_indeterminate_release(self, hold: _Hold, next_acquire: HistoryOperation) -> None:
         """End a hold with an indeterminate release that was invoked before `next_acquire` returned.
 
         Raises `Contradiction` if there is no such release.
         """
-        indeterminate = self._crashed_releases_of(hold)
+        indeterminate = self._unused_releases_of(hold)
         if not indeterminate or indeterminate[-1].began > end_of(next_acquire):
             raise Contradiction("two holders", [hold.acquire, next_acquire], is_minimal=True)
         hold.release = indeterminate.pop()
@@ -174,7 +179,7 @@ class _Lock:
         """Assign indeterminate releases to the holds that have no release. The last hold gets a release only if one is
         left.
         """
-        if holds and holds[-1].release is None and (indeterminate := self._crashed_releases_of(holds[-1])):
+        if holds and holds[-1].release is None and (indeterminate := self._unused_releases_of(holds[-1])):
             holds[-1].release = indeterminate.pop()
         for hold, next_hold in pairwise(holds):
             if hold.release is not None:
@@ -182,7 +187,7 @@ class _Lock:
             next_may_be_first = next_hold.release is None or next_hold.release.type == "info"
             if next_may_be_first and next_hold.acquire.began < end_of(hold.acquire):
                 raise Undecided("it is uncertain which of two owners held the lock last")
-            self._use_crashed_release(hold, next_hold.acquire)
+            self._use_indeterminate_release(hold, next_hold.acquire)
 
     def _arrange(self, holds: Sequence[_Hold]) -> None:
         """Build `sequence` from these holds. If the lock is free at the end, append the first indeterminate acquire."""
@@ -191,8 +196,8 @@ class _Lock:
             self._append(hold.acquire, canonical(hold.acquire.value))
             if hold.release is not None:
                 self._append(hold.release, None)
-        if self.owner_after[-1] is None and self.crashed_acquires:
-            self._append(self.crashed_acquires[0], canonical(self.crashed_acquires[0].value))
+        if self.owner_after[-1] is None and self.indeterminate_acquires:
+            self._append(self.indeterminate_acquires[0], canonical(self.indeterminate_acquires[0].value))
 
     def _append(self, operation: HistoryOperation, owner: Hashable) -> None:
         self.sequence.append(operation)
@@ -230,7 +235,7 @@ class _Lock:
                 raise self._two_holders(index, since, until)
         return earliest, latest
 
-    def _with_refused(
+    def _with_rejected(
         self, earliest: Sequence[int], latest: Sequence[float], uncertain_from: float
     ) -> list[HistoryOperation]:
         """Return the sequence with each rejected operation inserted at a position that explains the rejection.
@@ -246,11 +251,11 @@ class _Lock:
                 gap = max(gap, min(until, next_call + 1))
             gaps.append(max(gap, gaps[-1] if gaps else 0))
         entries = [(index, 0, 0, operation) for index, operation in enumerate(self.sequence, start=1)]
-        for operation in self.refused:
+        for operation in self.rejected:
             first, last = bisect_left(gaps, operation.began + 1), bisect_right(gaps, end_of(operation))
             chosen = next((index for index in range(first, last + 1) if self._explains(index, operation)), None)
             if chosen is None:
-                raise self._wrongly_refused(operation, first, earliest, latest, uncertain_from)
+                raise self._wrongly_rejected(operation, first, earliest, latest, uncertain_from)
             entries.append((chosen, 1, operation.began, operation))
         entries.sort(key=lambda entry: entry[:3])
         return [operation for _, _, _, operation in entries]
@@ -260,7 +265,7 @@ class _Lock:
         owner = self.owner_after[index]
         return owner is not None if rejected.f == "acquire" else owner != canonical(rejected.value)
 
-    def _wrongly_refused(
+    def _wrongly_rejected(
         self,
         rejected: HistoryOperation,
         index: int,
@@ -279,11 +284,13 @@ class _Lock:
             return Undecided("the state of the lock during a rejected operation is uncertain")
         around = self.sequence[max(0, index - (2 if rejected.f == "acquire" else 1)) : index + 1]
         if rejected.f == "acquire":
-            indeterminate = [operation for operation in self.crashed_acquires if operation.began < end_of(rejected)]
+            indeterminate = [
+                operation for operation in self.indeterminate_acquires if operation.began < end_of(rejected)
+            ]
             return Contradiction(
                 "rejected although the lock was free", [rejected, *around, *indeterminate[:1]], is_minimal=True
             )
-        indeterminate = self.crashed_releases.get(canonical(rejected.value), [])
+        indeterminate = self.indeterminate_releases.get(canonical(rejected.value), [])
         if indeterminate and indeterminate[-1].began < end_of(rejected):
             return Undecided("an indeterminate release may have freed the lock earlier")
         return Contradiction("the holder's release was rejected", [rejected, *around], is_minimal=True)

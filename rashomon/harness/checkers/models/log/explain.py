@@ -77,7 +77,7 @@ class _LogPosition(NamedTuple):
     """The position of an appended value in the log, according to `read`, or to the append's own result if `read` is None."""
 
     append: HistoryOperation
-    place: int
+    position: int
     read: HistoryOperation | None
 
     @property
@@ -87,7 +87,7 @@ class _LogPosition(NamedTuple):
 
     def __str__(self) -> str:
         verb = "appended" if self.read is None else "read"
-        return action(self.witness, f"{verb} {show(self.append.value)} at position {self.place}")
+        return action(self.witness, f"{verb} {show(self.append.value)} at position {self.position}")
 
 
 def _read_at(read: HistoryOperation, position: int) -> tuple[HistoryOperation, str]:
@@ -134,17 +134,19 @@ def _conflicting_positions(entries: Sequence[_LogPosition], reads: Sequence[Hist
     """Explain a value that has two positions, or a position that has two values."""
     reported = [entry for entry in entries if entry.read is None]
     for entry, other in product(reported, entries):
-        if entry.append is other.append and entry.place != other.place:
+        if entry.append is other.append and entry.position != other.position:
             headline = "A read found a value at a different position than its append had returned."
             return Explanation("logs differ", finding_lines(headline, *_describe(entry, other)))
     for entry, other in combinations(reported, 2):
-        if entry.place == other.place:
+        if entry.position == other.position:
             headline = "Two appends returned the same position in the log."
             return Explanation("log position taken twice", finding_lines(headline, *_describe(entry, other)))
     for entry, read in product(reported, reads):
-        if 0 <= entry.place < len(read.result) and canonical(read.result[entry.place]) != canonical(entry.append.value):
+        if 0 <= entry.position < len(read.result) and canonical(read.result[entry.position]) != canonical(
+            entry.append.value
+        ):
             headline = "A read found a different value at the position that an append had returned."
-            facts = in_order((entry.append, str(entry)), _read_at(read, entry.place))
+            facts = in_order((entry.append, str(entry)), _read_at(read, entry.position))
             return Explanation("log position taken twice", finding_lines(headline, *facts))
     return None
 
@@ -209,7 +211,7 @@ def _contains(read: HistoryOperation, value: object) -> bool:
 def _out_of_order(entries: Sequence[_LogPosition]) -> Explanation | None:
     """Explain an append that is positioned before another append, although that other append had returned before it began."""
     for late, early in permutations(entries, 2):
-        if precedes(early.append, late.append) and early.place > late.place:
+        if precedes(early.append, late.append) and early.position > late.position:
             sentence = finding_lines(
                 "Two appends are in the log in the opposite of their real-time order.",
                 acknowledged(early.append) if early.read else str(early),
@@ -231,19 +233,19 @@ def _impossible_position(violation: Violation, entries: Sequence[_LogPosition]) 
             headline = "An append returned an impossible position in the log."
             return Explanation("no such place", finding_lines(headline, str(entry), reason))
 
-        if entry.place < 0:
+        if entry.position < 0:
             return impossible("Positions start at 0.")
         others = [other for other in violation.history if other.f == "append" and other.began < end_of(operation)]
         others.remove(operation)
-        later = [other for other in others if other.result is not None and other.result > entry.place]
-        later += [other.append for other in entries if other.append in others and other.place > entry.place]
+        later = [other for other in others if other.result is not None and other.result > entry.position]
+        later += [other.append for other in entries if other.append in others and other.position > entry.position]
         possible = len(others) - len(set(later))
-        if len(others) < entry.place:
+        if len(others) < entry.position:
             count = "No other append" if not others else "Only 1 other append"
             if len(others) > 1:
                 count = f"Only {len(others)} other appends"
             return impossible(f"{count} had begun by then.")
-        if possible < entry.place:
+        if possible < entry.position:
             few = f"only {possible}" if possible else "none"
             return impossible(
                 f"Of the {len(others)} other appends that had begun by then, {few} can precede it. "
@@ -256,7 +258,7 @@ def _impossible_position(violation: Violation, entries: Sequence[_LogPosition]) 
 
 def _no_room(violation: Violation, entries: Sequence[_LogPosition]) -> Explanation | None:
     """Explain a position or a read that is too small to leave room for all previously acknowledged appends."""
-    lengths = [(entry.append, entry.place, str(entry)) for entry in entries]
+    lengths = [(entry.append, entry.position, str(entry)) for entry in entries]
     reads = [operation for operation in violation.core if operation.f == "read" and operation.type == "ok"]
     lengths += [(read, len(read.result), fact(read)) for read in reads]
     for appends in (violation.core, violation.known):

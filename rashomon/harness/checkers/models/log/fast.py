@@ -47,7 +47,7 @@ class _Log:
         self.budget = budget
         self.steps = MonotonicSteps(budget)
         self.appends: dict[Hashable, HistoryOperation] = {}
-        self.place_read: dict[HistoryOperation, int] = {}
+        self.position_by_append: dict[HistoryOperation, int] = {}
         """The position, counted from 1, at which the longest read contains the value of each append."""
         for operation in budget.checking(operations):
             if operation.f == "append":
@@ -73,9 +73,9 @@ class _Log:
                 raise Contradiction("a value was read that was never appended", [read], is_minimal=True)
             if isinstance(value, list | tuple | dict) or value in (0, 1):
                 self.lookalikes.append(position - 1)
-            if append in self.place_read:
+            if append in self.position_by_append:
                 raise Contradiction("a value was read at two positions", [append, read], is_minimal=True)
-            self.place_read[append] = position
+            self.position_by_append[append] = position
 
     def _add_read(self, read: HistoryOperation) -> None:
         self.budget.check()
@@ -99,7 +99,7 @@ class _Log:
             self._place(append)
 
     def _place(self, append: HistoryOperation) -> None:
-        position_read = self.place_read.get(append)
+        position_read = self.position_by_append.get(append)
         returned = append.result + 1 if append.type == "ok" and append.result is not None else None
         if returned is not None and returned < 1:
             raise Contradiction("an append returned a negative position", [append], is_minimal=True)
@@ -125,7 +125,7 @@ class _Log:
                     if append.f == "append" and precedes(append, read) and canonical(append.value) not in seen:
                         return [append, read]
         if self.longest is not None and any(
-            operation in self.place_read and operation.result is None for operation in operations
+            operation in self.position_by_append and operation.result is None for operation in operations
         ):
             return [*operations, self.longest]
         return list(operations)

@@ -85,7 +85,7 @@ class _Queue:
         self.budget = budget
         self.values: dict[Hashable, _QueuedValue] = {}
         self.empty_dequeues: list[HistoryOperation] = []
-        self.crashed_dequeues: list[HistoryOperation] = []
+        self.indeterminate_dequeues: list[HistoryOperation] = []
         self.dequeued: list[_QueuedValue] = []
         self.remaining: list[_QueuedValue] = []
         """The values that were not dequeued and have no deadline."""
@@ -98,13 +98,13 @@ class _Queue:
         self.budget.check()
         occupied = [(value.inside_from, value.inside_until, value) for value in self.budget.checking(self.dequeued)]
         self._check_empty_dequeues(occupied, is_certain=True)
-        left_over = self._assign_crashed_dequeues()
+        left_over = self._assign_indeterminate_dequeues()
         for value, indeterminate in zip(self.remaining, left_over, strict=False):
             value.take(indeterminate)
         occupied += [
             (value.inside_from, value.inside_until, value) for value in self.values.values() if value.dequeue is None
         ]
-        self._check_empty_dequeues(occupied, is_certain=not self.crashed_dequeues)
+        self._check_empty_dequeues(occupied, is_certain=not self.indeterminate_dequeues)
 
     def _collect_values(self) -> None:
         for operation in self.budget.checking(self.operations):
@@ -114,7 +114,7 @@ class _Queue:
                     raise Undecided(f"the value {show(operation.value)} was enqueued more than once")
                 self.values[name] = _QueuedValue(operation)
             elif operation.type == "info":
-                self.crashed_dequeues.append(operation)
+                self.indeterminate_dequeues.append(operation)
             elif operation.result is None:
                 self.empty_dequeues.append(operation)
         for operation in self.operations:
@@ -154,7 +154,7 @@ class _Queue:
                 proof = _operations(latest) | _operations(later)
                 raise Contradiction("two values were dequeued in the wrong order", proof, is_minimal=True)
 
-    def _assign_crashed_dequeues(self) -> list[HistoryOperation]:
+    def _assign_indeterminate_dequeues(self) -> list[HistoryOperation]:
         """Assign indeterminate dequeues to the values that have a deadline, and collect the other values in
         `remaining`.
 
@@ -181,16 +181,16 @@ class _Queue:
                 self.remaining.append(value)
         due.sort(key=lambda entry: entry[:2])
         for ordinal, (deadline, _, value, _) in enumerate(due):
-            if ordinal >= len(self.crashed_dequeues) or self.crashed_dequeues[ordinal].began > deadline:
+            if ordinal >= len(self.indeterminate_dequeues) or self.indeterminate_dequeues[ordinal].began > deadline:
                 raise self._never_dequeued(due[: ordinal + 1])
-            value.take(self.crashed_dequeues[ordinal])
-        return self.crashed_dequeues[len(due) :]
+            value.take(self.indeterminate_dequeues[ordinal])
+        return self.indeterminate_dequeues[len(due) :]
 
     def _never_dequeued(
         self, due: Sequence[tuple[float, int, _QueuedValue, _QueuedValue | HistoryOperation]]
     ) -> Contradiction:
         last_deadline = due[-1][0]
-        proof = {indeterminate for indeterminate in self.crashed_dequeues if indeterminate.began < last_deadline}
+        proof = {indeterminate for indeterminate in self.indeterminate_dequeues if indeterminate.began < last_deadline}
         for _, _, value, reason in due:
             proof |= {value.enqueue}
             proof |= {reason} if isinstance(reason, HistoryOperation) else _operations(reason)

@@ -5,7 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
-from rashomon.harness.checkers.linearizable.explain.gone import FEWEST_FINAL_READS, READ_FUNCTIONS, Found, count_missing
+from rashomon.harness.checkers.linearizable.explain.lost_operations import (
+    MIN_FINAL_READS,
+    READ_FUNCTIONS,
+    LossCount,
+    count_missing,
+)
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
@@ -16,7 +21,7 @@ def count_lost(
     changes: Sequence[HistoryOperation],
     last_reads: Sequence[HistoryOperation],
     model: Model,
-) -> Found:
+) -> LossCount:
     """Count the values that were never removed, although the container was empty in the end.
 
     Each indeterminate dequeue or pop may have removed one such value, and so reduces the count by one.
@@ -24,7 +29,7 @@ def count_lost(
     takes = [operation for operation in operations if operation.f in READ_FUNCTIONS]
     taken = [take for take in takes if take.type == "ok" and take.result is not None]
     last_taken = max(map(end_of, taken), default=-1.0)
-    if sum(take.result is None and take.began > last_taken for take in last_reads) < FEWEST_FINAL_READS:
+    if sum(take.result is None and take.began > last_taken for take in last_reads) < MIN_FINAL_READS:
         return 0, []
     removed = Counter(canonical(take.result) for take in taken)
     count, candidates = count_missing(changes, removed.__getitem__)

@@ -81,7 +81,7 @@ class CompletedOperations:
         self.values = values
         self.calls = [*(operation.began for operation in operations), NEVER]
         self.returns = [*(end_of(operation) for operation in operations), NEVER]
-        self.known: dict[Frontier, tuple[dict[Hashable, list[int]], float]] = {}
+        self._next_by_frontier: dict[Frontier, tuple[dict[Hashable, list[int]], float]] = {}
 
     def next(self, frontier: Frontier) -> tuple[dict[Hashable, list[int]], float]:
         """Return the indexes of the operations that may come next, grouped by value, and the earliest return in the
@@ -90,7 +90,7 @@ class CompletedOperations:
         Both the values and the indexes are ordered by return. An operation is omitted if another operation with the
         same value was both invoked earlier and returned earlier, because that other operation can always go first.
         """
-        known = self.known.get(frontier)
+        known = self._next_by_frontier.get(frontier)
         if known is not None:
             return known
         index, skipped = frontier
@@ -108,15 +108,15 @@ class CompletedOperations:
             equals = by_value.setdefault(values[candidate], [])
             if not equals or calls[candidate] < calls[equals[-1]]:
                 equals.append(candidate)
-        self.known[frontier] = by_value, first
+        self._next_by_frontier[frontier] = by_value, first
         return by_value, first
 
-    def without(self, frontier: Frontier, place: int) -> Frontier:
+    def without(self, frontier: Frontier, index: int) -> Frontier:
         """Return the frontier that remains after removing the operation with this index."""
         start, skipped = frontier
-        if place < start:
-            return start, tuple([other for other in skipped if other != place])
-        return place + 1, skipped if place == start else (*skipped, *range(start, place))
+        if index < start:
+            return start, tuple([other for other in skipped if other != index])
+        return index + 1, skipped if index == start else (*skipped, *range(start, index))
 
 
 class _QueueSearch:
@@ -129,32 +129,32 @@ class _QueueSearch:
         self.is_relaxed = is_relaxed
         enqueues: list[HistoryOperation] = []
         dequeues: list[HistoryOperation] = []
-        self.crashed_dequeues: list[HistoryOperation] = []
-        self.crashed_enqueues: dict[Hashable, list[HistoryOperation]] = {}
+        self.indeterminate_dequeues: list[HistoryOperation] = []
+        self.indeterminate_enqueues: dict[Hashable, list[HistoryOperation]] = {}
         for operation in budget.checking(operations):
             if operation.f == "enqueue":
                 if operation.ended is None:
-                    self.crashed_enqueues.setdefault(canonical(operation.value), []).append(operation)
+                    self.indeterminate_enqueues.setdefault(canonical(operation.value), []).append(operation)
                 else:
                     enqueues.append(operation)
             else:
-                (self.crashed_dequeues if operation.ended is None else dequeues).append(operation)
+                (self.indeterminate_dequeues if operation.ended is None else dequeues).append(operation)
         self.enqueues = CompletedOperations(enqueues, [canonical(enqueue.value) for enqueue in enqueues])
         self.dequeues = CompletedOperations(dequeues, [canonical(dequeue.result) for dequeue in dequeues])
-        self.counter_of = {value: index for index, value in enumerate(self.crashed_enqueues, start=3)}
+        self.cost_index_by_value = {value: index for index, value in enumerate(self.indeterminate_enqueues, start=3)}
         self.path: list[tuple[_Configuration, list[_Choice], _Choice]] = []
         """The search's stack. Each entry has a configuration, its untried choices, and the choice that was taken."""
-        self.left: Frontier = (0, ())
+        self.remaining_enqueues: Frontier = (0, ())
         """The enqueues that remain at the end of a successful path. Their values are never dequeued."""
         self.furthest: float = -1
         """The furthest event position for which the search has linearized all operations that returned earlier."""
 
     def turns(self) -> Turns:
-        if self.is_relaxed and not (self.crashed_dequeues or self.crashed_enqueues):
+        if self.is_relaxed and not (self.indeterminate_dequeues or self.indeterminate_enqueues):
             return
         turn = SearchTurn(self.progress, self.budget, self.history)
         failed: dict[tuple[Frontier, Frontier], list[_Costs]] = {}
-        configuration: _Configuration = (0, ()), (0, ()), (-1, -1, *[0] * (1 + len(self.crashed_enqueues)))
+        configuration: _Configuration = (0, ()), (0, ()), (-1, -1, *[0] * (1 + len(self.indeterminate_enqueues)))
         configurations = 0
         while True:
             configurations += 1
@@ -164,7 +164,7 @@ class _QueueSearch:
             enqueues, dequeues, costs = configuration
             takes, deadline = self.dequeues.next(dequeues)
             if deadline == NEVER:
-                self.left = enqueues
+                self.remaining_enqueues = enqueues
                 if not self.is_relaxed:
                     yield SearchResult(True, order=self._order())
                 return
@@ -199,7 +199,7 @@ class _QueueSearch:
         enqueue_calls, last_enqueue = self.enqueues.calls, costs[0]
         choices: list[_Choice] = []
         used = costs[2]
-        if used < len(self.crashed_dequeues) and self.crashed_dequeues[used].began < first_dequeue:
+        if used < len(self.indeterminate_dequeues) and self.indeterminate_dequeues[used].began < first_dequeue:
             choices = [(put, _INDETERMINATE) for indexes in puts.values() for put in reversed(indexes)]
         for value, indexes in reversed(takes.items()):
             for take in reversed(indexes):
@@ -208,9 +208,9 @@ class _QueueSearch:
                     if max(costs[1], self.dequeues.calls[take]) < min(end, first_enqueue):
                         choices.append((_NONE, take))
                 elif last_enqueue < end:
-                    if value in self.crashed_enqueues:
-                        used = costs[self.counter_of[value]]
-                        indeterminate = self.crashed_enqueues[value]
+                    if value in self.indeterminate_enqueues:
+                        used = costs[self.cost_index_by_value[value]]
+                        indeterminate = self.indeterminate_enqueues[value]
                         if used < len(indeterminate) and indeterminate[used].began < min(first_enqueue, end):
                             choices.append((_INDETERMINATE, take))
                     if value in puts:
@@ -233,7 +233,7 @@ class _QueueSearch:
         if put >= 0:
             enqueues = self.enqueues.without(enqueues, put)
         elif put == _INDETERMINATE and not self.is_relaxed:
-            used[self.counter_of[self.dequeues.values[take]] - 2] += 1
+            used[self.cost_index_by_value[self.dequeues.values[take]] - 2] += 1
         if take >= 0:
             dequeues = self.dequeues.without(dequeues, take)
         elif not self.is_relaxed:
@@ -246,11 +246,11 @@ class _QueueSearch:
         """Return the enqueue and the dequeue of a choice. The enqueue is None if the dequeue found the queue empty."""
         (put, take), costs = choice, configuration[2]
         if take == _INDETERMINATE:
-            return self.enqueues.operations[put], self.crashed_dequeues[costs[2]]
+            return self.enqueues.operations[put], self.indeterminate_dequeues[costs[2]]
         dequeue = self.dequeues.operations[take]
         if put == _INDETERMINATE:
             value = self.dequeues.values[take]
-            return self.crashed_enqueues[value][costs[self.counter_of[value]]], dequeue
+            return self.indeterminate_enqueues[value][costs[self.cost_index_by_value[value]]], dequeue
         return (None if put == _NONE else self.enqueues.operations[put]), dequeue
 
     def _order(self) -> list[HistoryOperation]:
@@ -272,7 +272,7 @@ class _QueueSearch:
             dequeued = max(dequeued, enqueued, dequeue.began)
             entries.append((enqueued, times_empty, 0, index, enqueue))
             entries.append((dequeued, times_empty, 1, index, dequeue))
-        start, skipped = self.left
+        start, skipped = self.remaining_enqueues
         for index in (*skipped, *range(start, len(self.enqueues.operations))):
             enqueue = self.enqueues.operations[index]
             enqueued = max(enqueued, enqueue.began)

@@ -189,5 +189,5 @@ class QueueChecker(SinglePassChecker):
                 self.add_finding("out of order", sentence, history, proof)
 
 
-def _times(number: int) -> str:
-    return "once" if number == 1 else f"{number} times"
+def _times(count: int) -> str:
+    return "once" if count == 1 else f"{count} times"

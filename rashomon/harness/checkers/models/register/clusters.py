@@ -133,7 +133,7 @@ class RegisterHistory:
         self.operations = operations
         self.initial = initial
         self.budget = budget
-        self.cluster_of: dict[Hashable, ValueCluster] = {initial: ValueCluster(None, None, False)}
+        self.cluster_by_value: dict[Hashable, ValueCluster] = {initial: ValueCluster(None, None, False)}
         self.failed_cas: list[FailedCas] = []
         self.chains: list[Chain] = []
         self.forward: list[Chain] = []
@@ -154,7 +154,7 @@ class RegisterHistory:
         self._compare_chains()
 
     def _collect_writers(self) -> None:
-        cluster_by_value = self.cluster_of
+        cluster_by_value = self.cluster_by_value
         for operation in self.budget.checking(self.operations):
             if operation.f == "write":
                 value = operation.value
@@ -173,7 +173,7 @@ class RegisterHistory:
             cluster_by_value[value] = cluster
 
     def _collect_observers(self) -> None:
-        cluster_by_value = self.cluster_of
+        cluster_by_value = self.cluster_by_value
         for operation in self.budget.checking(self.operations):
             if operation.ended is None or operation.f == "write":
                 continue
@@ -204,10 +204,10 @@ class RegisterHistory:
 
         This also proves that the write of the replaced value took effect.
         """
-        pending = [cluster for cluster in self.cluster_of.values() if cluster.happened and cluster.is_cas]
+        pending = [cluster for cluster in self.cluster_by_value.values() if cluster.happened and cluster.is_cas]
         while pending:
             cluster = pending.pop()
-            replaced = self.cluster_of.get(cluster.replaced_value)
+            replaced = self.cluster_by_value.get(cluster.replaced_value)
             if replaced is None:
                 raise Contradiction("a cas replaced a value that was never written", self._evidence_for(cluster))
             if replaced.successor is not None:
@@ -221,7 +221,7 @@ class RegisterHistory:
 
     def _make_chains(self) -> None:
         in_chains = 0
-        for head in self.budget.checking(self.cluster_of.values()):
+        for head in self.budget.checking(self.cluster_by_value.values()):
             if not head.happened or head.is_cas:
                 continue
             clusters = [head]
@@ -229,7 +229,7 @@ class RegisterHistory:
                 clusters.append(clusters[-1].successor)
             in_chains += len(clusters)
             self.chains.append(self._chain(clusters))
-        happened = [cluster for cluster in self.cluster_of.values() if cluster.happened]
+        happened = [cluster for cluster in self.cluster_by_value.values() if cluster.happened]
         if in_chains < len(happened):
             in_cycle = next(cluster for cluster in happened if cluster.chain is None)
             raise Contradiction("compare-and-sets form a cycle", self._evidence_for(in_cycle))
@@ -273,14 +273,14 @@ class RegisterHistory:
         )
         for earlier, later in pairwise(self.forward):
             if later.first_return < earlier.last_call:
-                raise self._mutual(earlier, later)
+                raise self._conflict(earlier, later)
         begins = [chain.first_return for chain in self.forward]
         for chain in self.backward:
             index = bisect_left(begins, chain.last_call) - 1
             if index >= 0 and chain.first_return < self.forward[index].last_call:
-                raise self._mutual(self.forward[index], chain)
+                raise self._conflict(self.forward[index], chain)
 
-    def dissolve(self) -> None:
+    def clear_chains(self) -> None:
         """Drop the chains. This breaks the reference cycles, so the memory is freed without waiting for garbage
         collection.
         """
@@ -289,7 +289,7 @@ class RegisterHistory:
                 cluster.chain = None
         self.chains, self.forward, self.backward = [], [], []
 
-    def _mutual(self, first: Chain, second: Chain) -> Contradiction:
+    def _conflict(self, first: Chain, second: Chain) -> Contradiction:
         proof = self.operations_at(first.first_return, first.last_call, second.first_return, second.last_call)
         return Contradiction("two values each precede the other", proof)
 
@@ -330,11 +330,11 @@ class RegisterHistory:
                 continue
             kept.add(operation)
             for value in observed_values(operation):
-                cluster = self.cluster_of.get(value)
+                cluster = self.cluster_by_value.get(value)
                 if cluster is not None and cluster.writer is not None:
                     pending.append(cluster.writer)
             if operation.ended is None:
-                cluster = self.cluster_of.get(written_value(operation))
+                cluster = self.cluster_by_value.get(written_value(operation))
                 pending += [] if cluster is None else self._evidence_for(cluster)
         return sorted(kept, key=lambda operation: operation.began)
 

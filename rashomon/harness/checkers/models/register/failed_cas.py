@@ -85,14 +85,14 @@ def linearize_clusters(history: RegisterHistory) -> list[HistoryOperation]:
     entries: list[tuple[int, int, HistoryOperation]] = []
     for operation in history.budget.checking(history.operations):
         if is_writer(operation):
-            cluster = history.cluster_of[written_value(operation)]
+            cluster = history.cluster_by_value[written_value(operation)]
             if cluster in index_by_cluster:
                 entries.append((index_by_cluster[cluster], -1, operation))
         elif operation.type == "ok" and not is_failed_cas(operation):
             (value,) = observed_values(operation)
-            entries.append((index_by_cluster[history.cluster_of[value]], operation.began, operation))
+            entries.append((index_by_cluster[history.cluster_by_value[value]], operation.began, operation))
         elif operation.type == "ok":
-            expected = history.cluster_of.get(observed_values(operation)[0])
+            expected = history.cluster_by_value.get(observed_values(operation)[0])
             index = _index_of_failed_cas(operation, None if expected is None else index_by_cluster.get(expected), gaps)
             entries.append((index, operation.began, operation))
     entries.sort(key=lambda entry: entry[:2])
@@ -120,7 +120,7 @@ def _find_schedule(history: RegisterHistory, failed_cas: Sequence[FailedCas]) ->
     problem = ""
     for width in _WIDTHS:
         try:
-            schedule = _Sweep(history, failed_cas, width).run()
+            schedule = _FailedCasSweep(history, failed_cas, width).run()
             problem = verify(history, schedule) or ""
             if not problem:
                 return schedule
@@ -186,11 +186,11 @@ def _proof(history: RegisterHistory, failed: FailedCas) -> list[HistoryOperation
         if (operation.began < failed.returned and (operation.ended is None or operation.ended > since))
         or (
             operation.began > failed.returned
-            and failed.cluster in map(history.cluster_of.get, observed_values(operation))
+            and failed.cluster in map(history.cluster_by_value.get, observed_values(operation))
         )
     ]
     values = {value for operation in near for value in (*observed_values(operation), *_written(operation))}
-    chains = {cluster.chain for value in values if (cluster := history.cluster_of.get(value)) is not None}
+    chains = {cluster.chain for value in values if (cluster := history.cluster_by_value.get(value)) is not None}
     return [
         failed.operation,
         *near,
@@ -283,14 +283,14 @@ def _join(earlier: _Entries, current: _Entries) -> _Entries:
     return earlier
 
 
-class _Sweep:
+class _FailedCasSweep:
     """Builds a schedule in one sweep through time, keeping at most `width` partial schedules. See the module docstring."""
 
     def __init__(self, history: RegisterHistory, failed_cas: Sequence[FailedCas], width: int) -> None:
         self.history = history
         self.failed_cas = failed_cas
         self.width = width
-        initial = history.cluster_of[history.initial]
+        initial = history.cluster_by_value[history.initial]
         first = _PartialSchedule(initial, -1, -1, None, (None, -1, initial), frozenset(), frozenset())
         self.schedules = [first]
         self.waiting: set[Chain] = set()
@@ -298,7 +298,7 @@ class _Sweep:
         self.by_deadline = sorted(history.chains, key=attrgetter("first_return"))
         self.deadlines = [chain.first_return for chain in self.by_deadline]
         self.future_fillers = sorted(
-            (cluster for cluster in history.cluster_of.values() if not cluster.happened),
+            (cluster for cluster in history.cluster_by_value.values() if not cluster.happened),
             key=attrgetter("began"),
             reverse=True,
         )
@@ -353,7 +353,7 @@ class _Sweep:
                 schedules.append(self._begin(schedule, chain, gap))
             if chain.last_call < schedule.chain_since:
                 schedules.append(schedule.insert(chain))
-        self._go_on(schedules, "two chains can't be kept apart")
+        self._continue_with(schedules, "two chains can't be kept apart")
 
     def _on_successor(self, cluster: ValueCluster, gap: int) -> None:
         self.schedules = [
@@ -372,7 +372,7 @@ class _Sweep:
                 schedules.append(schedule)
         if not schedules:
             self._raise_if_impossible(failed)
-        self._go_on(schedules, "no other cluster was found that can begin before a failed cas returns")
+        self._continue_with(schedules, "no other cluster was found that can begin before a failed cas returns")
         self._remove_used_fillers()
 
     def _remove_used_fillers(self) -> None:
@@ -383,12 +383,12 @@ class _Sweep:
         if schedule.fillers and not others:
             for cluster in schedule.fillers:
                 if cluster.is_cas:
-                    self.spare_cas[self.history.cluster_of[cluster.replaced_value]].remove(cluster)
+                    self.spare_cas[self.history.cluster_by_value[cluster.replaced_value]].remove(cluster)
                 else:
                     self.spare_writes.remove(cluster)
             self.schedules = [replace(schedule, fillers=frozenset())]
 
-    def _go_on(self, schedules: list[_PartialSchedule], reason_if_empty: str) -> None:
+    def _continue_with(self, schedules: list[_PartialSchedule], reason_if_empty: str) -> None:
         if not schedules:
             raise Undecided(reason_if_empty)
         self.schedules = schedules
@@ -455,7 +455,7 @@ class _Sweep:
             cluster = self.future_fillers.pop()
             if not cluster.is_cas:
                 self.spare_writes.append(cluster)
-            elif (replaced := self.history.cluster_of.get(cluster.replaced_value)) is not None:
+            elif (replaced := self.history.cluster_by_value.get(cluster.replaced_value)) is not None:
                 self.spare_cas.setdefault(replaced, []).append(cluster)
         for spare in (self.spare_cas.get(schedule.cluster, []), self.spare_writes):
             for cluster in spare:
@@ -488,6 +488,6 @@ class _Sweep:
                 precedes = other.first_return < chain.last_call
                 if other is not chain and not precedes and other.head.begins_after < gap:
                     return
-            if any(other.began < gap for other in history.cluster_of.values() if not other.happened):
+            if any(other.began < gap for other in history.cluster_by_value.values() if not other.happened):
                 return
         raise Contradiction(_EXPECTED_VALUE_HELD, _proof(history, failed))

@@ -11,7 +11,7 @@ from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Decision, Undecided
 from rashomon.harness.checkers.models.register.clusters import RegisterHistory
 from rashomon.harness.checkers.models.register.failed_cas import check_failed_cas, linearize_clusters
-from rashomon.harness.history.garbage import garbage_collection_paused
+from rashomon.harness.history.gc_pause import garbage_collection_paused
 from rashomon.harness.history.operations import HistoryOperation
 
 
@@ -31,7 +31,7 @@ def decide(operations: Sequence[HistoryOperation], initial: Hashable, budget: Bu
         except Undecided as undecided:
             return Decision(None, str(undecided))
         finally:
-            history.dissolve()
+            history.clear_chains()
     return Decision(True)
 
 
@@ -43,4 +43,4 @@ def linearize(operations: Sequence[HistoryOperation], initial: Hashable, budget:
         check_failed_cas(history)
         return linearize_clusters(history)
     finally:
-        history.dissolve()
+        history.clear_chains()

@@ -50,7 +50,7 @@ def late_schedule(history: RegisterHistory) -> list[tuple[float, ValueCluster]] 
 
 class _LateSchedule:
     def __init__(self, history: RegisterHistory) -> None:
-        self._places = _latest_slots(history)
+        self._slots = _latest_slots(history)
         self._begins: dict[ValueCluster, float] = {}
         self._budget = history.budget
         self._failed_cas: defaultdict[ValueCluster, list[FailedCas]] = defaultdict(list)
@@ -62,7 +62,7 @@ class _LateSchedule:
         for failed in history.failed_cas:
             self._failed_cas[failed.cluster].append(failed)
         self._unseen_writes = sorted(
-            (cluster for cluster in history.cluster_of.values() if not cluster.happened and not cluster.is_cas),
+            (cluster for cluster in history.cluster_by_value.values() if not cluster.happened and not cluster.is_cas),
             key=lambda cluster: cluster.began,
             reverse=True,
         )
@@ -72,7 +72,7 @@ class _LateSchedule:
         their interval. This is a heap, ordered by return.
         """
         end = NEVER
-        for gap, _, _, chain in history.budget.checking(reversed(self._places)):
+        for gap, _, _, chain in history.budget.checking(reversed(self._slots)):
             for cluster in reversed(chain.clusters):
                 begin = gap if cluster is chain.head else min(end, max(gap, cluster.begins_before))
                 self._begins[cluster] = begin
@@ -85,7 +85,7 @@ class _LateSchedule:
             if not self._make_possible(heappop(self._impossible)[1]):
                 return None
         begins = self._begins
-        return [(begins[cluster], cluster) for _, _, _, chain in self._places for cluster in chain.clusters]
+        return [(begins[cluster], cluster) for _, _, _, chain in self._slots for cluster in chain.clusters]
 
     def _add_impossible(self, cluster: ValueCluster, begin: float, end: float) -> None:
         """Queue a repair for each failed cas that could not have failed if the cluster lasted from `begin` to `end`."""
@@ -110,7 +110,7 @@ class _LateSchedule:
         cluster, gap, begins = failed.cluster, failed.returned, self._begins
         chain = cluster.chain
         assert chain is not None
-        index = bisect_left(self._places, (begins[chain.head], chain.is_forward, chain.number))
+        index = bisect_left(self._slots, (begins[chain.head], chain.is_forward, chain.number))
         successor = cluster.successor
         if successor is not None:
             if begins[successor] > gap:
@@ -127,21 +127,21 @@ class _LateSchedule:
         if chain.last_call >= gap:
             return False
         if end < NEVER:
-            following = self._places[index + 1][3]
+            following = self._slots[index + 1][3]
             if self._begin_early(following.head, index + 1, gap):
-                self._places[index + 1] = (gap, following.is_forward, following.number, following)
+                self._slots[index + 1] = (gap, following.is_forward, following.number, following)
                 return True
-        for later in range(index + 2, min(index + _MAX_CHAINS, len(self._places))):
-            other = self._places[later][3]
+        for later in range(index + 2, min(index + _MAX_CHAINS, len(self._slots))):
+            other = self._slots[later][3]
             if other.last_call < gap and self._can_move(later, gap, end):
                 moved = (gap, False, other.number, other)
-                self._places[index + 1 : later + 1] = [moved, *self._places[index + 1 : later]]
+                self._slots[index + 1 : later + 1] = [moved, *self._slots[index + 1 : later]]
                 begins.update(dict.fromkeys(other.clusters, gap))
                 return True
         if self._unseen_writes and self._unseen_writes[-1].began < gap:
             write = self._unseen_writes.pop()
             if not self._covers(write, gap, end):
-                self._places.insert(index + 1, (gap, False, -write.began, Chain([write], -write.began)))
+                self._slots.insert(index + 1, (gap, False, -write.began, Chain([write], -write.began)))
                 begins[write] = gap
                 return True
         return False
@@ -161,13 +161,13 @@ class _LateSchedule:
         return self._begin_of(index + 1) if cluster.successor is None else self._begins[cluster.successor]
 
     def _begin_of(self, index: int) -> float:
-        return self._places[index][0] if index < len(self._places) else NEVER
+        return self._slots[index][0] if index < len(self._slots) else NEVER
 
     def _can_move(self, later: int, gap: float, end: float) -> bool:
         """Return whether the chain at index `later` can be moved to last from `gap` to `end` without making a failed
         cas impossible.
         """
-        before, last = self._places[later - 1][3].clusters[-1], self._places[later][3].clusters[-1]
+        before, last = self._slots[later - 1][3].clusters[-1], self._slots[later][3].clusters[-1]
         return not self._covers(last, gap, end) and not self._covers(
             before, self._begins[before], self._begin_of(later + 1)
         )

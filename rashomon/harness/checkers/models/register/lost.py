@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 from typing import Any
 
-from rashomon.harness.checkers.linearizable.explain.gone import READ_FUNCTIONS, Found
+from rashomon.harness.checkers.linearizable.explain.lost_operations import READ_FUNCTIONS, LossCount
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
@@ -16,7 +16,7 @@ def count_lost(
     changes: Sequence[HistoryOperation],
     last_reads: Sequence[HistoryOperation],
     model: Model,
-) -> Found:
+) -> LossCount:
     """Count the acknowledged writes that began after the value returned by the final reads had been written.
 
     Reports no loss if the writer of that value is unknown, or if the key has appends.

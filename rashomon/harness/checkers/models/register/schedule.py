@@ -24,12 +24,14 @@ def verify(history: RegisterHistory, schedule: Schedule) -> str | None:
             if gap < begins[previous] or cluster.began >= gap:
                 return "a cluster was scheduled before its write was called"
             ends[previous] = gap
-        if cluster.is_cas and (previous is None or history.cluster_of.get(cluster.replaced_value) is not previous):
+        if cluster.is_cas and (
+            previous is None or history.cluster_by_value.get(cluster.replaced_value) is not previous
+        ):
             return "a cas was scheduled after another value than the one it replaced"
         begins[cluster], previous = gap, cluster
     if previous is not None:
         ends[previous] = NEVER
-    for cluster in history.cluster_of.values():
+    for cluster in history.cluster_by_value.values():
         if cluster not in begins:
             if cluster.happened:
                 return "a cluster was not scheduled"

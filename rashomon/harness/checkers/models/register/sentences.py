@@ -55,12 +55,12 @@ def explain(
         explainer.from_nowhere,
         explainer.from_the_future,
         lambda: explainer.stale_read_of_repeated_value(violation.core),
-        explainer.cas_refused_wrongly,
+        explainer.cas_rejected_wrongly,
     ]
     if not explainer.is_ambiguous():
         attempts += [
             explainer.two_cas_from_one_value,
-            explainer.cas_in_a_circle,
+            explainer.cas_cycle,
             explainer.stale_value_or_reversed_order,
         ]
     for attempt in attempts:
@@ -92,24 +92,24 @@ class _Explainer:
         self.history = violation.history
         self.final_reads = violation.final_reads
         self.failed = violation.failed
-        self.writer_of: dict[Hashable, HistoryOperation] = {}
+        self.proof_writer_by_value: dict[Hashable, HistoryOperation] = {}
         for operation in self.proof:
             if is_writer(operation):
-                self.writer_of.setdefault(written_value(operation), operation)
+                self.proof_writer_by_value.setdefault(written_value(operation), operation)
         self.observers = [
             operation
             for operation in self.proof
-            if observed_values(operation) and not is_failed_cas(operation) and self._shown_by(operation) is not None
+            if observed_values(operation) and not is_failed_cas(operation) and self._witness_of(operation) is not None
         ]
         """The reads and successful cas operations in the proof. An indeterminate cas counts if the value that it wrote
         was seen.
         """
-        self.writers_of: dict[Hashable, list[HistoryOperation]] = {}
+        self.writers_by_value: dict[Hashable, list[HistoryOperation]] = {}
         """All writers in the whole history, grouped by the value that they wrote."""
         for operation in self.history:
             if is_writer(operation):
-                self.writers_of.setdefault(written_value(operation), []).append(operation)
-        self.repeated = {value for value, writers in self.writers_of.items() if len(writers) > 1}
+                self.writers_by_value.setdefault(written_value(operation), []).append(operation)
+        self.repeated = {value for value, writers in self.writers_by_value.items() if len(writers) > 1}
         """The values that were written more than once."""
         self.first_seen: dict[Hashable, float] = {}
         """For each value, the earliest return of an operation that saw it."""
@@ -136,7 +136,7 @@ class _Explainer:
     def _invoked_only(self, operation: HistoryOperation) -> str:
         return f"{self._what(operation)} did not begin until {called(operation)}."
 
-    def _shown_by(
+    def _witness_of(
         self, operation: HistoryOperation, path: tuple[HistoryOperation, ...] = ()
     ) -> HistoryOperation | None:
         """Return the operation whose return first proves that `operation` took effect, or None if there is none.
@@ -151,13 +151,13 @@ class _Explainer:
                     and other is not operation
                     and written_value(operation) in observed_values(other)
                 ):
-                    witness = self._shown_by(other, (*path, operation))
+                    witness = self._witness_of(other, (*path, operation))
                     known += [] if witness is None else [witness]
         return min(known, key=lambda operation: operation.ended or 0, default=None)
 
     def _facts(self, operation: HistoryOperation) -> list[str]:
         """Describe an operation in one line. If another operation proves earlier that it took effect, add a line for that."""
-        witness = self._shown_by(operation)
+        witness = self._witness_of(operation)
         if witness is None or witness is operation:
             return [self._fact(operation)]
         return [self._fact(operation), f"That operation took effect, because {self._fact(witness)}"]
@@ -177,7 +177,7 @@ class _Explainer:
         """Explain a value that was seen although no successful operation wrote it."""
         for observer in self.observers:
             (value,) = observed_values(observer)
-            if value == self.initial or value in self.writers_of:
+            if value == self.initial or value in self.writers_by_value:
                 continue
             for attempt in self.failed:
                 if is_writer(attempt) and written_value(attempt) == value and not precedes(observer, attempt):
@@ -221,7 +221,7 @@ class _Explainer:
         for observer in self.observers:
             (value,) = observed_values(observer)
             writers = self._writers_in_history(value)
-            witness = self._shown_by(observer)
+            witness = self._witness_of(observer)
             if value == self.initial or not writers or witness is None:
                 continue
             if all(precedes(witness, writer) for writer in writers):
@@ -293,13 +293,13 @@ class _Explainer:
         )
         return Explanation("cas on a stale value" if late.f == "cas" else "stale read", sentence)
 
-    def cas_refused_wrongly(self) -> Explanation | None:
+    def cas_rejected_wrongly(self) -> Explanation | None:
         """Explain a cas that was rejected although the register held its expected value throughout."""
         rejected = next((operation for operation in reversed(self.proof) if is_failed_cas(operation)), None)
         if rejected is None:
             return None
         (expected,) = observed_values(rejected)
-        writer = self.writer_of.get(expected)
+        writer = self.proof_writer_by_value.get(expected)
         shown = show(rejected.value[0])
         sentence = finding_lines(
             "A compare-and-set was rejected although the expected value was present.",
@@ -331,21 +331,23 @@ class _Explainer:
                 return Explanation(anomaly, sentence)
         return None
 
-    def cas_in_a_circle(self) -> Explanation | None:
+    def cas_cycle(self) -> Explanation | None:
         """Explain a cycle of cas operations in which each replaced the value written by another, such as 1 -> 2 and 2
         -> 1.
         """
         for operation in self.observers:
             cycle = [operation]
-            while (writer := self.writer_of.get(observed_values(cycle[-1])[0])) is not None and writer.f == "cas":
+            while (
+                writer := self.proof_writer_by_value.get(observed_values(cycle[-1])[0])
+            ) is not None and writer.f == "cas":
                 if writer in cycle:
-                    return self._explain_circle(cycle[cycle.index(writer) :])
+                    return self._explain_cycle(cycle[cycle.index(writer) :])
                 cycle.append(writer)
         return None
 
-    def _explain_circle(self, cycle: Sequence[HistoryOperation]) -> Explanation:
+    def _explain_cycle(self, cycle: Sequence[HistoryOperation]) -> Explanation:
         # An indeterminate cas in the cycle took effect too, because the next cas replaced its value.
-        known = None if any(operation.type == "ok" for operation in cycle) else self._shown_by(cycle[0])
+        known = None if any(operation.type == "ok" for operation in cycle) else self._witness_of(cycle[0])
         sentence = finding_lines(
             "Compare-and-sets replaced each other's values in a cycle.",
             *timeline(cycle, self._did),
@@ -364,7 +366,7 @@ class _Explainer:
         return f"{self._kind(late)} a value that had already been overwritten."
 
     def _writers_in_history(self, value: Hashable) -> list[HistoryOperation]:
-        return self.writers_of.get(value, [])
+        return self.writers_by_value.get(value, [])
 
     def stale_value_or_reversed_order(self) -> Explanation | None:
         """Explain a value that was seen after another value had replaced it."""
@@ -401,7 +403,7 @@ class _Explainer:
         After write 1, cas 1 -> 2 and cas 2 -> 3, the result for the value 3 is `[3, 2, 1]`.
         """
         chain = [value]
-        while (writer := self.writer_of.get(chain[-1])) is not None and writer.f == "cas":
+        while (writer := self.proof_writer_by_value.get(chain[-1])) is not None and writer.f == "cas":
             (replaced,) = observed_values(writer)
             if replaced in chain:
                 break
@@ -410,7 +412,7 @@ class _Explainer:
 
     def _is_older_than(self, value: Hashable, writer: HistoryOperation) -> bool:
         """Return whether the writes alone prove that the register held `value` before the value written by `writer`."""
-        older = self.writer_of.get(value)
+        older = self.proof_writer_by_value.get(value)
         if (value == self.initial and older is None) or (older is not None and precedes(older, writer)):
             return True
         return value in self._cas_chain(written_value(writer))[1:]
@@ -424,7 +426,7 @@ class _Explainer:
     ) -> tuple[HistoryOperation, HistoryOperation] | None:
         """Find two operations that prove that the register held a value of the chain before the value written by `writer`."""
         for value in chain:
-            older = self.writer_of.get(value)
+            older = self.proof_writer_by_value.get(value)
             for first in [*self._observers_of(value), *([] if older is None else [older])]:
                 for second in (*self._observers_of(written_value(writer)), writer):
                     if precedes(first, second):
@@ -448,7 +450,7 @@ class _Explainer:
         stale = show(_seen_json(late))
         before: list[str] = []
         after: list[str] = []
-        older_writer = self.writer_of.get(older)
+        older_writer = self.proof_writer_by_value.get(older)
         if older != old:
             shown = show(self.initial_json) if older_writer is None else show(_written_json(older_writer))
             after.append(

@@ -132,7 +132,7 @@ class _ObservedRevisions:
         self.budget = budget
         self.contradiction: Contradiction | None = None
         self._end_of_contradiction: tuple[float, int] = (0, 0)
-        self.unknown = [
+        self.indeterminate = [
             operation for operation in operations if operation.type == "info" and operation.f not in ("get", "range")
         ]
         known = [
@@ -163,14 +163,14 @@ class _ObservedRevisions:
         """The indeterminate changes that may have written each `(key, value)`. The entry `(key, _ANY)` lists them for
         all values.
         """
-        for operation in self.unknown:
+        for operation in self.indeterminate:
             if written(operation) is not None:
                 self.writers[operation.key, written(operation)].append(operation)
                 self.writers[operation.key, _ANY].append(operation)
-        self.calls: dict[tuple[str, bool], int] = {}
+        self.first_indeterminate_call: dict[tuple[str, bool], int] = {}
         """The earliest invocation of an indeterminate change, by `(key, whether the key exists after the change)`."""
-        for operation in self.unknown:
-            self.calls.setdefault((operation.key, written(operation) is not None), operation.began)
+        for operation in self.indeterminate:
+            self.first_indeterminate_call.setdefault((operation.key, written(operation) is not None), operation.began)
         self._claims: dict[str, list[tuple[float, int]]] = defaultdict(list)
         """The observations of each key, as (revision of the store, last-modified revision seen). A change observes the
         key half a revision before its own revision.
@@ -206,7 +206,7 @@ class _ObservedRevisions:
 
     def compare_times(self) -> None:
         """Find revisions that contradict real-time order, and missing revisions that no operation can have created."""
-        calls = sorted(operation.began for operation in self.unknown)
+        calls = sorted(operation.began for operation in self.indeterminate)
         missing, last = 0, self.model.first_revision
         for operation, revision, first in zip(
             self.budget.checking(self.order), self.revisions, self.first_returns, strict=True
@@ -311,7 +311,7 @@ class _KeyState(NamedTuple):
 
     changed: int
     """The revision of the key's last change. If the key does not exist, a revision at which it is known to be absent."""
-    is_there: bool
+    exists: bool
     shown_by: HistoryOperation | None
     """The operation that revealed this state of the key. None for the initial state, in which the key does not exist."""
     seen_at: int
@@ -360,8 +360,10 @@ class _Comparison:
                 self.known[key][-1] = known._replace(seen_at=revision, seen_by=operation)
             return
         exists = modified == _PRESENT
-        if known.is_there is not exists:
-            self._look_for_change(operation, known, self._history.calls.get((key, exists), math.inf), revision)
+        if known.exists is not exists:
+            self._look_for_change(
+                operation, known, self._history.first_indeterminate_call.get((key, exists), math.inf), revision
+            )
         if not exists:
             self.known[key].append(_KeyState(revision, False, operation, revision, operation))
 
@@ -392,7 +394,7 @@ class _Comparison:
 
 def _is_outdated(modified: int, known: _KeyState) -> bool:
     """Return whether `modified` is outdated as the key's last-modified revision, given the key's known state."""
-    return modified < known.changed or (modified == known.changed and not known.is_there)
+    return modified < known.changed or (modified == known.changed and not known.exists)
 
 
 class _Matching:
@@ -446,7 +448,7 @@ class _Matching:
         for missing_revision in revisions:
             first = self._history.first_return(missing_revision)
             proof[first] = None
-            for operation in self._history.unknown:
+            for operation in self._history.indeterminate:
                 if operation in came_from:
                     continue
                 obstacle = (first,) if operation.began > end_of(first) else self._obstacle(operation, missing_revision)
@@ -482,17 +484,19 @@ class _Matching:
         index = bisect_left(known, revision, key=itemgetter(0))
         before, after = known[index - 1], known[index] if index < len(known) else None
         seen_before = () if before.seen_by is None else (before.seen_by,)
-        if before.is_there and revision <= before.seen_at:
+        if before.exists and revision <= before.seen_at:
             return seen_before
         if (
             reading is None
             and after is not None
             and after.shown_by is not None
             and value is not None
-            and not after.is_there
+            and not after.exists
         ):
             is_deletion = history.changes.get(after.changed) is after.shown_by
-            if after.changed == revision or not (is_deletion or (operation.key, False) in history.calls):
+            if after.changed == revision or not (
+                is_deletion or (operation.key, False) in history.first_indeterminate_call
+            ):
                 return (after.shown_by,)
         expected = operation.value[0] if operation.f == "txn" else None
         if expected:
@@ -507,8 +511,8 @@ class _Matching:
         must_exist = value is None
         if expected == 0 and must_exist:
             return ()  # deleting a missing key changes nothing
-        if (expected == 0 or must_exist) and before.is_there is not must_exist:
-            return None if (operation.key, must_exist) in history.calls else seen_before
+        if (expected == 0 or must_exist) and before.exists is not must_exist:
+            return None if (operation.key, must_exist) in history.first_indeterminate_call else seen_before
         return None
 
 
@@ -520,15 +524,15 @@ class _Execution:
         self.used_too_early: list[HistoryOperation] = []
         """After a failed attempt, the indeterminate changes that were already used but may have been needed later."""
         self._history = history
-        self._spared = deferrals
+        self._deferrals = deferrals
         """How often each indeterminate change was deferred. Among several candidates, the change with the lowest count
         is used first.
         """
         self._held: dict[str, int] = {}
         """The last-modified revision of each key that currently exists."""
-        self._waiting = history.unknown[::-1]
+        self._waiting = history.indeterminate[::-1]
         """The indeterminate changes that were invoked too late to take effect at the current revision."""
-        self._called: dict[str, dict[tuple[bool, int], list[tuple[int, int, HistoryOperation]]]] = defaultdict(dict)
+        self._available: dict[str, dict[tuple[bool, int], list[tuple[int, int, HistoryOperation]]]] = defaultdict(dict)
         """The indeterminate changes that can take effect now, grouped by key and then by (whether the change is a put,
         its expected revision). Each group is a heap with the preferred change on top.
         """
@@ -543,7 +547,7 @@ class _Execution:
             history.budget.checking(history.order), history.revisions, history.first_returns, strict=True
         ):
             while self._waiting and self._waiting[-1].began < end_of(first):
-                self._call(self._waiting.pop())
+                self._make_available(self._waiting.pop())
             if not self._fill(last + 1, revision - is_change(operation), end_of(first)):
                 return False
             for key, _, modified in history.claims(operation):
@@ -557,10 +561,10 @@ class _Execution:
             last = revision
         return True
 
-    def _call(self, operation: HistoryOperation) -> None:
+    def _make_available(self, operation: HistoryOperation) -> None:
         kind = written(operation) is not None, operation.value[0] if operation.f == "txn" else _NOTHING
-        heap = self._called[operation.key].setdefault(kind, [])
-        heappush(heap, (self._spared.get(operation, 0), operation.began, operation))
+        heap = self._available[operation.key].setdefault(kind, [])
+        heappush(heap, (self._deferrals.get(operation, 0), operation.began, operation))
 
     def _execute(self, operation: HistoryOperation, revision: int) -> None:
         self.order.append(operation)
@@ -585,7 +589,9 @@ class _Execution:
                     if writer not in self._used and writer.began < deadline and self._is_possible(writer)
                 ]
                 chosen = min(
-                    usable, key=lambda operation: (self._spared.get(operation, 0), operation.f != "txn"), default=None
+                    usable,
+                    key=lambda operation: (self._deferrals.get(operation, 0), operation.f != "txn"),
+                    default=None,
                 )
             else:
                 chosen = self._best(revision)
@@ -611,7 +617,7 @@ class _Execution:
     def _best(self, revision: int) -> HistoryOperation | None:
         """Return the best indeterminate change to fill a revision that no read observed, or None if none fits."""
         best: tuple[tuple[float, ...], HistoryOperation] | None = None
-        for key, heaps in self._called.items():
+        for key, heaps in self._available.items():
             claim_of_key = self._history.next_claim(key, revision)
             for kind in product((True, False), (_NOTHING, self._held.get(key, _MISSING))):
                 heap = heaps.get(kind, [])
@@ -630,7 +636,7 @@ class _Execution:
         `when` and `claimed` are the result of `next_claim`.
         """
         held, after = self._held.get(operation.key, _MISSING), _MISSING if written(operation) is None else revision
-        preference = self._spared.get(operation, 0), operation.f != "txn"
+        preference = self._deferrals.get(operation, 0), operation.f != "txn"
         if not _fits(held, claimed) and _fits(after, claimed):
             return 0, when, *preference  # the next read requires this change
         if self._history.model.gaps:
@@ -640,7 +646,7 @@ class _Execution:
         if claimed not in (_MISSING, _PRESENT):
             return None
         can_be_undone = any(
-            heap and puts == (claimed == _PRESENT) for (puts, _), heap in self._called[operation.key].items()
+            heap and puts == (claimed == _PRESENT) for (puts, _), heap in self._available[operation.key].items()
         )
         return (2, -when, *preference) if can_be_undone else None
 

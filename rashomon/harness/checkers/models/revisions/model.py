@@ -147,7 +147,7 @@ class Revisions(Model):
         known.
         """
         if value is None and state.find(key) is None:
-            return [state] if revision is None else self._pass(state, revision)
+            return [state] if revision is None else self._observe_revision(state, revision)
         lowest = state.revision + 1
         highest: float = math.inf if self.gaps else lowest
         if revision is not None:
@@ -170,7 +170,7 @@ class Revisions(Model):
         after = _consistent(lowest, highest, distance, changes)
         return _TOO_MANY_CHANGES if after is None else [after]
 
-    def _pass(self, state: _Store, revision: int) -> list[_Store] | str:
+    def _observe_revision(self, state: _Store, revision: int) -> list[_Store] | str:
         """Return the next state for an operation that changed nothing and returned this revision, or the reason why it
         cannot have.
         """
@@ -191,7 +191,7 @@ class Revisions(Model):
         current values.
         """
         entries, revision = result
-        outcome = self._pass(state, revision)
+        outcome = self._observe_revision(state, revision)
         if isinstance(outcome, str):
             return outcome
         if keys != entries.keys():

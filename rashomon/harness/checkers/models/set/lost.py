@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
 
-from rashomon.harness.checkers.linearizable.explain.gone import Found
+from rashomon.harness.checkers.linearizable.explain.lost_operations import LossCount
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
@@ -15,7 +15,7 @@ def count_lost(
     changes: Sequence[HistoryOperation],
     last_reads: Sequence[HistoryOperation],
     model: Model,
-) -> Found:
+) -> LossCount:
     """Count the adds whose element is in no final read, and the removes whose element is in every final read.
 
     An operation does not count if a later or concurrent operation on the same element may have undone it.

@@ -124,13 +124,13 @@ class _TakerMatching:
         self.end = 1 + max((max(operation.began, operation.ended or 0) for operation in operations), default=0)
         self.takers: list[_Taker] = []
         """All takers, ordered by return. Only the choices of earlier takers can eliminate an option."""
-        self.number_of: dict[int, int] = {}
+        self.number_by_index: dict[int, int] = {}
         """Maps a taker's index in `operations` to its index in `takers`."""
-        self.takers_of: dict[Hashable, list[int]] = {}
+        self.takers_by_value: dict[Hashable, list[int]] = {}
         """The indexes in `takers` of the acknowledged takers, grouped by the value that they returned."""
-        self.unknown: list[int] = []
+        self.indeterminate: list[int] = []
         """The indexes in `takers` of the indeterminate takers, in the order of invocation."""
-        self.taker_of: dict[int, int] = {}
+        self.taker_by_put: dict[int, int] = {}
         """Maps a put's index in `operations` to the index in `takers` of the first taker that chose this put."""
         self.values: frozenset[Hashable] = frozenset()
         self._collect()
@@ -167,25 +167,25 @@ class _TakerMatching:
         for index in sorted(takes, key=lambda index: end_of(self.operations[index])):
             if self.operations[index].type == "ok":
                 self._add_taker(index, puts)
-        self.values = frozenset(puts).union(self.takers_of)
+        self.values = frozenset(puts).union(self.takers_by_value)
         unknown = [index for index in takes if self.operations[index].type == "info"] if self.with_unknown else []
         all_puts = sorted((index for indexes in puts.values() for index in indexes), reverse=not self.is_queue)
         if len(unknown) * len(all_puts) > _MAX_OPTIONS:
             raise Undecided("indeterminate operations may have removed too many different values")
         for index in unknown:
-            self.unknown.append(len(self.takers))
-            self.number_of[index] = len(self.takers)
+            self.indeterminate.append(len(self.takers))
+            self.number_by_index[index] = len(self.takers)
             self.takers.append(_Taker(self.operations[index], [_NOTHING, *all_puts], []))
 
     def _add_taker(self, index: int, puts: dict[Hashable, list[int]]) -> None:
         operation = self.operations[index]
         value = canonical(operation.result)
-        equals = self.takers_of.setdefault(value, [])
+        equals = self.takers_by_value.setdefault(value, [])
         if len(equals) >= _MAX_EQUAL_VALUES:
             raise Undecided("too many equal values were taken out")
-        self.number_of[index] = len(self.takers)
+        self.number_by_index[index] = len(self.takers)
         self.takers.append(_Taker(operation, self._options(operation, puts.get(value, [])), list(equals)))
-        equals.append(self.number_of[index])
+        equals.append(self.number_by_index[index])
 
     def _options(self, taker: HistoryOperation, puts: Sequence[int]) -> list[int]:
         possible = [index for index in puts if not precedes(taker, self.operations[index])]
@@ -197,7 +197,7 @@ class _TakerMatching:
 
     def _check_counts(self) -> None:
         """Raise `Contradiction` if a value was removed more often than it had been inserted by then."""
-        for value, numbers in self.takers_of.items():
+        for value, numbers in self.takers_by_value.items():
             if any(len(self.takers[number].options) < count for count, number in enumerate(numbers, start=1)):
                 raise self._contradiction([value])
 
@@ -224,17 +224,17 @@ class _TakerMatching:
                 taker.chosen = option
                 self._allow_again(number, option)
             if option != _NOTHING:
-                self.taker_of[option] = number
+                self.taker_by_put[option] = number
             number += 1
 
     def _conflicting_taker(self, number: int, option: int) -> int | None:
         """Return an earlier taker whose choice makes this option impossible or redundant, or None if there is none."""
         taker = self.takers[number]
         self.effort += 1 + len(taker.equals)
-        has_unknown_before = self.unknown and number > self.unknown[0]
+        has_unknown_before = self.indeterminate and number > self.indeterminate[0]
         if has_unknown_before and option != _NOTHING and self.takers[number - 1].chosen == _NOTHING:
             return number - 1
-        other = self.taker_of.get(option, number)
+        other = self.taker_by_put.get(option, number)
         if other < number:
             return other
         if self.is_queue:
@@ -287,8 +287,8 @@ class _TakerMatching:
 
     def _free(self, number: int) -> None:
         chosen = self.takers[number].chosen
-        if chosen is not None and self.taker_of.get(chosen) == number:
-            del self.taker_of[chosen]
+        if chosen is not None and self.taker_by_put.get(chosen) == number:
+            del self.taker_by_put[chosen]
 
     def _allow_again(self, changed: int, option: int) -> None:
         """After taker `changed` has switched to `option`, restore the options of later takers that its former choice
@@ -306,11 +306,11 @@ class _TakerMatching:
         for index, operation in enumerate(self.operations):
             if operation.f == self.put:
                 renamed.append(replace(operation, value=index))
-            elif index not in self.number_of:
+            elif index not in self.number_by_index:
                 renamed.append(operation)
             elif operation.type == "ok":
-                renamed.append(replace(operation, result=self.takers[self.number_of[index]].chosen))
-            elif (chosen := self.takers[self.number_of[index]].chosen) != _NOTHING:
+                renamed.append(replace(operation, result=self.takers[self.number_by_index[index]].chosen))
+            elif (chosen := self.takers[self.number_by_index[index]].chosen) != _NOTHING:
                 end = self.end + index
                 renamed.append(replace(operation, type="ok", result=chosen, return_ns=operation.call_ns, ended=end))
         return renamed
@@ -334,12 +334,12 @@ class _TakerMatching:
         """Return a reason that blames every taker whose choice determines who removed the values of the puts at these
         indexes.
         """
-        chosen = {self.taker_of[name]: None for name in names if name in self.taker_of}
+        chosen = {self.taker_by_put[name]: None for name in names if name in self.taker_by_put}
         not_chosen: dict[int, frozenset[int]] = {}
         for name in names:
-            if name not in self.taker_of:
-                equals = self.takers_of.get(canonical(self.operations[name].value), [])
-                for number in equals + self.unknown:
+            if name not in self.taker_by_put:
+                equals = self.takers_by_value.get(canonical(self.operations[name].value), [])
+                for number in equals + self.indeterminate:
                     if name in self.takers[number].options:
                         not_chosen[number] = not_chosen.get(number, frozenset()) | {name}
         values = frozenset(canonical(self.operations[name].value) for name in names)

@@ -50,7 +50,7 @@ class MonotonicSteps:
         self.observers: list[tuple[int, HistoryOperation]] = []
         self.assigned: list[HistoryOperation] = []
         """The operation assigned to each step, in step order."""
-        self.moments: list[int] = []
+        self.linearization_points: list[int] = []
         """For each step, the position of the event directly after which the step takes effect."""
         self._placed: dict[int, HistoryOperation] = {}
         """The operations that are known to be a specific step, by step number."""
@@ -123,7 +123,9 @@ class MonotonicSteps:
             raise self._too_many(chosen, begin, step, ends)
         self.assigned.append(chosen)
         point = max(chosen.began, -1 if begin is None else begin.began)
-        self.moments.append(max(point, self.moments[-1]) if self.moments else point)
+        self.linearization_points.append(
+            max(point, self.linearization_points[-1]) if self.linearization_points else point
+        )
 
     def _too_many(
         self, chosen: HistoryOperation, begin: HistoryOperation, step: int, ends: Sequence[HistoryOperation | None]
@@ -151,7 +153,7 @@ class MonotonicSteps:
         entries = [(step, 0, step, operation) for step, operation in enumerate(checking(self.assigned), start=1)]
         entries += [(steps, 1, operation.began, operation) for steps, operation in checking(self.observers)]
         entries += [
-            (bisect_right(self.moments, operation.began), 1, operation.began, operation)
+            (bisect_right(self.linearization_points, operation.began), 1, operation.began, operation)
             for operation in checking(anywhere)
         ]
         entries.sort(key=lambda entry: entry[:3])

@@ -35,7 +35,7 @@ from dataclasses import dataclass
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Decision, Undecided, to_decision
 from rashomon.harness.checkers.models.shared.emptiness import first_empty_events, prove_never_empty, suffix_minima
-from rashomon.harness.checkers.models.stack.nesting import EMPTY, Lifetime, Moment, nest
+from rashomon.harness.checkers.models.stack.nesting import EMPTY, Lifetime, LinearizationPoint, nest
 from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical, show
 
@@ -62,12 +62,12 @@ def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[Hi
     try:
         return stack.linearize(stack.values)
     except Contradiction:
-        if not stack.crashed_pops or not stack.remaining:
+        if not stack.indeterminate_pops or not stack.remaining:
             raise
-    assigned = stack.assign_crashed_pops()
+    assigned = stack.assign_indeterminate_pops()
     # No assignment removes the remaining values earlier than this one. If it fails, every assignment fails.
     stack.linearize(
-        [value if value.pop else _StackedValue(value.push, stack.crashed_pops[0]) for value in stack.values]
+        [value if value.pop else _StackedValue(value.push, stack.indeterminate_pops[0]) for value in stack.values]
     )
     try:
         return stack.linearize(assigned)
@@ -81,7 +81,7 @@ class _Stack:
     def __init__(self, operations: Sequence[HistoryOperation], budget: Budget) -> None:
         self.budget = budget
         self.empty_pops: list[HistoryOperation] = []
-        self.crashed_pops: list[HistoryOperation] = []
+        self.indeterminate_pops: list[HistoryOperation] = []
         self.end = 1 + max((max(operation.began, operation.ended or 0) for operation in operations), default=0)
         values: dict[Hashable, _StackedValue] = {}
         for operation in budget.checking(operations):
@@ -91,7 +91,7 @@ class _Stack:
                     raise Undecided(f"the value {show(operation.value)} was pushed more than once")
                 values[name] = _StackedValue(operation)
             elif operation.type == "info":
-                self.crashed_pops.append(operation)
+                self.indeterminate_pops.append(operation)
             elif operation.result is None:
                 self.empty_pops.append(operation)
         for operation in operations:
@@ -105,7 +105,7 @@ class _Stack:
         is none.
         """
         lifetimes = [self._lifetime(value) for value in self.budget.checking(values)]
-        points = self._moments_of_empty_pops(values, lifetimes)
+        points = self._points_of_empty_pops(values, lifetimes)
         stuck = nest(lifetimes, self.budget)
         if stuck:
             raise self._not_nested(values, lifetimes, stuck)
@@ -120,9 +120,9 @@ class _Stack:
         pop_call = self.end if value.pop is None else value.pop.began
         return Lifetime(value.push.began, end_of(value.push), pop_call, end_of(value.pop))
 
-    def _moments_of_empty_pops(
+    def _points_of_empty_pops(
         self, values: Sequence[_StackedValue], lifetimes: Sequence[Lifetime]
-    ) -> list[tuple[Moment, HistoryOperation]]:
+    ) -> list[tuple[LinearizationPoint, HistoryOperation]]:
         """Return a linearization point for each empty pop: the first time at which no value is certainly on the stack."""
         if not self.empty_pops:
             return []
@@ -131,7 +131,7 @@ class _Stack:
             for lifetime, value in zip(lifetimes, values, strict=True)
             if lifetime.push_return < lifetime.pop_call
         ]
-        points: list[tuple[Moment, HistoryOperation]] = []
+        points: list[tuple[LinearizationPoint, HistoryOperation]] = []
         events = first_empty_events(self.empty_pops, occupied)
         for ordinal, (empty, event) in enumerate(zip(self.empty_pops, events, strict=True)):
             if event > end_of(empty):
@@ -139,7 +139,7 @@ class _Stack:
             points.append(((int(event) + 1, EMPTY, ordinal), empty))
         return points
 
-    def assign_crashed_pops(self) -> list[_StackedValue]:
+    def assign_indeterminate_pops(self) -> list[_StackedValue]:
         """Return all values, with an indeterminate pop assigned to each value that has a deadline. May raise
         `Contradiction`.
         """
@@ -161,29 +161,29 @@ class _Stack:
         due.sort(key=lambda entry: (entry[0], entry[1].push.began))
         assigned: dict[_StackedValue, _StackedValue] = {}
         for ordinal, (deadline, value, _) in enumerate(due):
-            if ordinal >= len(self.crashed_pops) or self.crashed_pops[ordinal].began > deadline:
+            if ordinal >= len(self.indeterminate_pops) or self.indeterminate_pops[ordinal].began > deadline:
                 raise self._never_popped(due[: ordinal + 1])
-            assigned[value] = _StackedValue(value.push, self.crashed_pops[ordinal])
+            assigned[value] = _StackedValue(value.push, self.indeterminate_pops[ordinal])
         return [assigned.get(value, value) for value in self.values]
 
     def _never_popped(
         self, due: Sequence[tuple[float, _StackedValue, _StackedValue | HistoryOperation]]
     ) -> Contradiction:
         last_deadline = due[-1][0]
-        proof = {indeterminate for indeterminate in self.crashed_pops if indeterminate.began < last_deadline}
+        proof = {indeterminate for indeterminate in self.indeterminate_pops if indeterminate.began < last_deadline}
         for _, value, reason in due:
             proof |= {value.push}
             proof |= {reason} if isinstance(reason, HistoryOperation) else _operations(reason)
         return Contradiction("a value that must have been popped was not", proof, is_minimal=True)
 
     def _never_empty(self, empty: HistoryOperation, cover: Sequence[_StackedValue]) -> Contradiction:
-        indeterminate = set() if len(cover) == 1 and cover[0].pop is None else self._crashed_pops_of(cover)
+        indeterminate = set() if len(cover) == 1 and cover[0].pop is None else self._indeterminate_pops_of(cover)
         proof = {empty}.union(*map(_operations, cover)) | indeterminate
         return Contradiction("the stack was found empty while it held a value", proof, is_minimal=True)
 
-    def _crashed_pops_of(self, values: Sequence[_StackedValue]) -> set[HistoryOperation]:
+    def _indeterminate_pops_of(self, values: Sequence[_StackedValue]) -> set[HistoryOperation]:
         """Return all indeterminate pops if any of these values may have been removed by one, and otherwise an empty set."""
-        indeterminate = set(self.crashed_pops)
+        indeterminate = set(self.indeterminate_pops)
         return indeterminate if any(value.pop is None or value.pop in indeterminate for value in values) else set()
 
     def _not_nested(
@@ -195,15 +195,15 @@ class _Stack:
         value_by_lifetime = dict(zip(lifetimes, values, strict=True))
         crossing = [value_by_lifetime[lifetime] for lifetime in stuck]
         popped = [value for value in crossing if value.pop is not None and value.pop.ended is not None]
-        below = _first_popped_below(popped, [value for value in crossing if value.pop not in self.crashed_pops])
+        below = _first_popped_below(popped, [value for value in crossing if value.pop not in self.indeterminate_pops])
         for value, lower in below.items():
             if value.pop is None or end_of(lower.pop) < value.pop.began:
-                indeterminate = self._crashed_pops_of([value]) if value.pop is None else set()
+                indeterminate = self._indeterminate_pops_of([value]) if value.pop is None else set()
                 proof = _operations(value) | _operations(lower) | indeterminate
                 return Contradiction("a value was popped from below another one", proof, is_minimal=True)
         if len(stuck) <= _MAX_VALUES_TO_MINIMIZE:
             crossing = [value_by_lifetime[lifetime] for lifetime in self._minimized(stuck)]
-        proof = set().union(*map(_operations, crossing)) | self._crashed_pops_of(crossing)
+        proof = set().union(*map(_operations, crossing)) | self._indeterminate_pops_of(crossing)
         return Contradiction("values that don't nest", proof, is_minimal=True)
 
     def _minimized(self, stuck: Sequence[Lifetime]) -> list[Lifetime]:

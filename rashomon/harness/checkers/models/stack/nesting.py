@@ -39,7 +39,7 @@ from rashomon.harness.checkers.limits import Budget
 
 _STEPS_PER_BUDGET_CHECK = 512
 
-Moment = tuple[int, int, int]
+LinearizationPoint = tuple[int, int, int]
 """The linearization point of a push or a pop. The first item is the position of the next event. The other two items
 order the points that lie between the same two events.
 """
@@ -74,8 +74,8 @@ class Lifetime:
         self.push_return = push_return
         self.pop_call = pop_call
         self.pop_return = pop_return
-        self.push: Moment = (0, 0, 0)
-        self.pop: Moment = (0, 0, 0)
+        self.push: LinearizationPoint = (0, 0, 0)
+        self.pop: LinearizationPoint = (0, 0, 0)
         self.first_end = self.last_end = 0
         """The indexes of the start and the end of the value's certain interval, in the sorted list of endpoints in
         `_Nesting`.
@@ -83,7 +83,7 @@ class Lifetime:
         self.can_be_pushed_first = self.can_be_popped_last = False
         """Whether the value can be the first to be pushed in its busy period, and whether it can be the last to be popped."""
 
-    def set_moments(self, first: float, last: float, depth: int) -> None:
+    def set_points(self, first: float, last: float, depth: int) -> None:
         """Push the value directly before the event at position `first`, and pop it directly after the event at position
         `last`.
 
@@ -93,7 +93,7 @@ class Lifetime:
         self.push = (int(first), _PUSH, depth)
         self.pop = (int(last) + 1, _POP, -depth)
 
-    def set_single_moment(self, number: int) -> None:
+    def set_single_point(self, number: int) -> None:
         """Push the value and pop it immediately. `number` must be unique for each value."""
         position = int(max(self.push_call, self.pop_call)) + 1
         self.push, self.pop = (position, _PUSH_AND_POP, 2 * number), (position, _PUSH_AND_POP, 2 * number + 1)
@@ -109,11 +109,11 @@ def nest(lifetimes: Sequence[Lifetime], budget: Budget) -> list[Lifetime]:
         if lifetime.push_return < lifetime.pop_call:
             certain.append(lifetime)
         else:
-            lifetime.set_single_moment(number)
+            lifetime.set_single_point(number)
     ends = [(lifetime.push_return, lifetime) for lifetime in budget.checking(certain)]
     ends += [(lifetime.pop_call, lifetime) for lifetime in budget.checking(certain)]
     ends.sort(key=lambda end: end[0])
-    return _Nesting(_without_highest(ends, len(certain), budget), budget).choose_moments()
+    return _Nesting(_without_highest(ends, len(certain), budget), budget).choose_points()
 
 
 def _without_highest(
@@ -131,7 +131,7 @@ def _without_highest(
             depth -= 1
             # This depth is greater than that of all remaining lifetimes, and smaller than that of the lifetimes nested
             # inside this one.
-            end[1].set_moments(end[1].push_return, end[1].pop_call, depth + len(ends))
+            end[1].set_points(end[1].push_return, end[1].pop_call, depth + len(ends))
         else:
             others.append(end)
     return others
@@ -169,11 +169,11 @@ class _Nesting:
         self.push_calls = _MinTree(push_calls)
         self.negative_pop_returns = _MinTree(pop_returns)
         budget.check()
-        self.surely_inside = _CountTree(certain_counts)
+        self.certain_counts = _CountTree(certain_counts)
         """For each endpoint, the number of values that are certainly on the stack between it and the next endpoint."""
         self.depth = 0
 
-    def choose_moments(self) -> list[Lifetime]:
+    def choose_points(self) -> list[Lifetime]:
         """Set all linearization points and return an empty list, or return the lifetimes of a busy period that has no
         bottom value.
         """
@@ -186,11 +186,11 @@ class _Nesting:
             begin, end = periods.pop()
             lowest = self._find_lowest(begin, end)
             if not lowest:
-                return self._still_there(begin, end)
+                return self._remaining_lifetimes(begin, end)
             first, last = self.position[begin], self.position[end - 1]
             for lifetime in lowest:
                 self.depth += 1
-                lifetime.set_moments(first, last, self.depth)
+                lifetime.set_points(first, last, self.depth)
                 self._remove(lifetime)
             while begin < end and not self.is_present[begin]:
                 begin = self.following[begin]
@@ -205,7 +205,7 @@ class _Nesting:
         can be empty.
         """
         periods = []
-        while (empty := self.surely_inside.first_zero(begin, end - 1)) is not None:
+        while (empty := self.certain_counts.first_zero(begin, end - 1)) is not None:
             periods.append((begin, empty + 1))
             begin = self.following[empty]
         periods.append((begin, end))
@@ -234,9 +234,9 @@ class _Nesting:
                 self.following[previous] = following
             if following < len(self.previous):
                 self.previous[following] = previous
-        self.surely_inside.decrement(lifetime.first_end, lifetime.last_end)
+        self.certain_counts.decrement(lifetime.first_end, lifetime.last_end)
 
-    def _still_there(self, begin: int, end: int) -> list[Lifetime]:
+    def _remaining_lifetimes(self, begin: int, end: int) -> list[Lifetime]:
         """Return the lifetimes of a busy period that were not removed."""
         indexes = [index for index in range(begin, end) if self.is_present[index]]
         return [self.lifetime_at[index] for index in indexes if self.lifetime_at[index].first_end == index]

@@ -92,22 +92,22 @@ class _StackSearch:
         self.values = [
             canonical(operation.value if operation.f == "push" else operation.result) for operation in completed
         ]
-        self.row = CompletedOperations(
+        self.completed = CompletedOperations(
             completed, [(operation.f, value) for operation, value in zip(completed, self.values, strict=True)]
         )
-        self.crashed: list[list[HistoryOperation]] = [[]]
+        self.indeterminate: list[list[HistoryOperation]] = [[]]
         """The indeterminate operations in groups. Group 0 has the pops, and each further group has the pushes of one
         value.
         """
-        self.crashed_pushes: dict[Hashable, int] = {}
+        self.group_by_value: dict[Hashable, int] = {}
         """For each value, the index of the group in `indeterminate` that has the indeterminate pushes of that value."""
         for operation in budget.checking(operations):
             if operation.ended is None:
                 value = canonical(operation.value)
-                group = 0 if operation.f == "pop" else self.crashed_pushes.setdefault(value, len(self.crashed))
-                if group == len(self.crashed):
-                    self.crashed.append([])
-                self.crashed[group].append(operation)
+                group = 0 if operation.f == "pop" else self.group_by_value.setdefault(value, len(self.indeterminate))
+                if group == len(self.indeterminate):
+                    self.indeterminate.append([])
+                self.indeterminate[group].append(operation)
         self.bottom = _StackEntry(None)
         self.entries: dict[tuple[_SearchPosition, Hashable], _StackEntry] = {}
         """All stack entries, by (the search position directly after the push, the value)."""
@@ -118,17 +118,17 @@ class _StackSearch:
     def turns(self) -> Turns:
         turn = SearchTurn(self.progress, self.budget, self.history, _CONFIGURATIONS_PER_TURN)
         configurations = 0
-        self._reach(((0, ()), (0,) * len(self.crashed)), self.bottom, None)
+        self._reach(((0, ()), (0,) * len(self.indeterminate)), self.bottom, None)
         while self.waiting:
             configurations += 1
             self.progress.explored += 1
             if configurations % CONFIGURATIONS_PER_BUDGET_CHECK == 0 and turn.is_over(self.furthest):
                 yield None
             position, top = self.waiting.pop()
-            if self.row.next(position[0])[1] == NEVER:
+            if self.completed.next(position[0])[1] == NEVER:
                 yield SearchResult(True, order=self._order(position, top))
                 return
-            self._go_on(position, top)
+            self._expand(position, top)
         yield SearchResult(False, operation_returning_at(self.furthest, self.history))
 
     def _reach(self, position: _SearchPosition, top: _StackEntry, step: _Step | None) -> None:
@@ -136,21 +136,21 @@ class _StackSearch:
             top.reached[position] = step
             self.waiting.append((position, top))
 
-    def _go_on(self, position: _SearchPosition, top: _StackEntry) -> None:
+    def _expand(self, position: _SearchPosition, top: _StackEntry) -> None:
         """Queue all successors of this configuration. The most promising is queued last, so that it is visited first."""
         frontier, used = position
-        choices, deadline = self.row.next(frontier)
+        choices, deadline = self.completed.next(frontier)
         self.furthest = max(self.furthest, deadline)
         by_return = sorted(
-            (index for indexes in choices.values() for index in indexes), key=self.row.returns.__getitem__
+            (index for indexes in choices.values() for index in indexes), key=self.completed.returns.__getitem__
         )
         by_return.reverse()
-        self._use_crashed(
-            position, top, [index for index in by_return if self.row.operations[index].f == "pop"], deadline
+        self._use_indeterminate(
+            position, top, [index for index in by_return if self.completed.operations[index].f == "pop"], deadline
         )
         for index in by_return:
-            operation, value = self.row.operations[index], self.values[index]
-            after = self.row.without(frontier, index), used
+            operation, value = self.completed.operations[index], self.values[index]
+            after = self.completed.without(frontier, index), used
             if operation.f == "push":
                 self._push(position, top, value, operation, after)
             elif value is None and top is self.bottom:
@@ -158,21 +158,23 @@ class _StackSearch:
             elif value is not None and value == top.value:
                 self._pop(position, top, operation, after)
 
-    def _use_crashed(self, position: _SearchPosition, top: _StackEntry, pops: Sequence[int], deadline: float) -> None:
+    def _use_indeterminate(
+        self, position: _SearchPosition, top: _StackEntry, pops: Sequence[int], deadline: float
+    ) -> None:
         """Queue the successors that use an indeterminate operation to enable one of these pops."""
         frontier, used = position
         for index in pops:
-            group = self.crashed_pushes.get(self.values[index], 0)
-            push = self._next_crashed(group, used, deadline) if group else None
+            group = self.group_by_value.get(self.values[index], 0)
+            push = self._next_indeterminate(group, used, deadline) if group else None
             if push is not None:
-                after = self.row.without(frontier, index), _with_one_more(used, group)
-                self._reach(after, top, (position, (push, self.row.operations[index])))
-        pop = self._next_crashed(0, used, deadline)
+                after = self.completed.without(frontier, index), _with_one_more(used, group)
+                self._reach(after, top, (position, (push, self.completed.operations[index])))
+        pop = self._next_indeterminate(0, used, deadline)
         if pop is not None and top is not self.bottom and any(self.values[index] != top.value for index in pops):
             self._pop(position, top, pop, (frontier, _with_one_more(used, 0)))
 
-    def _next_crashed(self, group: int, used: tuple[int, ...], deadline: float) -> HistoryOperation | None:
-        operations = self.crashed[group]
+    def _next_indeterminate(self, group: int, used: tuple[int, ...], deadline: float) -> HistoryOperation | None:
+        operations = self.indeterminate[group]
         if used[group] < len(operations) and operations[used[group]].began < deadline:
             return operations[used[group]]
         return None

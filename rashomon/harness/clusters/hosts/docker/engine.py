@@ -17,8 +17,8 @@ from rashomon.faults.cluster import ClusterError, ReplicaState
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.context import engine_address
+from rashomon.harness.systems.builtin_replicas import root_cause_message
 from rashomon.harness.systems.redact import redact
-from rashomon.harness.systems.shipped_replicas import plain_reason
 
 try:
     import docker
@@ -29,7 +29,7 @@ except ImportError as error:
 LABEL = "rashomon.part"
 """The label on every container of Rashomon's compose file. Its value is `n1`, `n2`, ... or `toxiproxy`."""
 PROJECT, SERVICE = "com.docker.compose.project", "com.docker.compose.service"
-FOLDER = "com.docker.compose.project.working_dir"
+WORKING_DIRECTORY = "com.docker.compose.project.working_dir"
 """The label in which compose records the directory of a container's compose file."""
 _EMPTY_ARCHIVE_BYTES = 1536  # the entry of the directory itself, and the end marker
 
@@ -96,11 +96,11 @@ class Engine:
             )
         return {container.part: container for container in containers}
 
-    def folders(self) -> list[str]:
+    def project_directories(self) -> list[str]:
         """Return the directories of the docker-compose.yml files that have containers, whether running or not."""
         with _as_cluster_error("the containers could not be listed"):
             listed = self._client.api.containers(all=True, filters={"label": LABEL})
-            return sorted({entry["Labels"].get(FOLDER, "") for entry in listed})
+            return sorted({entry["Labels"].get(WORKING_DIRECTORY, "") for entry in listed})
 
     def container(self, identifier: str) -> Container:
         with _as_cluster_error("a container could not be inspected"):
@@ -227,4 +227,4 @@ def _as_cluster_error(failure: str) -> Iterator[None]:
 
 def _reason(error: BaseException) -> str:
     """Return the engine's explanation, or else the cause of the error, on one line."""
-    return str(getattr(error, "explanation", None) or plain_reason(error)).strip().partition("\n")[0]
+    return str(getattr(error, "explanation", None) or root_cause_message(error)).strip().partition("\n")[0]

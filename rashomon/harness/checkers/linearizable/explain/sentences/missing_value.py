@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from rashomon.harness.checkers.anomalies import Anomaly
-from rashomon.harness.checkers.linearizable.explain.gone import FEWEST_FINAL_READS
+from rashomon.harness.checkers.linearizable.explain.lost_operations import MIN_FINAL_READS
 from rashomon.harness.checkers.linearizable.explain.values import values_read
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical
@@ -57,7 +57,7 @@ def are_enough(misses: Sequence[HistoryOperation], final_reads: float | None) ->
     operations are enough.
     """
     if final_reads is not None:
-        return len({operation.began for operation in misses if operation.began > final_reads}) >= FEWEST_FINAL_READS
+        return len({operation.began for operation in misses if operation.began > final_reads}) >= MIN_FINAL_READS
     return max((operation.began for operation in misses), default=0) > min(map(end_of, misses), default=NEVER)
 
 

@@ -16,7 +16,7 @@ _EXPLAINED_BY_MISSING_ROWS = ("value from nowhere", "aborted read", "lost write"
 _LEVEL_STATISTICS = ("strongest", "broken", "undecided")
 
 
-def check_cut_file(reader: HistoryReader, check: Callable[[bool], CheckResult]) -> CheckResult:
+def check_truncated_file(reader: HistoryReader, check: Callable[[bool], CheckResult]) -> CheckResult:
     """Check a file that may be truncated. `check(True)` checks the whole file, and `check(False)` omits its last line.
 
     A violation counts only if it also occurs without the last line. A truncated table may lack any operation, because

@@ -17,16 +17,16 @@ from typing import Any
 
 from rashomon.node.protocol import Outcome
 from rashomon.node.protocols.group import Group
-from rashomon.node.protocols.partitioned.asks import Asks
+from rashomon.node.protocols.partitioned.command_sender import CommandSender
 from rashomon.node.protocols.partitioned.group_state import Result
 
 
-class Course:
+class TransactionCoordinator:
     """Runs two-phase commit for one transaction. Lives on the leader of the transaction's home group."""
 
-    def __init__(self, home: Group, asks: Asks, transaction: str, vote_seconds: float) -> None:
+    def __init__(self, home: Group, asks: CommandSender, transaction: str, vote_seconds: float) -> None:
         self.home = home
-        self.asks = asks
+        self.sender = asks
         self.transaction = transaction
         self.vote_seconds = vote_seconds
         begun = home.state.begun[transaction]
@@ -36,9 +36,9 @@ class Course:
         self.others = [group for group in self.parts if group != home.name]
         self.votes: dict[str, Sequence[Any]] = {}
         """The results of the steps that each group has executed, for the groups that have voted yes."""
-        self.untold: set[str] = set(self.others)
+        self.unacknowledged_groups: set[str] = set(self.others)
         """The participating groups that have not yet acknowledged the decision."""
-        self.open: list[int] = []
+        self.pending_commands: list[int] = []
         self.is_stuck = False
         """Whether the home group failed to commit a log entry, so that this coordinator must be replaced by a new
         instance.
@@ -46,11 +46,11 @@ class Course:
         if begun["decision"] is None:
             self.lock_next()
         else:
-            self.tell(*begun["decision"])
+            self.broadcast_decision(*begun["decision"])
 
     def cancel(self) -> None:
-        for number in self.open:
-            self.asks.cancel(number)
+        for number in self.pending_commands:
+            self.sender.cancel(number)
 
     # ---- phase 1
 
@@ -66,7 +66,9 @@ class Course:
             return
         part = [self.steps[index] for index in self.parts[group]]
         value = {"transaction": self.transaction, **self.request, "steps": part}
-        self.open = [self.asks.ask(group, "lock", value, lambda vote: self.on_vote(group, vote), self.vote_seconds)]
+        self.pending_commands = [
+            self.sender.send_command(group, "lock", value, lambda vote: self.on_vote(group, vote), self.vote_seconds)
+        ]
 
     def on_vote(self, group: str, vote: Result | None) -> None:
         match vote:
@@ -96,73 +98,88 @@ class Course:
 
     def on_decided(self, outcome: Outcome) -> None:
         if outcome.type == "ok" and outcome.result[0] == "decided":
-            self.tell(*outcome.result[1:])
+            self.broadcast_decision(*outcome.result[1:])
         else:
             self.is_stuck = True
 
-    def tell(self, commit: bool, outcome: Result) -> None:
+    def broadcast_decision(self, commit: bool, outcome: Result) -> None:
         """Send the decision to all other participating groups, retrying until each has acknowledged it."""
         value = {"transaction": self.transaction, **self.request, "commit": commit, "outcome": outcome}
-        self.open = [
-            self.asks.ask(group, "finish", value, lambda _, group=group: self.on_told(group))  # type: ignore[misc]
+        self.pending_commands = [
+            self.sender.send_command(
+                group,
+                "finish",
+                value,
+                lambda _, group=group: self.on_decision_acknowledged(group),  # type: ignore[misc]
+            )
             for group in self.others
         ]
 
-    def on_told(self, group: str) -> None:
-        self.untold.discard(group)
-        if not self.untold:
+    def on_decision_acknowledged(self, group: str) -> None:
+        self.unacknowledged_groups.discard(group)
+        if not self.unacknowledged_groups:
             self.home.submit("forget", {"transactions": [self.transaction]}, self.on_forgotten)
 
     def on_forgotten(self, outcome: Outcome) -> None:
         self.is_stuck = outcome.type != "ok"
 
 
-class Courses:
+class TransactionCoordinators:
     """Keeps a coordinator running for each unfinished transaction of a home group, while this replica leads that group."""
 
-    def __init__(self, home: Group, asks: Asks, vote_seconds: float, course: type[Course] = Course) -> None:
+    def __init__(
+        self,
+        home: Group,
+        asks: CommandSender,
+        vote_seconds: float,
+        course: type[TransactionCoordinator] = TransactionCoordinator,
+    ) -> None:
         self.home = home
-        self.asks = asks
+        self.sender = asks
         self.vote_seconds = vote_seconds
-        self.course = course
-        self.open: dict[str, Course] = {}
+        self.coordinator_class = course
+        self.coordinators: dict[str, TransactionCoordinator] = {}
 
     def update(self) -> None:
         begun = self.home.state.begun if self.home.is_leader else {}
-        for transaction, coordinator in list(self.open.items()):
+        for transaction, coordinator in list(self.coordinators.items()):
             if coordinator.is_stuck or transaction not in begun:
                 coordinator.cancel()
-                del self.open[transaction]
+                del self.coordinators[transaction]
         for transaction in begun:
-            if transaction not in self.open:
-                self.open[transaction] = self.course(self.home, self.asks, transaction, self.vote_seconds)
+            if transaction not in self.coordinators:
+                self.coordinators[transaction] = self.coordinator_class(
+                    self.home, self.sender, transaction, self.vote_seconds
+                )
 
 
-class Move:
+class RangeMover:
     """Moves a range of keys from one group to another. Runs on the leader of the `map` group."""
 
-    def __init__(self, map: Group, asks: Asks) -> None:
+    def __init__(self, map: Group, asks: CommandSender) -> None:
         self.map = map
-        self.asks = asks
+        self.sender = asks
         self.number = 0
         """The number of the range move in progress, or 0 if there is none."""
-        self.open = 0
+        self.pending_command = 0
 
     def update(self) -> None:
         move = self.map.state.move if self.map.is_leader else None
         number = move["number"] if move else 0
         if number == self.number:
             return
-        self.asks.cancel(self.open)
+        self.sender.cancel(self.pending_command)
         self.number = number
         if move:
             value = {"number": number, "shares": move["shares"]}
-            self.open = self.asks.ask(move["from"], "give", value, lambda result: self.on_given(move["to"], result))
+            self.pending_command = self.sender.send_command(
+                move["from"], "give", value, lambda result: self.on_given(move["to"], result)
+            )
 
     def on_given(self, to: str, result: Result | None) -> None:
         assert result is not None
         if result[0] == "given":
-            self.open = self.asks.ask(to, "take", result[1], lambda _: self.on_taken())
+            self.pending_command = self.sender.send_command(to, "take", result[1], lambda _: self.on_taken())
 
     def on_taken(self) -> None:
         self.map.submit("moved", {"number": self.number}, self.on_moved)

@@ -27,46 +27,46 @@ LIMIT_BYTES = 256 * 1024 * 1024
 """The maximum size of an action log. A full log ends with `{"time":...,"end":true}`, and later actions cannot be checked."""
 
 
-class ActLog:
+class ActionLog:
     """Buffers the actions of one replica, and writes them after each iteration of its event loop. Not thread-safe."""
 
     def __init__(self, path: Path) -> None:
         self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)
         self._size = os.fstat(self._descriptor).st_size
-        self._acts: list[bytes] = []
+        self._actions: list[bytes] = []
         self._ended = False
         if self._size and os.pread(self._descriptor, 1, self._size - 1) != b"\n":
             self._write(b"\n")  # a kill left the last line incomplete
 
     def append(self, record: Record) -> None:
-        self._acts.append(b'["append","",%b,null]' % _encode(record))
+        self._actions.append(b'["append","",%b,null]' % _encode(record))
 
     def compact(self, records: Sequence[Record]) -> None:
-        self._acts.append(b'["compact","",%b,null]' % _encode(list(records)))
+        self._actions.append(b'["compact","",%b,null]' % _encode(list(records)))
 
     def send(self, peer: str, kind: str, message: bytes) -> None:
-        self._acts.append(b'["send",%b,%b,%b]' % (_encode(peer), message, _encode(kind)))
+        self._actions.append(b'["send",%b,%b,%b]' % (_encode(peer), message, _encode(kind)))
 
     def reply(self, request: Request, outcome: Outcome, position: int | None) -> None:
         response = [outcome.type, outcome.result]
-        self._acts.append(_encode(["reply", "", _request(request), [response, position]]))
+        self._actions.append(_encode(["reply", "", _request(request), [response, position]]))
 
     def request(self, request: Request) -> None:
         """Record that a request is about to be handled. The line is written immediately, with its own timestamp."""
         self._write_line("request", _encode(_request(request)))
 
-    def note(self, what: str, value: Any) -> None:
+    def note(self, kind: str, value: Any) -> None:
         """Write an event of the given kind immediately.
 
         The kinds are `start` (with the journal's records), `clock` (with whether the clock jumps, and its rate),
         `wiped` and `newcomer`.
         """
-        self._write_line(what, _encode(value))
+        self._write_line(kind, _encode(value))
 
-    def end_turn(self) -> None:
+    def flush(self) -> None:
         """Write the buffered actions. Call this after syncing the journal and before releasing messages and replies."""
-        if self._acts:
-            actions, self._acts = self._acts, []
+        if self._actions:
+            actions, self._actions = self._actions, []
             self._write_line("acts", b"[%b]" % b",".join(actions))
 
     def close(self) -> None:

@@ -9,8 +9,8 @@ from typing import NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from rashomon.harness.checkers.isolation.arrows import Arrows
 from rashomon.harness.checkers.isolation.components import BYTES_PER_PYTHON_EDGE, unfold
+from rashomon.harness.checkers.isolation.edges import Edges
 from rashomon.harness.checkers.isolation.models import Shape
 from rashomon.harness.checkers.isolation.transactions import Flags, Numbers
 from rashomon.harness.checkers.limits import Budget
@@ -21,24 +21,24 @@ _MAX_CONFLICTS = 500_000
 _ROWS_PER_COPY = 1024
 
 
-class Settled(NamedTuple):
+class PropagationResult(NamedTuple):
     made: dict[int, int]
     """Maps each forced side of a choice to the round of propagation in which it was forced.
 
     A side follows from the fixed edges and from the sides that were forced in earlier rounds.
     """
-    may_fit: bool
+    may_be_satisfiable: bool
     """Whether a valid order of the writes may still exist. If not, the fixed and forced edges form a forbidden cycle."""
     conflicts: Numbers = np.zeros((0, 2), np.int64)
     """Pairs of undecided choices that would form a cycle together. The list is truncated if there are many."""
 
 
-def settle_bytes(arrows: Arrows, nodes: int, shape: Shape) -> int:
+def propagation_bytes(edges: Edges, nodes: int, shape: Shape) -> int:
     """Return an estimate of the memory that `propagate` needs."""
     states = len(shape.next_state)
-    compared = min(_MAX_COMPARED_EDGES, int(np.count_nonzero(arrows.choice)) * states)
+    compared = min(_MAX_COMPARED_EDGES, int(np.count_nonzero(edges.choice)) * states)
     comparison = compared * (nodes * states * 9 // 8 + 5 * compared)
-    return _closure_bytes(nodes * states) + comparison + len(arrows.source) * states * BYTES_PER_PYTHON_EDGE
+    return _closure_bytes(nodes * states) + comparison + len(edges.source) * states * BYTES_PER_PYTHON_EDGE
 
 
 def _closure_bytes(nodes: int) -> int:
@@ -46,22 +46,22 @@ def _closure_bytes(nodes: int) -> int:
     return nodes * nodes * 2 // 7
 
 
-def settle(arrows: Arrows, nodes: int, shape: Shape, budget: Budget, with_conflicts: bool = True) -> Settled:
+def propagate(edges: Edges, nodes: int, shape: Shape, budget: Budget, with_conflicts: bool = True) -> PropagationResult:
     """Fix all write orders that follow from the fixed edges, repeating until no more are forced."""
-    graph = Reach(nodes * len(shape.next_state), len(shape.next_state), shape.last_state, budget)
-    certain = unfold(arrows.where(arrows.choice == 0), shape, budget)
+    graph = TransitiveClosure(nodes * len(shape.next_state), len(shape.next_state), shape.last_state, budget)
+    certain = unfold(edges.where(edges.choice == 0), shape, budget)
     graph.add(certain.source, certain.target)
-    left = unfold(arrows.where(arrows.choice != 0), shape, budget)
-    size = int(np.abs(arrows.choice).max(initial=0))
+    left = unfold(edges.where(edges.choice != 0), shape, budget)
+    size = int(np.abs(edges.choice).max(initial=0))
     made: dict[int, int] = {}
     for round_number in count(1):
         if not graph.close():
-            return Settled(made, False)
+            return PropagationResult(made, False)
         is_impossible = np.zeros(2 * size + 1, np.bool_)  # negative sides index from the end
         is_impossible[left.choice[graph.closes(left.source, left.target)]] = True
         choices = np.arange(1, size + 1)
         if (both := choices[is_impossible[choices] & is_impossible[-choices]]).size:
-            return Settled({**made, int(both[0]): round_number}, False)
+            return PropagationResult({**made, int(both[0]): round_number}, False)
         forced = np.concatenate([-choices[is_impossible[choices]], choices[is_impossible[-choices]]])
         if not forced.size:
             break
@@ -71,12 +71,12 @@ def settle(arrows: Arrows, nodes: int, shape: Shape, budget: Budget, with_confli
         chosen = left.where(is_forced[left.choice])
         graph.add(chosen.source, chosen.target)
         left = left.where(~is_forced[left.choice] & ~is_forced[-left.choice])
-    return Settled(made, True, _conflicts(graph, left)) if with_conflicts else Settled(made, True)
+    return PropagationResult(made, True, _conflicts(graph, left)) if with_conflicts else PropagationResult(made, True)
 
 
-def _conflicts(graph: Reach, arrows: Arrows) -> Numbers:
+def _conflicts(graph: TransitiveClosure, edges: Edges) -> Numbers:
     """Return the pairs of choices for which an edge of the first and an edge of the second would form a cycle together."""
-    compared = arrows.where(np.arange(len(arrows.source)) < _MAX_COMPARED_EDGES)
+    compared = edges.where(np.arange(len(edges.source)) < _MAX_COMPARED_EDGES)
     first, second = np.nonzero(np.triu(graph.close_together(compared.source, compared.target)))
     pairs: Numbers = np.stack([compared.choice[first], compared.choice[second]], axis=1)
     are_distinct: Flags = np.abs(pairs[:, 0]) != np.abs(pairs[:, 1])
@@ -84,16 +84,16 @@ def _conflicts(graph: Reach, arrows: Arrows) -> Numbers:
     return conflicts[:_MAX_CONFLICTS]
 
 
-def with_choices(arrows: Arrows, made: Iterable[int]) -> Arrows:
+def with_choices(edges: Edges, made: Iterable[int]) -> Edges:
     """Apply the chosen sides in `made`: their edges become fixed, and the edges of the opposite sides are removed."""
-    size = int(np.abs(arrows.choice).max(initial=0))
+    size = int(np.abs(edges.choice).max(initial=0))
     is_made = np.zeros(2 * size + 1, np.bool_)
     is_made[list(made)] = True  # negative sides index from the end
-    kept = arrows.where(~is_made[-arrows.choice])
+    kept = edges.where(~is_made[-edges.choice])
     return kept._replace(choice=np.where(is_made[kept.choice], 0, kept.choice))
 
 
-class Reach:
+class TransitiveClosure:
     """A graph together with its transitive closure, for fast reachability queries.
 
     Its nodes are those of the product of the dependency graph and the automaton of a `Shape` (see `unfold`).

@@ -21,8 +21,8 @@ import rashomon
 from rashomon.faults.cluster import ClockReading, ClusterError, Link, Ping, WipeResult
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.invariants.declaration import invariants_of
+from rashomon.harness.systems.builtin_client import HttpClient, OnceAdapter
 from rashomon.harness.systems.client import Client, Connect
-from rashomon.harness.systems.shipped_client import HttpClient, OnceAdapter
 from rashomon.harness.systems.system import PING_SECONDS, Place, System, http_ping
 from rashomon.node.consistency import ConsistencyLevel
 from rashomon.node.links import TOKEN_HEADER
@@ -37,7 +37,7 @@ PROJECT = Path(rashomon.__file__).resolve().parents[1]
 _CALL_SECONDS = 10.0
 
 
-class ShippedReplicas(System):
+class BuiltinReplicas(System):
     """Replicas that run a built-in protocol or a user-defined `Protocol`."""
 
     clusters: ClassVar[tuple[str, ...]] = ("local", "docker", "simulated")
@@ -77,9 +77,9 @@ class ShippedReplicas(System):
             "bugs": list(bugs),
             "machine": machine,
         }
-        self.writes_acts = False
+        self.records_actions = False
         """Whether each replica writes an action log for the invariant checker. Set this before a run begins."""
-        self._begun: dict[str, dict[str, Any]] = {}
+        self._provisioning_by_replica: dict[str, dict[str, Any]] = {}
         """The provisioning request that each replica received for the current run."""
         self._run: str | None = None
 
@@ -93,7 +93,7 @@ class ShippedReplicas(System):
 
     def enable_action_log(self) -> None:
         invariants_of(self.protocol)  # rejects a wrong declaration now instead of after the run
-        self.writes_acts = True
+        self.records_actions = True
 
     def unsupported_reason(self, machine: type[Machine], functions: Iterable[str] = ()) -> str | None:
         return self.protocol.unsupported_reason(machine, functions)
@@ -155,9 +155,9 @@ class ShippedReplicas(System):
         replicas = [place.replica for place in places]
         for place in places:
             peers = {peer: f"http://{address}" for peer, address in place.peers.items()}
-            self._begun[place.replica] = {
+            self._provisioning_by_replica[place.replica] = {
                 **self._settings,
-                "acts": self.writes_acts,
+                "acts": self.records_actions,
                 "run": run,
                 "seed": seed,
                 "replicas": replicas,
@@ -175,7 +175,7 @@ class ShippedReplicas(System):
         """
         before = self._journal_bytes(place)
         if self.changes_members:
-            self._begun[place.replica]["newcomer"] = True
+            self._provisioning_by_replica[place.replica]["newcomer"] = True
         self._provision(place, _CALL_SECONDS)
         after = self._journal_bytes(place)
         if after is None:
@@ -221,7 +221,7 @@ class ShippedReplicas(System):
             return Outcome.info(str(error))
 
     def _provision(self, place: Place, timeout_seconds: float) -> None:
-        self._post(place, "provision", self._begun[place.replica], max(1.0, timeout_seconds))
+        self._post(place, "provision", self._provisioning_by_replica[place.replica], max(1.0, timeout_seconds))
 
     def _journal_bytes(self, place: Place) -> int | None:
         size = (self.status(place) or {}).get("host", {}).get("journal_bytes")
@@ -235,7 +235,8 @@ class ShippedReplicas(System):
             response = _send(place, "POST", f"/control/{path}", timeout_seconds, body)
         except requests.RequestException as error:
             raise ClusterError(
-                f"{place.replica} did not respond to /control/{path}: {plain_reason(error)}", replica=place.replica
+                f"{place.replica} did not respond to /control/{path}: {root_cause_message(error)}",
+                replica=place.replica,
             ) from error
         if not response.ok:
             raise ClusterError(
@@ -249,7 +250,7 @@ def python_path() -> str:
     return os.pathsep.join(dict.fromkeys(path or str(Path.cwd()) for path in (*sys.path, str(PROJECT))))
 
 
-def plain_reason(error: BaseException) -> str:
+def root_cause_message(error: BaseException) -> str:
     """Return the innermost cause of an error, such as `Connection refused`, without the layers that HTTP clients add."""
     while error.__cause__ or error.__context__:
         error = error.__cause__ or error.__context__ or error

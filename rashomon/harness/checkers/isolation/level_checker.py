@@ -7,10 +7,10 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
-from rashomon.harness.checkers.isolation.arrows import Times
 from rashomon.harness.checkers.isolation.assumed_times import are_plausible, initial_times, relax, with_stale_reads
-from rashomon.harness.checkers.isolation.contradictions import Found, find_in_lists
+from rashomon.harness.checkers.isolation.contradictions import ContradictingSteps, find_in_lists
 from rashomon.harness.checkers.isolation.dependencies import FIRST_WITH_CHOICES, Dependencies
+from rashomon.harness.checkers.isolation.edges import Times
 from rashomon.harness.checkers.isolation.excerpts import Excerpt, make_excerpt
 from rashomon.harness.checkers.isolation.lists import Lists
 from rashomon.harness.checkers.isolation.models import (
@@ -76,12 +76,12 @@ class LevelChecker:
         self.stopped: Stopped | None = None
         """The limit that left some models undecided, if any."""
 
-    def contradiction(self, model: IsolationModel) -> Found | None:
+    def contradiction(self, model: IsolationModel) -> ContradictingSteps | None:
         """Return an anomaly that is not a cycle and that the model forbids, or None if the history has none."""
         forbidden = [kind for level in LEVELS[: model.level + 1] for kind in level.contradictions]
         return next((contradiction for contradiction in self.contradictions if contradiction.kind in forbidden), None)
 
-    def fits(self, model: IsolationModel) -> bool:
+    def satisfies(self, model: IsolationModel) -> bool:
         """Return whether the history satisfies the model. Raises `Stopped` if a limit is reached."""
         return self.contradiction(model) is None and not self._conflicts(model)
 
@@ -139,10 +139,10 @@ class LevelChecker:
             return []
         is_timed = TIME in ORDER_KINDS[model.order]
         if self._uses_heuristics and self._dependencies.versions.unordered_pairs > _FEW_PAIRS:
-            if model != _STRONGEST and self._fits_cheaply(_STRONGEST):
+            if model != _STRONGEST and self._satisfies_cheaply(_STRONGEST):
                 return []
             if not is_timed:
-                if self._fits_cheaply(model._replace(order=_STRONGEST.order)):
+                if self._satisfies_cheaply(model._replace(order=_STRONGEST.order)):
                     return []
                 with suppress(Stopped), self.budget.share(0.5):
                     if (decided := self._decide_with_assumed_times(model)) is not None:
@@ -153,13 +153,13 @@ class LevelChecker:
         graph = self._dependencies.with_choices(model, times, prunes)
         return find_conflicts(graph, LEVELS[model.level].cycles)
 
-    def _fits_cheaply(self, model: IsolationModel) -> bool:
+    def _satisfies_cheaply(self, model: IsolationModel) -> bool:
         """Return whether the history can be shown to satisfy a model with real-time order within a fraction of the time
         limit.
         """
         if self.history.has_times and model not in self._undecided:
             with suppress(Stopped), self.budget.share(0.7):
-                return self.fits(model)
+                return self.satisfies(model)
         return False
 
     def _decide_with_assumed_times(self, model: IsolationModel) -> list[Conflict] | None:
@@ -198,7 +198,7 @@ class LevelChecker:
 
     def _conflicts_in_excerpt(self, model: IsolationModel, members: set[int]) -> list[Conflict]:
         checker, excerpt = self._excerpt(model, members)
-        if checker.fits(model):
+        if checker.satisfies(model):
             return []
         return [lambda: checker._explain(model).renumbered(excerpt.transactions, excerpt.steps)]
 
@@ -216,7 +216,7 @@ class LevelChecker:
         """Return a proof whose transactions violate the model on their own, if such a set can be found and reduced in time."""
 
         def violates(members: set[int]) -> bool:
-            return not self._excerpt(model, members)[0].fits(model)
+            return not self._excerpt(model, members)[0].satisfies(model)
 
         def chain_members(members: set[int]) -> set[int]:
             return self._dependencies.versions.chain_members(members) if model.level >= FIRST_WITH_CHOICES else set()
@@ -233,7 +233,9 @@ class LevelChecker:
         return replace(proof, witnesses=[], is_minimal=True).with_witnesses(self.history, members)
 
 
-def judge_all(checker: LevelChecker, models: Iterable[IsolationModel] = MODELS) -> dict[IsolationModel, bool | None]:
+def check_all_models(
+    checker: LevelChecker, models: Iterable[IsolationModel] = MODELS
+) -> dict[IsolationModel, bool | None]:
     """Return whether the history satisfies each model, or None for a model that is undecided because of a limit.
 
     The strongest model is checked first, because it usually holds and implies all others. The levels that need no
@@ -249,7 +251,7 @@ def judge_all(checker: LevelChecker, models: Iterable[IsolationModel] = MODELS) 
         if verdicts[model] is None:
             try:
                 with checker.budget.share(0.8):
-                    verdicts[model] = checker.fits(model)
+                    verdicts[model] = checker.satisfies(model)
             except Stopped as stopped:
                 reasons[model] = stopped
     verdicts = {model: implied_verdict(verdicts, model) for model in strongest_first}

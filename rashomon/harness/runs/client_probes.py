@@ -27,7 +27,7 @@ from rashomon.node.protocol import Outcome
 
 _WRITES = ("write", "append", "add", "enqueue")
 _READS = ("read", "dequeue")
-_SEEN_SECONDS = 2.0
+_REPLICATION_TIMEOUT_SECONDS = 2.0
 """If a written value is not visible through another replica after this time, the probe assumes that it never will be."""
 _PAUSE_SECONDS = 0.02
 _OPERATIONS_PER_REPLICA = 12
@@ -42,7 +42,7 @@ _RETRY_FACTOR = 3
 """A client is assumed to retry reads if a missing key costs this many times as many requests as an existing key."""
 
 
-def try_clients(cluster: RealCluster, functions: Collection[str], timeout_seconds: float) -> Iterator[Event]:
+def probe_clients(cluster: RealCluster, functions: Collection[str], timeout_seconds: float) -> Iterator[Event]:
     """Send a few operations from the workload's `functions`, and yield a history event for each suspicious client
     behavior.
 
@@ -54,7 +54,7 @@ def try_clients(cluster: RealCluster, functions: Collection[str], timeout_second
         return
     with closing(cluster.connect(timeout_seconds)) as connections:
         probe = _ClientProbe(cluster, connections, write, read)
-        if contacted := probe.find_asked(read) or probe.find_asked(write):
+        if contacted := probe.find_misdirected(read) or probe.find_misdirected(write):
             yield asked_replicas(*contacted)
         yield from probe.compare_replicas()
 
@@ -73,7 +73,7 @@ class _ClientProbe:
         operation: Operation = {"f": f, "key": key, "value": number if f == self._write else None}
         return self._connections.send(replica, operation, RequestId("try", number))
 
-    def find_asked(self, f: str) -> tuple[str, str, list[str]] | None:
+    def find_misdirected(self, f: str) -> tuple[str, str, list[str]] | None:
         """Detect whether operations of type `f` reach replicas other than the one that they were addressed to.
 
         Returns `f`, the replica whose operations reach the most other replicas, and the replicas that were reached.
@@ -81,14 +81,14 @@ class _ClientProbe:
         reported only if even the leader's writes reach other replicas, which suggests that the client replicates values
         itself.
         """
-        contacted = {replica: self._asked(f, replica) for replica in self._replicas}
+        contacted = {replica: self._contacted_replicas(f, replica) for replica in self._replicas}
         others = {replica: len({*names} - {replica}) for replica, names in contacted.items() if names}
         if not any(others.values()) or (f == self._write and not all(others.values())):
             return None
         replica = max(others, key=lambda name: others[name])
         return f, replica, contacted[replica]
 
-    def _asked(self, f: str, replica: str) -> list[str]:
+    def _contacted_replicas(self, f: str, replica: str) -> list[str]:
         """Return the replicas that receive requests when operations are addressed to `replica`. Empty if this is unknown."""
         requests = self._requests(f, replica, PROBE_KEY, _OPERATIONS_PER_REPLICA)
         return [name for name, count in requests.items() if count >= _MIN_REQUESTS]
@@ -97,12 +97,12 @@ class _ClientProbe:
         """Send `times` operations, and estimate how many requests they caused at each replica. Empty if this is unknown."""
         if self._send(f, replica, key).type != "ok":  # warm up: the first operation may search for the leader
             return {}
-        before, began = self._cluster.most_requests(), time.monotonic()
+        before, began = self._cluster.max_requests(), time.monotonic()
         if before is None or any(self._send(f, replica, key).type != "ok" for _ in range(times)):
             return {}
-        during, seconds = self._cluster.most_requests() or before, time.monotonic() - began
+        during, seconds = self._cluster.max_requests() or before, time.monotonic() - began
         time.sleep(seconds)  # measure background traffic, such as heartbeats
-        after = self._cluster.most_requests() or during
+        after = self._cluster.max_requests() or during
         return {name: during[name] - before[name] - 2 * (after[name] - during[name]) for name in before}
 
     def compare_replicas(self) -> Iterator[Event]:
@@ -118,11 +118,11 @@ class _ClientProbe:
             without_value = sum(self._requests(self._read, replica, key, _READS_PER_SAMPLE).values())
             if empty_read.type != "ok" or self._send(self._write, writer, key).type != "ok":
                 continue
-            deadline = time.monotonic() + _SEEN_SECONDS
+            deadline = time.monotonic() + _REPLICATION_TIMEOUT_SECONDS
             while (outcome := self._send(self._read, replica, key)) == empty_read and time.monotonic() < deadline:
                 time.sleep(_PAUSE_SECONDS)
             if outcome == empty_read and (self._read == "dequeue" or self._send(self._read, writer, key) != empty_read):
-                yield found_apart(writer, replica, _SEEN_SECONDS)
+                yield found_apart(writer, replica, _REPLICATION_TIMEOUT_SECONDS)
                 return
             with_value = sum(self._requests(self._read, replica, key, _READS_PER_SAMPLE).values())
             if self._read == "read" and 0 < _RETRY_FACTOR * with_value <= without_value:

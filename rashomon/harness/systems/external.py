@@ -47,8 +47,8 @@ from rashomon.faults.cluster import CLIENT, ClusterError
 from rashomon.harness.checkers.isolation.settings import level_of_setting
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.client_class import ClientClass, read_class
-from rashomon.harness.systems.described_client import DescribedClient
 from rashomon.harness.systems.description import HTTP_ARGUMENTS, Description
+from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.harness.systems.install_advice import install_advice
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.system import (
@@ -68,7 +68,7 @@ from rashomon.node.protocol import SPARE, Outcome
 from rashomon.node.registry import UnknownName
 
 _PROGRAMS = Path(__file__).with_name("programs")
-SHIPPED_SYSTEMS = Path(rashomon.__file__).parent / "systems"
+BUILTIN_SYSTEMS_DIRECTORY = Path(rashomon.__file__).parent / "systems"
 _TRACING_SLOWDOWN = 4
 
 _IDLE = "while sleep 60; do :; done"
@@ -80,7 +80,7 @@ _VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)\})")
 _PROGRAM_SUFFIXES = (".py", ".js", ".mjs", ".cjs", ".ts", ".jar", ".sh", ".rb", ".pl", ".php", ".lua", ".exs", ".dll")
 
 
-class DescribedSystem(System):
+class ExternalSystem(System):
     """The base class of all external systems. `load_external_system` creates a subclass for each description file."""
 
     path: ClassVar[Path]
@@ -182,15 +182,15 @@ class DescribedSystem(System):
     @property
     def how_to_install(self) -> str:
         """Advice on installing the missing software of a built-in system description. Empty for a user's description."""
-        return install_advice(self.path.stem) if self._is_shipped else ""
+        return install_advice(self.path.stem) if self._is_builtin else ""
 
     @property
-    def _is_shipped(self) -> bool:
-        return self.path.parent == SHIPPED_SYSTEMS.resolve()
+    def _is_builtin(self) -> bool:
+        return self.path.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve()
 
     @property
     def has_own_client(self) -> bool:
-        return self.client_class is not None and not self._is_shipped
+        return self.client_class is not None and not self._is_builtin
 
     def command(self, place: Place) -> Sequence[str]:
         return ["sh", "-euc", next(iter(self.programs.values()))]
@@ -313,15 +313,15 @@ class DescribedSystem(System):
             "environments": {place.replica: dict(self.environment(place)) for place in places},
         }
 
-    def client(self) -> DescribedClient:
+    def client(self) -> ExternalClient:
         if self.socket_path is None:
             raise ClusterError("cannot create a client because the cluster is not running")
-        return DescribedClient(self.socket_path, self.key_prefix)
+        return ExternalClient(self.socket_path, self.key_prefix)
 
     def shared_by_clients(self) -> Sequence[str]:
         if self.socket_path is None or self.client_class is None:
             return ()
-        client = DescribedClient(self.socket_path)
+        client = ExternalClient(self.socket_path)
         try:
             return client.shared()
         except (OSError, ValueError):  # the client process has exited, which the operations have already reported
@@ -337,7 +337,7 @@ class DescribedSystem(System):
     ) -> Outcome:
         if self.status_socket_path is None or self._is_idle(place.replica):
             return Outcome.fail(f"{place.replica} is no member")
-        client = DescribedClient(self.status_socket_path)
+        client = ExternalClient(self.status_socket_path)
         try:
             client.open(place.replica, timeout_seconds)
             client.change_members(f, other.replica)
@@ -352,7 +352,7 @@ class DescribedSystem(System):
             return None
         if self._is_idle(place.replica):
             return {"role": None, "leader": None}
-        client = DescribedClient(self.status_socket_path)
+        client = ExternalClient(self.status_socket_path)
         try:
             client.open(place.replica, PING_SECONDS)
             role = client.role()
@@ -373,7 +373,7 @@ class BadDescription(UnknownName, BadInput):
     """
 
 
-def described_system(name: str) -> type[DescribedSystem]:
+def load_external_system(name: str) -> type[ExternalSystem]:
     """Return a `System` subclass for the description file `name`. Raises `BadDescription` if the file is unreadable or
     invalid.
     """
@@ -387,7 +387,7 @@ def described_system(name: str) -> type[DescribedSystem]:
 
 
 @lru_cache(maxsize=64)
-def _read(path: Path, modified_ns: int) -> type[DescribedSystem]:
+def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     document = read_document(path, number_keys=("results",))
     _reject_common_errors(document)
     try:
@@ -423,7 +423,7 @@ def _read(path: Path, modified_ns: int) -> type[DescribedSystem]:
     members["records_syncs"] = members["can_be_watched"] = bool(description.run)
     if description.addresses:
         members |= {"is_attached": True, "begin_run_erases": True}
-    return type(path.stem, (DescribedSystem,), {**members, "leader_role": description.leader_role})
+    return type(path.stem, (ExternalSystem,), {**members, "leader_role": description.leader_role})
 
 
 def _reject_common_errors(document: Document) -> None:

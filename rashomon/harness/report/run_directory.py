@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.harness.errors import BadInput
-from rashomon.harness.files import refuse_links
+from rashomon.harness.files import reject_links
 from rashomon.harness.history.events import Event, SavedHistory
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.run_result import RunResult
@@ -32,7 +32,7 @@ _RENAMED_KEYS = {"cell": "case", "protocol": "system", "flaws": "bugs", "proved"
 
 
 @dataclass(frozen=True)
-class RunFolder:
+class RunDirectory:
     """The contents of a run directory. A missing file leaves its field empty."""
 
     path: Path
@@ -47,19 +47,19 @@ class RunFolder:
     """One sentence for each file that is missing, unreadable or damaged."""
 
 
-def read_run_folder(path: Path) -> RunFolder:
+def read_run_directory(path: Path) -> RunDirectory:
     """Read all files of a run that a report needs.
 
     Raises `BadInput` if a file is a symbolic link, because it could point to a private file of the user who reads the
     run.
     """
-    refuse_links(path)
+    reject_links(path)
     problems: list[str] = []
     spec_problems: list[str] = []
     spec, spec_text = read_spec(path, spec_problems)
     results = read_results(path, problems, spec)
     problems += spec_problems
-    return RunFolder(
+    return RunDirectory(
         path=path,
         results=results,
         spec=spec,
@@ -112,12 +112,12 @@ def read_spec(path: Path, problems: list[str]) -> tuple[dict[str, Any], str]:
     return {}, text
 
 
-def is_run_folder(path: Path) -> bool:
+def is_run_directory(path: Path) -> bool:
     """Return whether a path is a run directory: it contains at least one of a run's main files, and no symbolic links."""
     if not path.is_dir() or not any((path / name).is_file() for name in _FILES_OF_A_RUN):
         return False
     try:
-        refuse_links(path)
+        reject_links(path)
     except BadInput:
         return False
     return True

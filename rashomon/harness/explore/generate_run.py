@@ -38,10 +38,10 @@ from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckerTraits
 from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
 from rashomon.harness.explore.option_values import (
-    draw_options,
     free_options,
     is_free,
     log_uniform,
+    randomize_options,
     run_rng,
 )
 from rashomon.harness.explore.targeted_faults import add_targeted_faults, is_long_isolation
@@ -93,7 +93,7 @@ _OLD_OPTION_NAMES = {"replication_interval_seconds": "ship_seconds", "failure_ti
 """The former names of renamed options. They still seed `run_rng`, so that each seed generates the same run as before."""
 
 
-def draw_run(case: RunSpec, seed: int) -> RunSpec:
+def generate_run(case: RunSpec, seed: int) -> RunSpec:
     """Generate the randomized run for a seed. The result depends only on the case and the seed."""
     allowed = case.explore or ExploreSpec()
     replicas = _choose_replicas(case, allowed, run_rng(seed, "replicas"))
@@ -113,7 +113,7 @@ def draw_run(case: RunSpec, seed: int) -> RunSpec:
     if (
         round_trip_ms > _choose_timeout_factor(allowed, seed) * _MIN_ELECTION_TIMEOUT_MS
     ):  # no election would ever end in time
-        system, _ = _randomize_protocol(case, allowed, seed, least_factor=1.0)
+        system, _ = _randomize_protocol(case, allowed, seed, min_factor=1.0)
     min_timeout = min(_estimate_operation_seconds(simulation), case.clients.timeout_seconds)
     if clients.timeout_seconds < min_timeout:
         clients = clients.model_copy(update={"timeout_seconds": min_timeout})
@@ -143,8 +143,8 @@ def _choose_replicas(case: RunSpec, allowed: ExploreSpec, rng: random.Random) ->
     sizes = allowed.replicas or [size for size in _SIZES if size <= case.replicas]
     # Keep all initial members, so that no group is missing, and at least one spare, so that a replica can join.
     if case.parts:
-        sizes = [size for size in sizes if len(case.first_members) < size < case.replicas] + [case.replicas]
-    return rng.choice([size for size in sizes if size >= case.clients.least_replicas] or [case.replicas])
+        sizes = [size for size in sizes if len(case.initial_members) < size < case.replicas] + [case.replicas]
+    return rng.choice([size for size in sizes if size >= case.clients.min_replicas] or [case.replicas])
 
 
 def _generate_nemesis(
@@ -162,7 +162,7 @@ def _generate_nemesis(
         resized.replica_names,
         case.system.name,
         protocol.leader_role,
-        parts=resized.part_of if case.parts else {},
+        parts=resized.part_by_replica if case.parts else {},
         changes_members=protocol.changes_members,
         roles=protocol.roles,
     )
@@ -188,7 +188,9 @@ def _randomize_fault(fault: FaultChoice, context: RunContext, rng: random.Random
     named = Named(name=fault.fault, options=fault.options, stated=fault.stated)
     for_seconds = round(log_uniform(rng, *_FAULT_SECONDS), 2)
     for _ in range(10):
-        options = draw_options(named, FAULTS[fault.fault].Options, fault_traits(fault.fault).option_values, rng).options
+        options = randomize_options(
+            named, FAULTS[fault.fault].Options, fault_traits(fault.fault).option_values, rng
+        ).options
         if fault_problem(fault.fault, options, context) is None:
             weight = rng.choice((1.0, 1.0, 4.0))
             changes = {"options": options, "for_seconds": for_seconds, "weight": weight}
@@ -234,7 +236,7 @@ def _choose_timeout_factor(allowed: ExploreSpec, seed: int) -> float:
 
 
 def _randomize_protocol(
-    case: RunSpec, allowed: ExploreSpec, seed: int, least_factor: float = 0.0
+    case: RunSpec, allowed: ExploreSpec, seed: int, min_factor: float = 0.0
 ) -> tuple[Named, str | None]:
     """Randomize the protocol's timeouts and sizes that the campaign does not set, and the options in `allowed.options`.
 
@@ -245,7 +247,7 @@ def _randomize_protocol(
     defaults = model().model_dump(mode="json")
     options = dict(case.system.options)
     chosen: dict[str, Any] = {}
-    factor = max(_choose_timeout_factor(allowed, seed), least_factor)
+    factor = max(_choose_timeout_factor(allowed, seed), min_factor)
     listed, possible = protocol_traits(case.system.name).explored_values, free_options(model)
     for name, default in defaults.items():
         if not is_free(case.system, name, model):
@@ -275,8 +277,8 @@ def _randomize_workload(case: RunSpec, has_bursts: bool, seed: int) -> Named:
     workload = case.workload
     model: type[BaseModel] = WORKLOADS[workload.name].Options
     traits = declared_traits(WORKLOADS[workload.name], WorkloadTraits)
-    randomized = draw_options(workload, model, traits.option_values, run_rng(seed, "workload"))
-    randomized = draw_options(randomized, model, traits.more_option_values, run_rng(seed, "near values"))
+    randomized = randomize_options(workload, model, traits.option_values, run_rng(seed, "workload"))
+    randomized = randomize_options(randomized, model, traits.more_option_values, run_rng(seed, "near values"))
     # Bursts leave many unknown outcomes, and checking them can take too long if written values repeat. Some checkers
     # also skip keys with repeated values.
     checkers = [declared_traits(CHECKERS.trusted(name), CheckerTraits) for name in checker_names(case)]

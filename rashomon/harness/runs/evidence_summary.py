@@ -29,7 +29,7 @@ _MAX_LISTED = 3
 NETWORK, CRASH, LEADER = "network faults", "crashes", "leader faults"
 
 
-def rests_on(
+def summarize_evidence(
     successes: Sequence[int], events: Sequence[Event], leader_role: str | None, also_tested: Collection[str] = ()
 ) -> str:
     """Return one sentence that says how many operations succeeded, which faults took effect, and what was not tested.

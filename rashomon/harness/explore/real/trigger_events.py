@@ -16,16 +16,16 @@ from functools import lru_cache
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.cluster import RealCluster
-from rashomon.harness.clusters.watches import FolderWatch, LogWatch
+from rashomon.harness.clusters.watches import DirectoryWatch, LogWatch
 from rashomon.harness.report.log_lines import readable
 from rashomon.harness.runs.triggers import contains
-from rashomon.harness.systems.death import COLOUR
+from rashomon.harness.systems.death import ANSI_COLOR
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.workloads.client_process import Task, Wait
 
 _log = logging.getLogger(__name__)
 
-MOST_MOMENTS = 300
+MAX_TRIGGER_EVENTS = 300
 _POLL_SECONDS = 0.2
 _MAX_LINES = 200  # per replica and poll, so that a flood of log lines does not take CPU time from the clients
 _MAX_WORDS = 8
@@ -34,15 +34,15 @@ _MAX_CHARACTERS = 200
 # Matches a word that contains a digit, or a whole UUID, since a part of a UUID may have no digit.
 _WITH_DIGIT = re.compile(r"[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}|[^\W_]*\d[^\W_]*")
 
-MomentKey = tuple[tuple[str, str], ...]
+TriggerKey = tuple[tuple[str, str], ...]
 """A trigger in hashable form, as pairs of key and value, such as `(("log", "wrote snapshot"),)`."""
 
 
-class MomentCounter:
+class TriggerEventCounter:
     """Counts how often each pattern of log lines and file changes occurs during one run."""
 
     def __init__(self) -> None:
-        self.counts: Counter[MomentKey] = Counter()
+        self.counts: Counter[TriggerKey] = Counter()
 
     def observe(self, cluster: RealCluster) -> Task[None]:
         """Watch the logs and files of all replicas until the task is stopped. Return at once if they are not on this
@@ -52,7 +52,7 @@ class MomentCounter:
             with ExitStack() as stack:
                 paths = [cluster.host.paths(replica) for replica in cluster.replicas]
                 logs = [stack.enter_context(closing(LogWatch(log))) for log, _ in paths]
-                directories = [stack.enter_context(closing(FolderWatch(directory))) for _, directory in paths]
+                directories = [stack.enter_context(closing(DirectoryWatch(directory))) for _, directory in paths]
                 while not (yield Wait(_POLL_SECONDS)):
                     for log, directory in zip(logs, directories, strict=True):
                         for pattern in filter(None, map(line_pattern, log.poll()[:_MAX_LINES])):
@@ -63,8 +63,8 @@ class MomentCounter:
         except (ClusterError, OSError) as error:
             _log.info("cannot learn trigger events: %s", error)
 
-    def _count(self, key: MomentKey) -> None:
-        if key in self.counts or len(self.counts) < MOST_MOMENTS:
+    def _count(self, key: TriggerKey) -> None:
+        if key in self.counts or len(self.counts) < MAX_TRIGGER_EVENTS:
             self.counts[key] += 1
 
 
@@ -73,7 +73,7 @@ def line_pattern(line: str) -> str | None:
 
     Indented lines, such as those of a traceback, also give None, because they belong to the preceding line.
     """
-    line = COLOUR.sub("", line)
+    line = ANSI_COLOR.sub("", line)
     if line.startswith(("  ", "\t")):
         return None
     words = _WITH_DIGIT.sub("*", readable(redact(line))[:_MAX_CHARACTERS]).split()[:_MAX_WORDS]

@@ -19,23 +19,23 @@ from rashomon.harness.history.values import canonical
 READ_FUNCTIONS = frozenset({"read", "get", "dequeue", "pop"})
 _CHANGES = frozenset({"write", "cas", "put", "delete", "append", "add", "remove", "enqueue", "push"})
 _WRITES = frozenset({"write", "cas", "put"})
-FEWEST_FINAL_READS = 2
+MIN_FINAL_READS = 2
 """The number of final reads needed to conclude that a write is lost. A single read could merely be stale."""
 _MAX_KEYS_IN_SENTENCE = 3
 
 
-class Gone(NamedTuple):
+class LostOperations(NamedTuple):
     """The acknowledged operations on one key that were lost."""
 
     key: str
-    number: int
+    lost_count: int
     candidates: list[HistoryOperation]
     """The operations that may have been lost. There are more than `lost_count` if the history does not identify them
     exactly.
     """
 
 
-def keys_with_gone_operations(history: Sequence[Event], model: Model) -> set[str]:
+def keys_with_lost_operations(history: Sequence[Event], model: Model) -> set[str]:
     """Return the keys that have lost acknowledged operations, according to the final reads recorded so far."""
     begin = final_reads_begin(history) if traits_of(model).gone_rule is not None else None
     if begin is None:
@@ -43,10 +43,12 @@ def keys_with_gone_operations(history: Sequence[Event], model: Model) -> set[str
     by_key: dict[str, list[HistoryOperation]] = {event["key"]: [] for event in history[begin:] if "key" in event}
     for operation in pair_events(history, lambda operation: operation.key in by_key).operations:
         by_key[operation.key].append(operation)
-    return {key for key, operations in by_key.items() if find_gone(key, operations, model, begin)}
+    return {key for key, operations in by_key.items() if find_lost_operations(key, operations, model, begin)}
 
 
-def find_gone(key: str, operations: Sequence[HistoryOperation], model: Model, final_reads: int) -> Gone | None:
+def find_lost_operations(
+    key: str, operations: Sequence[HistoryOperation], model: Model, final_reads: int
+) -> LostOperations | None:
     """Return the lost acknowledged operations of one key, or None if the history does not prove any loss.
 
     `operations` contains the key's `ok` and `info` operations. Reads that were called after the position `final_reads`
@@ -62,48 +64,50 @@ def find_gone(key: str, operations: Sequence[HistoryOperation], model: Model, fi
         if operation.f in READ_FUNCTIONS and operation.type == "ok" and operation.began > final_reads
     ]
     is_settled = all(end_of(change) <= final_reads for change in changes if change.type == "ok")
-    if len(last_reads) < FEWEST_FINAL_READS or not is_settled:
+    if len(last_reads) < MIN_FINAL_READS or not is_settled:
         return None
-    rule: GoneRule = load_part(path)
+    rule: LossRule = load_part(path)
     count, candidates = rule(operations, changes, last_reads, model)
-    return Gone(key, count, candidates) if count else None
+    return LostOperations(key, count, candidates) if count else None
 
 
-def describe_gone(gone: Sequence[Gone]) -> str:
+def describe_lost_operations(losses: Sequence[LostOperations]) -> str:
     """Summarize losses: `at least 824 acknowledged writes were lost (keys x1, x4; acknowledged between 2.1 s and 9.3 s)`."""
-    statistics = gone_statistics(gone)
+    statistics = lost_operation_statistics(losses)
     count, first, last = (statistics[name] for name in ("operations", "first_acknowledged", "last_acknowledged"))
-    functions = {operation.f for loss in gone for operation in loss.candidates}
+    functions = {operation.f for loss in losses for operation in loss.candidates}
     noun = "write" if functions <= _WRITES else functions.pop() if len(functions) == 1 else "operation"
     when = f"at {first:.1f} s" if f"{first:.1f}" == f"{last:.1f}" else f"between {first:.1f} s and {last:.1f} s"
-    keys = [loss.key for loss in sorted(gone, key=lambda loss: -loss.number) if loss.key]
+    keys = [loss.key for loss in sorted(losses, key=lambda loss: -loss.lost_count) if loss.key]
     more = f" and {len(keys) - _MAX_KEYS_IN_SENTENCE:,} more" if len(keys) > _MAX_KEYS_IN_SENTENCE else ""
     names = f"{'key' if len(keys) == 1 else 'keys'} {', '.join(keys[:_MAX_KEYS_IN_SENTENCE])}{more}; " if keys else ""
     verb = "was" if count == 1 else "were"
     return f"at least {count:,} acknowledged {noun}{'s' * (count > 1)} {verb} lost ({names}acknowledged {when})"
 
 
-def gone_statistics(gone: Sequence[Gone]) -> dict[str, Any]:
+def lost_operation_statistics(losses: Sequence[LostOperations]) -> dict[str, Any]:
     """Return the number of lost operations, in total and by key, and their first and last acknowledgment times in seconds."""
-    times = [operation.return_ns or 0 for loss in gone for operation in loss.candidates]
+    times = [operation.return_ns or 0 for loss in losses for operation in loss.candidates]
     return {
-        "operations": sum(loss.number for loss in gone),
+        "operations": sum(loss.lost_count for loss in losses),
         "first_acknowledged": round(min(times) / 1e9, 3),
         "last_acknowledged": round(max(times) / 1e9, 3),
-        "by_key": {loss.key: loss.number for loss in gone},
+        "by_key": {loss.key: loss.lost_count for loss in losses},
     }
 
 
-Found = tuple[int, list[HistoryOperation]]
+LossCount = tuple[int, list[HistoryOperation]]
 """The number of lost operations, and the operations that may be among them."""
-GoneRule = Callable[[Sequence[HistoryOperation], Sequence[HistoryOperation], Sequence[HistoryOperation], Model], Found]
+LossRule = Callable[
+    [Sequence[HistoryOperation], Sequence[HistoryOperation], Sequence[HistoryOperation], Model], LossCount
+]
 """A model's function for counting lost operations.
 
 Its arguments are all operations of a key, the operations among them that change state, the final reads, and the model.
 """
 
 
-def count_missing(changes: Iterable[HistoryOperation], times_found: Callable[[Hashable], int]) -> Found:
+def count_missing(changes: Iterable[HistoryOperation], times_found: Callable[[Hashable], int]) -> LossCount:
     """Count lost insertions by comparing each value's acknowledged insertions with the number of times it was found."""
     by_value: dict[Hashable, list[HistoryOperation]] = {}
     for change in changes:

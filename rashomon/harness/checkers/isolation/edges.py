@@ -49,7 +49,7 @@ class Times(NamedTuple):
         return Times(ranks[: len(self.called)], np.where(self.returned < 0, -1, ranks[len(self.called) :]))
 
 
-class Arrows(NamedTuple):
+class Edges(NamedTuple):
     """A set of edges of the dependency graph, as parallel arrays with one entry per edge."""
 
     source: Numbers
@@ -63,22 +63,22 @@ class Arrows(NamedTuple):
     A choice decides the order of two writes. Its two alternatives, called sides, are written as +n and -n.
     """
 
-    def where(self, chosen: Flags) -> Arrows:
+    def where(self, chosen: Flags) -> Edges:
         """Return the edges for which the mask `chosen` is true."""
-        return Arrows(*(column[chosen] for column in self))
+        return Edges(*(column[chosen] for column in self))
 
 
-def make_arrows(
+def make_edges(
     source: Numbers, target: Numbers, kind: int, step: Numbers | int = NOWHERE, choice: Numbers | int = 0
-) -> Arrows:
+) -> Edges:
     """Return edges of a single kind, from each `source` to the corresponding `target`."""
     columns = (np.broadcast_to(np.asarray(column, np.int64), source.shape) for column in (kind, step, choice))
-    return Arrows(source, target, *columns)
+    return Edges(source, target, *columns)
 
 
-def join(parts: list[Arrows]) -> Arrows:
+def join(parts: list[Edges]) -> Edges:
     """Concatenate sets of edges, dropping self-loops."""
-    joined = Arrows(*(np.concatenate(columns) for columns in zip(*parts, strict=True)))
+    joined = Edges(*(np.concatenate(columns) for columns in zip(*parts, strict=True)))
     is_loop = joined.source == joined.target
     return joined.where(~is_loop) if is_loop.any() else joined
 
@@ -105,7 +105,7 @@ def reserve_choices(budget: Budget, pairs: int, edges: int) -> None:
         )
 
 
-def list_arrows(lists: Lists, happened: Flags, nodes: int) -> tuple[Arrows, int]:
+def list_edges(lists: Lists, happened: Flags, nodes: int) -> tuple[Edges, int]:
     """Return the ww, wr and rw edges that lists imply between committed transactions, and the new number of nodes.
 
     `nodes` is the current number of nodes. New helper nodes are numbered from there.
@@ -115,7 +115,7 @@ def list_arrows(lists: Lists, happened: Flags, nodes: int) -> tuple[Arrows, int]
     """The indexes of the list elements whose writer is known and committed, in list order."""
     writer, key, step = lists.writer[known], lists.key[known], lists.step[known]
     follows = key[1:] == key[:-1]
-    parts = [make_arrows(writer[:-1][follows], writer[1:][follows], WW, step[1:][follows])]
+    parts = [make_edges(writer[:-1][follows], writer[1:][follows], WW, step[1:][follows])]
 
     reads = np.flatnonzero(lists.is_read)
     reader = history.step_transaction[reads]
@@ -123,9 +123,9 @@ def list_arrows(lists: Lists, happened: Flags, nodes: int) -> tuple[Arrows, int]
     after = np.searchsorted(known, lists.end_of_reads(reads))
     """For each read, the index in `known` of the first element that it did not see."""
     in_key = _same_key(key, after - 1, key_of_step[reads])
-    parts.append(make_arrows(writer[after[in_key] - 1], reader[in_key], WR, step[after[in_key] - 1]))
+    parts.append(make_edges(writer[after[in_key] - 1], reader[in_key], WR, step[after[in_key] - 1]))
     in_key = _same_key(key, after, key_of_step[reads])
-    parts.append(make_arrows(reader[in_key], writer[after[in_key]], RW, step[after[in_key]]))
+    parts.append(make_edges(reader[in_key], writer[after[in_key]], RW, step[after[in_key]]))
 
     # Appends that were never read come after all elements that were read.
     unread = np.flatnonzero((history.step_kind == APPEND) & (lists.element_of == NOWHERE))
@@ -133,7 +133,7 @@ def list_arrows(lists: Lists, happened: Flags, nodes: int) -> tuple[Arrows, int]
     if unread.size:
         last = np.searchsorted(key, key_of_step[unread], side="right") - 1
         in_key = _same_key(key, last, key_of_step[unread])
-        parts.append(make_arrows(writer[last[in_key]], history.step_transaction[unread][in_key], WW, unread[in_key]))
+        parts.append(make_edges(writer[last[in_key]], history.step_transaction[unread][in_key], WW, unread[in_key]))
         reads_all = ~_same_key(key, after, key_of_step[reads])
         more, nodes = _edges_to_unread_appends(history, reads[reads_all], unread, nodes)
         parts += more
@@ -151,7 +151,7 @@ def _same_key(key: Numbers, indexes: Numbers, wanted: Numbers) -> Flags:
 
 def _edges_to_unread_appends(
     history: TransactionHistory, reads: Numbers, appends: Numbers, nodes: int
-) -> tuple[list[Arrows], int]:
+) -> tuple[list[Edges], int]:
     """Return rw edges from the reads of a key's longest list to the appends that were never read, and the new node
     count.
 
@@ -171,19 +171,19 @@ def _edges_to_unread_appends(
         used, node_of = np.unique(history.step_key[targets], return_inverse=True)
         index = np.searchsorted(used, history.step_key[sources])
         is_used = _same_key(used, index, history.step_key[sources])
-        parts.append(make_arrows(history.step_transaction[sources[is_used]], nodes + index[is_used], RW))
-        parts.append(make_arrows(nodes + node_of, history.step_transaction[targets], ONWARD, targets))
+        parts.append(make_edges(history.step_transaction[sources[is_used]], nodes + index[is_used], RW))
+        parts.append(make_edges(nodes + node_of, history.step_transaction[targets], ONWARD, targets))
         nodes += len(used)
     both = appends[has_read]
     both = both[np.argsort(history.step_key[both], kind="stable")]
     follows = history.step_key[both][1:] == history.step_key[both][:-1]
     first, second = both[:-1][follows], both[1:][follows]
     for source, target in ((first, second), (second, first)):
-        parts.append(make_arrows(history.step_transaction[source], history.step_transaction[target], RW, target))
+        parts.append(make_edges(history.step_transaction[source], history.step_transaction[target], RW, target))
     return parts, nodes
 
 
-def session_arrows(history: TransactionHistory, happened: Flags) -> Arrows:
+def session_edges(history: TransactionHistory, happened: Flags) -> Edges:
     """Return the session edges: to each committed transaction from the previous acknowledged transaction of its process."""
     present = np.flatnonzero(happened)
     present = present[np.lexsort((history.called[present], history.process[present]))]
@@ -194,10 +194,10 @@ def session_arrows(history: TransactionHistory, happened: Flags) -> Arrows:
     has_predecessor[has_predecessor] = (
         history.process[present[before[has_predecessor]]] == history.process[present[has_predecessor]]
     )
-    return make_arrows(present[before[has_predecessor]], present[has_predecessor], SESSION)
+    return make_edges(present[before[has_predecessor]], present[has_predecessor], SESSION)
 
 
-def time_arrows(times: Times, happened: Flags, nodes: int) -> tuple[Arrows, int]:
+def real_time_edges(times: Times, happened: Flags, nodes: int) -> tuple[Edges, int]:
     """Return the real-time edges, which use one helper node per return, and the new number of nodes."""
     done = np.flatnonzero(happened & (times.returned >= 0))
     done = done[np.argsort(times.returned[done], kind="stable")]
@@ -206,14 +206,14 @@ def time_arrows(times: Times, happened: Flags, nodes: int) -> tuple[Arrows, int]
     before = np.searchsorted(times.returned[done], times.called[present]) - 1
     has_predecessor = before >= 0
     parts = [
-        make_arrows(done, own_node, TIME),
-        make_arrows(own_node[:-1], own_node[1:], TIME),
-        make_arrows(nodes + before[has_predecessor], present[has_predecessor], TIME),
+        make_edges(done, own_node, TIME),
+        make_edges(own_node[:-1], own_node[1:], TIME),
+        make_edges(nodes + before[has_predecessor], present[has_predecessor], TIME),
     ]
     return join(parts), nodes + len(done)
 
 
-def undecided_orders(lists: Lists, nodes: Numbers, component: Numbers, choices: int, budget: Budget) -> Arrows:
+def undecided_orders(lists: Lists, nodes: Numbers, component: Numbers, choices: int, budget: Budget) -> Edges:
     """Return ww edges for both orders of each pair of unread appends to one key within a strongly connected component.
 
     `nodes` lists the transactions of a graph in ascending order, and `component` gives the component of each. `choices`
@@ -233,7 +233,7 @@ def undecided_orders(lists: Lists, nodes: Numbers, component: Numbers, choices: 
     choice = choices + np.arange(1, pairs + 1)
     return join(
         [
-            make_arrows(node[first], node[second], WW, unread[second], choice),
-            make_arrows(node[second], node[first], WW, unread[first], -choice),
+            make_edges(node[first], node[second], WW, unread[second], choice),
+            make_edges(node[second], node[first], WW, unread[first], -choice),
         ]
     )

@@ -22,7 +22,7 @@ from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.history.operations import HistoryOperation, pair_events
 from rashomon.harness.history.values import canonical
-from rashomon.harness.report.persisted_write import stored_before_answer
+from rashomon.harness.report.persisted_write import stored_before_reply
 from rashomon.harness.report.text import value_text
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.simulator.trace import Step
@@ -38,17 +38,17 @@ class KeptWrite(NamedTuple):
 
     write: HistoryOperation
     acknowledged_by: str
-    accident: RecordedInjection
+    fault: RecordedInjection
     kept_by: tuple[str, ...]
-    stored_before_answer: tuple[str, ...]
+    stored_before_reply: tuple[str, ...]
     """The replicas in `kept_by` that are known to have synced the write to disk before the client received its reply."""
 
     @property
     def sentence(self) -> str:
         """The explanation for users, such as `n2 and n3 had the write on disk before n1 replied`."""
         before_reply = f"before {self.acknowledged_by} replied"
-        at_fault = f"when {self.acknowledged_by} {recorded_fault_traits(self.accident.fault).outage_phrase}"
-        early = [replica for replica in self.kept_by if replica in self.stored_before_answer]
+        at_fault = f"when {self.acknowledged_by} {recorded_fault_traits(self.fault.fault).outage_phrase}"
+        early = [replica for replica in self.kept_by if replica in self.stored_before_reply]
         late = [replica for replica in self.kept_by if replica not in early]
         if not late:
             text = f"{' and '.join(early)} had the write on disk {before_reply}"
@@ -89,7 +89,7 @@ def find_kept_write(spec: RunSpec, events: Sequence[Event], trace: Iterable[Step
         write.replica,
         fault,
         kept_by,
-        stored_before_answer(trace, write.f, write.key, value_text(write.value)),
+        stored_before_reply(trace, write.f, write.key, value_text(write.value)),
     )
 
 

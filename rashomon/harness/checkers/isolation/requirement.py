@@ -9,14 +9,14 @@ from rashomon.harness.checkers.isolation.models import MODEL_OF, SUFFICIENT_MODE
 DEFAULT_MODEL: Final = MODEL_OF["read-committed"]
 
 
-class Demand(NamedTuple):
+class RequiredLevel(NamedTuple):
     """The isolation level that a history must satisfy to be `valid`."""
 
     name: str
     """The name of the level as the user gave it, which is a key of `MODEL_OF`. Empty if the user gave no level."""
 
     @classmethod
-    def of(cls, name: str) -> Demand:
+    def from_name(cls, name: str) -> RequiredLevel:
         """Return the requirement for a model name. The name `isolation` does not require a particular level."""
         return cls(name if name in MODEL_OF else "")
 

@@ -6,7 +6,7 @@ from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.systems.system import System
 
 
-def has_networks(kind: str, system: System) -> bool:
+def uses_network_namespaces(kind: str, system: System) -> bool:
     """Return whether each replica gets its own network namespace, in which faults can affect individual packets."""
     if system.network_namespaces != "optional":
         return system.network_namespaces == "required"
@@ -15,7 +15,7 @@ def has_networks(kind: str, system: System) -> bool:
     # This import fails on Windows, where simulated runs must still work.
     from rashomon.harness.clusters.networks import wire_process
 
-    return wire_process.why_no_networks() is None
+    return wire_process.why_no_namespaces() is None
 
 
 def check_packages(kind: str) -> None:

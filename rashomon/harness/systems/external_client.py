@@ -27,7 +27,7 @@ _MAX_ERROR_LENGTH = 300
 """Error messages are truncated to this length."""
 
 
-class DescribedClient(Client):
+class ExternalClient(Client):
     """A proxy for one instance of the user's client class, which runs in a separate process (`programs/clients.py`)."""
 
     def __init__(self, path: Path, key_prefix: str = "") -> None:
@@ -36,9 +36,9 @@ class DescribedClient(Client):
         self._key_prefix = key_prefix
 
     def open(self, address: str, timeout_seconds: float) -> None:
-        self._patience_seconds = max(timeout_seconds + _GRACE_SECONDS, timeout_seconds * _TIMEOUT_FACTOR)
-        self._reach_process(self._patience_seconds)
-        response = self._ask({"connect": [address, timeout_seconds]})
+        self._response_timeout_seconds = max(timeout_seconds + _GRACE_SECONDS, timeout_seconds * _TIMEOUT_FACTOR)
+        self._connect_to_process(self._response_timeout_seconds)
+        response = self._request({"connect": [address, timeout_seconds]})
         if "ok" not in response:
             raise ConnectionError(next(iter(response.values())))
 
@@ -47,11 +47,11 @@ class DescribedClient(Client):
 
         Call this method instead of `open`.
         """
-        self._reach_process(_SEARCH_SECONDS)
-        names: list[str] = self._ask({"shared": True}).get("ok", [])
+        self._connect_to_process(_SEARCH_SECONDS)
+        names: list[str] = self._request({"shared": True}).get("ok", [])
         return names
 
-    def _reach_process(self, timeout_seconds: float) -> None:
+    def _connect_to_process(self, timeout_seconds: float) -> None:
         self._socket.settimeout(timeout_seconds)
         # The path of a Unix socket is limited to 107 characters. Going through /proc keeps it short for any directory.
         directory = os.open(self._path.parent, os.O_RDONLY)
@@ -65,11 +65,13 @@ class DescribedClient(Client):
 
     def invoke(self, operation: Operation, request: RequestId) -> Outcome:
         if operation["f"] == TRANSACTION:
-            self._socket.settimeout(2 * self._patience_seconds)  # after an error, the client has to reconnect first
+            self._socket.settimeout(
+                2 * self._response_timeout_seconds
+            )  # after an error, the client has to reconnect first
             steps = [[f, self._key_prefix + key, value] for f, key, value in operation["value"]]
-            response = self._ask({"f": TRANSACTION, "value": steps})
+            response = self._request({"f": TRANSACTION, "value": steps})
         else:
-            response = self._ask({**operation, "key": self._key_prefix + operation["key"]})
+            response = self._request({**operation, "key": self._key_prefix + operation["key"]})
         if "ok" in response and operation["f"] == TRANSACTION:
             return Outcome.ok([[f, key.removeprefix(self._key_prefix), value] for f, key, value in response["ok"]])
         if "ok" in response:
@@ -81,21 +83,21 @@ class DescribedClient(Client):
 
         Raises `OSError` if the replica does not respond.
         """
-        role = self._ask_for({"role": True})
+        role = self._request_result({"role": True})
         return None if role is None else str(role)
 
     def members(self) -> list[str]:
         """Return the current members, from the client class's `members` method. Raises `OSError` if the replica does
         not respond.
         """
-        return [str(name) for name in self._ask_for({"members": True})]
+        return [str(name) for name in self._request_result({"members": True})]
 
     def change_members(self, f: Literal["join", "leave"], replica: str) -> None:
         """Call the class's `join` or `leave`. Raises `OSError` if it fails."""
-        self._ask_for({"change": [f, replica]})
+        self._request_result({"change": [f, replica]})
 
-    def _ask_for(self, request: Mapping[str, Any]) -> Any:
-        response = self._ask(request)
+    def _request_result(self, request: Mapping[str, Any]) -> Any:
+        response = self._request(request)
         if "ok" not in response:
             raise ConnectionError(next(iter(response.values())))
         return response["ok"]
@@ -103,7 +105,7 @@ class DescribedClient(Client):
     def close(self) -> None:
         self._socket.close()
 
-    def _ask(self, request: Mapping[str, Any]) -> dict[str, Any]:
+    def _request(self, request: Mapping[str, Any]) -> dict[str, Any]:
         self._stream.write(json.dumps(request).encode() + b"\n")
         self._stream.flush()
         try:

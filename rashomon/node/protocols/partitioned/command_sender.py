@@ -17,30 +17,30 @@ _MAX_REDIRECTS = 3  # in a row; more suggest that the replicas disagree about th
 
 
 @dataclass
-class Ask:
+class OutgoingCommand:
     group: str
     message: Message
     on_result: OnResult
     ends_at: float | None
-    asked: str
+    target: str
     """The replica to which the command was last sent."""
     sent_at: float
-    hints: int = 0
+    redirects: int = 0
 
 
-class Asks:
+class CommandSender:
     def __init__(self, io: Io, groups: Groups, retry_seconds: float, send: Callable[[str, Message], None]) -> None:
         """`send` must be able to deliver messages to this replica itself as well as to peers."""
         self._io = io
         self._groups = groups
         self._retry_seconds = retry_seconds
         self._send = send
-        self._open: dict[int, Ask] = {}
+        self._pending: dict[int, OutgoingCommand] = {}
         self._leaders = {group: io.id if io.id in members else members[0] for group, members in groups.items()}
         """The replica to try first for each group: its known leader, or the best guess."""
         self.last_number = 0
 
-    def ask(
+    def send_command(
         self, group: str, f: str, value: Mapping[str, Any], on_result: OnResult, seconds: float | None = None
     ) -> int:
         """Send a command to a group, with an optional timeout in `seconds`. Returns an id that can be passed to `cancel`."""
@@ -48,45 +48,47 @@ class Asks:
         now = self._io.now()
         message = {"type": f, "for": group, "ask": self.last_number, "value": value}
         ends_at = None if seconds is None else now + seconds
-        command = self._open[self.last_number] = Ask(group, message, on_result, ends_at, self._leaders[group], now)
-        self._send(command.asked, message)
+        command = self._pending[self.last_number] = OutgoingCommand(
+            group, message, on_result, ends_at, self._leaders[group], now
+        )
+        self._send(command.target, message)
         return self.last_number
 
     def cancel(self, number: int) -> None:
-        self._open.pop(number, None)
+        self._pending.pop(number, None)
 
-    def on_answer(self, sender: str, message: Message) -> None:
-        command = self._open.get(message["ask"])
+    def on_response(self, sender: str, message: Message) -> None:
+        command = self._pending.get(message["ask"])
         if command is None:
             return
         if message["result"] is not None:
             self._leaders[command.group] = sender
-            del self._open[message["ask"]]
+            del self._pending[message["ask"]]
             command.on_result(message["result"])
             return
         leader = message["leader"]
         if leader == sender:  # the leader is still working on the command
             self._leaders[command.group] = sender
-        elif sender == command.asked and leader in self._groups[command.group]:
+        elif sender == command.target and leader in self._groups[command.group]:
             self._leaders[command.group] = leader
-            if command.hints < _MAX_REDIRECTS:
-                command.hints += 1
-                self._repeat(command, leader)
+            if command.redirects < _MAX_REDIRECTS:
+                command.redirects += 1
+                self._resend(command, leader)
 
     def tick(self) -> None:
         """Resend unanswered commands to another member of their group, and give up on commands that have timed out."""
         now = self._io.now()
-        for number, command in list(self._open.items()):
+        for number, command in list(self._pending.items()):
             if command.ends_at is not None and now >= command.ends_at:
-                del self._open[number]
+                del self._pending[number]
                 command.on_result(None)
             elif now >= command.sent_at + self._retry_seconds:
-                command.hints = 0
+                command.redirects = 0
                 members, known = self._groups[command.group], self._leaders[command.group]
-                if known == command.asked:
+                if known == command.target:
                     known = self._leaders[command.group] = members[(members.index(known) + 1) % len(members)]
-                self._repeat(command, known)
+                self._resend(command, known)
 
-    def _repeat(self, command: Ask, replica: str) -> None:
-        command.asked, command.sent_at = replica, self._io.now()
+    def _resend(self, command: OutgoingCommand, replica: str) -> None:
+        command.target, command.sent_at = replica, self._io.now()
         self._send(replica, command.message)
