@@ -1,7 +1,8 @@
 name: bugs
-description: Every protocol on real replicas under all faults that it tolerates, and then one seeded bug of each.
+description: Runs the protocols on real replicas under all faults that they tolerate, and then with one seeded bug each.
 
-# `rashomon selftest` tries all bugs, in simulated runs. Real runs are slow, so these are bugs that a few faults are sure to show.
+# `rashomon selftest` tries all seeded bugs in simulated runs. Real runs are slow, so this campaign has only bugs that a
+# few faults reliably expose.
 
 clients: {concurrency: 10, rate_per_second: 150}
 replicas: 5
@@ -49,7 +50,7 @@ cases:
     workloads: causal
     clients: {concurrency: 10, rate_per_second: 150, mode: pinned}
 
-  # With a longer timeout, so that a slow machine doesn't look like a dead replica.
+  # The failure timeout is raised, so that a slow machine is not mistaken for a crashed replica.
   - systems: [{primary-backup: {failure_timeout_seconds: 3}}, {log-shipping: {failure_timeout_seconds: 3}}]
     replicas: 3
     faults:
@@ -112,7 +113,7 @@ cases:
     duration_seconds: 20
     expect: violation
 
-  # It has no seeded bugs: with many coordinators the protocol itself is wrong.
+  # This protocol needs no seeded bug. It is incorrect by design when there are several coordinators.
   - systems: {naive-two-phase: {coordinators: all}}
     replicas: 3
     workloads: {write-once: {processes_per_key: 10, operations_per_key: 3}}

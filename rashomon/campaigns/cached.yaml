@@ -1,5 +1,5 @@
 name: cached
-description: "Transactions in caches: callbacks, locks and deadlocks, a server that is replaced, and an owner that dies."
+description: "Transactions that run in client caches: callbacks, locking, deadlocks, server failover, and the crash of a write-back cache."
 
 cluster: simulated
 workloads: rw-register
@@ -7,7 +7,8 @@ clients: {concurrency: 4, attempts: 1, timeout_seconds: 10, mode: pinned}
 minimum_operations: 0
 
 cases:
-  # Strictly serializable throughout. With leases, clocks may drift, but not jump.
+  # All of these runs must be strictly serializable. There are no clock faults, because leases tolerate drift but not
+  # jumps.
   - &load
     systems: [cached, {cached: {cache: none}}, {cached: {concurrency: locking}}]
     replicas: {server: 3, cache: 2}
@@ -22,19 +23,20 @@ cases:
       - cached: {cache: write-back, client_log: replicated}
       - cached: {cache: write-back, client_log: replicated, concurrency: locking}
     replicas: 5
-    faults:  # far enough apart for a restart, and for a lease to end
+    faults:  # far enough apart for a restart and for a lease to expire
       the server or an owner dies:
         - kill: {target: owner, at_seconds: [3], for_seconds: 3}
         - kill: {target: primary, at_seconds: [12], for_seconds: 3}
 
-  # A single server needs no clocks, and everybody waits for the dead.
+  # A single server uses no leases, so it tolerates clock faults. Transactions wait for crashed caches to return.
   - <<: *load
     systems: {cached: {server: single, concurrency: locking, lock_order: true}}
     replicas: {server: 1, cache: 4}
     workloads: bank
     faults: {caches fail: [kill: {target: cache}, pause: {target: cache}, clock]}
 
-  # Each has locked its own item, and wants the other one. The server sees the circle, and one of them starts again.
+  # Each transaction has locked one item and needs the other item. The server detects the cycle and restarts one
+  # transaction.
   - systems: {cached: {server: single, concurrency: locking, wait_seconds: 4, answer_seconds: 8}}
     replicas: {server: 1, cache: 2}
     duration_seconds: 10
@@ -48,7 +50,7 @@ cases:
         - {<<: *ok, at_seconds: 2, process: 2, replica: n2, value: [[w, x, 2], [w, y, 2]]}
         - {<<: *ok, at_seconds: 2, process: 3, replica: n3, value: [[w, y, 3], [w, x, 3]]}
 
-  # The same transactions, but both lock x first.
+  # The same two transactions do not deadlock if both lock x first.
   - systems: {cached: {server: single, concurrency: locking, lock_order: true, wait_seconds: 4, answer_seconds: 8}}
     replicas: {server: 1, cache: 2}
     duration_seconds: 10
@@ -62,7 +64,8 @@ cases:
         - {<<: *ok, at_seconds: 2, process: 2, replica: n2, value: [[w, x, 2], [w, y, 2]]}
         - {<<: *ok, at_seconds: 2, process: 3, replica: n3, value: [[w, y, 3], [w, x, 3]]}
 
-  # The status of n2 counts each transition of its items by name.
+  # The item x in the cache n2 goes through every transition between its five states. The status of n2 counts the
+  # transitions by name.
   - systems: {cached: {server: single, concurrency: locking, cache: write-back}}
     replicas: {server: 1, cache: 2}
     duration_seconds: 5
@@ -77,7 +80,8 @@ cases:
         - {<<: *ok, at_seconds: 3, process: 3, replica: n3, value: [[w, x, 4]]}  # give up
         - {<<: *ok, at_seconds: 3.5, process: 2, replica: n2, value: [[r, x, null], [w, x, 5]], results: [[[r, x, 4], [w, x, 5]]]}  # upgrade under lock
 
-  # n2 has read its copy of x and waits for y, when the callback for x arrives. It starts again, and reads both new values.
+  # A transaction on n2 has read its copy of x and is waiting for y when the callback for x arrives. The transaction
+  # restarts and reads both new values.
   - systems: {cached: {server: single, wait_seconds: 4, answer_seconds: 8}}
     replicas: {server: 1, cache: 2}
     duration_seconds: 8
@@ -90,7 +94,7 @@ cases:
         - {<<: *ok, at_seconds: 3, process: 3, replica: n3, value: [[w, x, 2], [w, y, 2]]}
         - {<<: *ok, at_seconds: 3.3, process: 2, replica: n2, value: [[r, x, null], [r, y, null]], results: [[[r, x, 2], [r, y, 2]]]}
 
-  # n2 owns x. It goes on committing while the server is dead, and n3 gets x when the server is back.
+  # n2 owns x, so it can commit while the server is down. n3 can read x after the server has restarted.
   - systems: {cached: {server: single, cache: write-back}}
     replicas: {server: 1, cache: 2}
     duration_seconds: 10
@@ -104,7 +108,8 @@ cases:
         - {<<: *ok, at_seconds: 3, process: 2, replica: n2, value: [[w, x, 3]]}
         - {<<: *ok, at_seconds: 9, process: 3, replica: n3, value: [[r, x, null]], results: [[[r, x, 3]]]}
 
-  # A single server waits for a cache that doesn't answer its callback. The write fails, and says why.
+  # A single server keeps waiting for a paused cache that does not respond to a callback. The write fails with an error
+  # that names the cache.
   - systems: {cached: {server: single}}
     replicas: {server: 1, cache: 2}
     duration_seconds: 8
@@ -117,8 +122,8 @@ cases:
         - {<<: *ok, at_seconds: 2.5, process: 3, replica: n3, value: [[w, x, 1]], outcome: fail}
         - {<<: *ok, at_seconds: 7, process: 3, replica: n3, value: [[w, x, 2]]}
 
-  # The server dies, and n5 is cut off with a copy of x and its lease. The next server changes nothing until that lease is over.
-  # n4 has answered it, so its copy is called back.
+  # The server crashes while n5 is cut off with a copy of x and a valid lease. The next server allows no writes until
+  # that lease has expired. n4 has reported its copy to the new server, so it receives a callback.
   - systems: {cached: {lease_seconds: 5}}
     replicas: {server: 3, cache: 2}
     duration_seconds: 15
@@ -136,7 +141,8 @@ cases:
         - {<<: *ok, at_seconds: 12, process: 4, replica: n4, value: [[r, x, null]], results: [[[r, x, 3]]]}
         - {<<: *ok, at_seconds: 12, process: 5, replica: n5, value: [[r, x, null]], outcome: fail}
 
-  # The server has never seen what n2 has written. When the lease of n2 is over, it reads the log from n3 and n4.
+  # n2 crashes with writes that the server has never seen. When the lease of n2 has expired, the server recovers these
+  # writes from the copies of its log on n3 and n4.
   - systems: {cached: {cache: write-back, client_log: replicated}}
     replicas: {server: 1, cache: 3}
     duration_seconds: 8
@@ -149,7 +155,7 @@ cases:
         - {<<: *ok, at_seconds: 1.5, process: 2, replica: n2, value: [[w, x, 2]]}
         - {<<: *ok, at_seconds: 6, process: 3, replica: n3, value: [[r, x, null]], results: [[[r, x, 2]]]}
 
-  # The same with a local log: n2 has died with the only copy.
+  # With a local log, the crashed cache n2 has the only copy of its writes. x is unavailable until n2 restarts.
   - systems: {cached: {cache: write-back}}
     replicas: {server: 1, cache: 3}
     duration_seconds: 14

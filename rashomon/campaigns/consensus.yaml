@@ -1,12 +1,13 @@
 name: consensus
-description: "Consensus and total order multicast are the same problem: each is built from the other."
+description: "Shows that consensus and total order multicast are equivalent, by building each from the other."
 
 replicas: 3
 clients: {concurrency: 6, rate_per_second: 30, mode: pinned}
 duration_seconds: 8
 
 cases:
-  # Total order from consensus: one agreement of single-decree Paxos for each slot. All clients see one log.
+  # Total order multicast built from consensus, with one instance of single-decree Paxos per slot. All clients see the
+  # same log.
   - systems: &total-order rashomon.node.examples.total_order:TotalOrder
     workloads: log
     faults: &storm
@@ -14,14 +15,15 @@ cases:
         - partition: {every_seconds: 4, for_seconds: 1}
         - kill: {target: one, every_seconds: 4, for_seconds: 1}
 
-  # Consensus from total order: each proposal goes into the log, and the first one there is the decision.
-  # With Raft's log; and with the one above, which leads from consensus back to consensus.
+  # Consensus built from total order multicast: every proposal is appended to a log, and the first proposal in the log
+  # is chosen. The log is either Raft's, or the Paxos-based log of the previous case.
   - systems: [raft, *total-order]
     workloads: write-once
     clients: {concurrency: 6, rate_per_second: 30}
     faults: *storm
 
-  # Two replicas propose for slot 1. The one that loses proposes for slot 2, and all deliver both in that order.
+  # Two replicas propose a message for slot 1. The loser proposes its message for slot 2, and all replicas deliver both
+  # messages in that order.
   - systems: *total-order
     workloads: log
     cluster: simulated
@@ -35,7 +37,8 @@ cases:
         - {at_seconds: 3, process: 2, replica: n2, f: read, key: l, outcome: ok, results: [[b, a]]}
         - {at_seconds: 4, process: 3, replica: n3, f: read, key: l, outcome: ok, results: [[b, a]]}
 
-  # Why the order matters. n2 gets `open` before `register`, and refuses to open an auction that is open on n1.
+  # This scenario shows why the order matters. n2 receives `open` before `register`, so it rejects an auction that n1
+  # has opened.
   - systems: {primary-backup: {ship: operations, reads: any, bugs: [applies-out-of-order]}}
     workloads: auction
     cluster: simulated

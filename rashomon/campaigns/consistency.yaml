@@ -1,5 +1,5 @@
 name: consistency
-description: "Linearizable, sequential, causal, or none of them: a scenario for each, with the examples of causal consistency."
+description: "Small scenarios whose histories are linearizable, only sequentially consistent, only causally consistent, or none of these."
 
 cluster: simulated
 replicas: 4
@@ -7,8 +7,8 @@ workloads: {register: {cas: 0}}
 clients: {attempts: 1, mode: pinned}
 duration_seconds: 6
 checks: {checkers: [consistency, scenario]}
-# Messages between n1 and n3, and between n2 and n4, take a second; all others 10 ms. Heartbeats are rare, so that no
-# replica passes on the updates of another one.
+# Messages between n1 and n3, and between n2 and n4, take one second. All other messages take 10 ms. Heartbeats are
+# rare, so that no replica relays the updates of another replica.
 simulation:
   places: {a: [n1], b: [n2], c: [n3], d: [n4]}
   between_places_ms: {a-b: 10, a-c: 1000, a-d: 10, b-c: 10, b-d: 1000, c-d: 10}
@@ -21,14 +21,14 @@ cases:
         - {at_seconds: 1, process: 1, replica: n1, f: write, key: x, value: a}
         - {at_seconds: 3, process: 3, replica: n3, f: read, key: x, outcome: ok, results: [a]}
 
-  # A single server could have executed the read first.
+  # The read is stale, but a single server could have executed it before the write.
   - scenario:
       name: "sequential: a stale read"
       operations:
         - {at_seconds: 1, process: 1, replica: n1, f: write, key: x, value: a}
         - {at_seconds: 1.5, process: 3, replica: n3, f: read, key: x, outcome: ok, results: [null]}
 
-  # The positive example. Neither write is a cause of the other one, so p3 and p4 may see them in opposite orders.
+  # Neither write is a cause of the other, so causal consistency allows p3 and p4 to see them in opposite orders.
   - scenario:
       name: "causal: concurrent writes in two orders"
       operations:
@@ -39,7 +39,8 @@ cases:
         - {at_seconds: 1.5, process: 4, replica: n4, f: read, key: x, outcome: ok, results: [a]}
         - {at_seconds: 1.6, process: 4, replica: n4, f: read, key: y, outcome: ok, results: [null]}
 
-  # The negative example. p2 reads a before it writes b, so a is a cause of b. With this bug n3 shows b without a.
+  # p2 reads a before it writes b, so a is a cause of b. With this bug, n3 shows b without a, which violates causal
+  # consistency.
   - systems: {causal: {heartbeat_seconds: 30, bugs: [ignores-causes]}}
     expect: violation
     scenario:
@@ -51,7 +52,7 @@ cases:
         - {at_seconds: 1.5, process: 3, replica: n3, f: read, key: y, outcome: ok, results: [b]}
         - {at_seconds: 1.6, process: 3, replica: n3, f: read, key: x, outcome: ok, results: [null]}
 
-  # The same without the bug: n3 has b, and hides it until a is there.
+  # Without the bug, n3 receives b early, but hides it until a has arrived.
   - scenario:
       name: "sequential: the effect waits for its cause"
       operations:

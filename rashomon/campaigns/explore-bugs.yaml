@@ -1,5 +1,5 @@
 name: explore-bugs
-description: "For `rashomon explore`: bugs of Multi-Paxos, each of which is found within a minute on one core."
+description: "For `rashomon explore`: seeded bugs in Multi-Paxos. The search finds each bug within a minute on one core."
 
 cluster: simulated
 replicas: 5

@@ -1,5 +1,5 @@
 name: explore
-description: "For `rashomon explore`: each protocol with all faults that it promises to tolerate."
+description: "For `rashomon explore`: the linearizable protocols, each under all faults that it promises to tolerate."
 
 cluster: simulated
 replicas: 5
@@ -22,18 +22,18 @@ faults:
     - sync-fails
 
 cases:
-  # Linearizable under any fault but a lost disk.
+  # These protocols are linearizable under every fault except a lost disk.
   - systems: [multi-paxos, raft]
 
-  # The same, with one decision for each key.
+  # Single-decree Paxos tolerates the same faults, but decides only one value per key.
   - systems: paxos
     workloads: write-once
 
-  # The same, without compare-and-set, which would need consensus.
+  # Quorum replication tolerates the same faults. It does not support compare-and-set, which requires consensus.
   - systems: quorum
     workloads: {register: {cas: 0}}
 
-  # The same, without clocks that jump: they may only drift, and less than `max_drift`.
+  # Leases tolerate the same faults except clock jumps. Clocks may only drift, and by less than `max_drift`.
   - systems: {leased-primary: {max_drift: 0.3}}
     faults:
       everything but clocks:
@@ -50,12 +50,13 @@ cases:
         - disk-full
         - sync-fails
 
-  # It blocks while any replica is down, so progress isn't expected.
+  # Two-phase commit blocks while any replica is down, so the liveness check is disabled.
   - systems: two-phase-commit
     simulation: {liveness_seconds: 0}
 
-  # Correct as long as no live replica is believed dead: so links are fast, and timeouts are the defaults.
-  # After a crash of all replicas they wait for more than a majority, so progress of a majority isn't expected.
+  # These protocols are correct only if no live replica is suspected to have crashed, so links stay fast and timeouts
+  # keep their defaults. After all replicas have crashed, recovery needs more than a majority, so the liveness check is
+  # disabled.
   - systems: [primary-backup, log-shipping]
     faults:
       crashes:

@@ -1,5 +1,5 @@
 name: gallery
-description: Every protocol with every machine that it can replicate, a few seconds each, without faults.
+description: Runs every protocol with every state machine that it supports, for a few seconds each and without faults.
 
 replicas: 3
 clients: {concurrency: 6, rate_per_second: 60}
@@ -10,36 +10,37 @@ workloads: [auction, counter, list-append, lock, log, mailbox, write-once, queue
 cases:
   - systems: [leased-primary, multi-paxos, naive-two-phase, raft, two-phase-commit]
 
-  # With a longer timeout, so that a slow machine doesn't look like a dead replica.
+  # The failure timeout is raised, so that a slow machine is not mistaken for a crashed replica.
   - systems: [{log-shipping: {failure_timeout_seconds: 3}}, {primary-backup: {failure_timeout_seconds: 3}}]
 
-  # One decision for each key.
+  # Single-decree Paxos decides only one value per key.
   - systems: paxos
     workloads: write-once
 
-  # Only reads and writes: other functions would need consensus.
+  # Quorum replication supports only reads and writes. Other operations require consensus.
   - systems: quorum
     workloads: {register: {cas: 0}}
 
-  # Reads are stale; the checker measures by how much.
+  # Reads may be stale. The checker measures by how much.
   - systems: read-only-replicas
     workloads: {register: {cas: 0}}
     checks: {checkers: [staleness, availability, faults]}
 
-  # Reads of these machines may be stale as well, so only availability is checked.
+  # Reads of these state machines may be stale too, so only availability is checked.
   - systems: read-only-replicas
     workloads: [auction, counter, lock, log, mailbox, write-once, queue, set]
     checks: {checkers: [availability, faults]}
 
-  # Transactions that only read see an old state, but a whole one: the checker names the level that is left.
+  # Read-only transactions see an old but consistent state. The checker reports the strongest isolation level that
+  # holds.
   - systems: read-only-replicas
     workloads: list-append
 
-  # They have to know which keys an operation needs.
+  # These protocols support only transactions, because they must know which keys an operation uses.
   - systems: [partitioned, cached]
     workloads: list-append
 
-  # Causal consistency holds for clients that stay with their replica.
+  # Causal consistency holds only for clients that stay with one replica.
   - systems: causal
     workloads: causal
     clients: {concurrency: 6, rate_per_second: 60, mode: pinned}

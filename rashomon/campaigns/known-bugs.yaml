@@ -1,10 +1,11 @@
-description: Real systems in settings that are known to lose, hide or block writes, each with a control that must hold.
-# `sudo scripts/install-systems` installs them. The first seed that finds a bug is enough; a control has to hold with each seed.
-# Each case expects the anomaly of its bug, and tolerates the others that an old or lost value causes on a busy key.
+description: Real systems in configurations that are known to lose writes, serve stale reads or stall. Control cases must stay valid.
+# Install the systems with `sudo scripts/install-systems`. A bug case stops at the first seed that shows the bug. A
+# control case must be valid with every seed. Each bug case expects the anomaly of its bug, and tolerates the other
+# anomalies that a stale or lost value causes on a busy key.
 replicas: 3
 seeds: [1, 2, 3]
 cases:
-  # etcd: a replica answers reads from its own copy, which may be old.
+  # etcd: with serializable reads, a replica serves reads from its own copy, which may be stale.
   - systems: {etcd: {serializable: true}}
     faults: partition
     duration_seconds: 15
@@ -14,7 +15,7 @@ cases:
     faults: partition
     duration_seconds: 15
 
-  # Consul: as etcd.
+  # Consul: in the `stale` mode, a replica serves reads from its own copy.
   - systems: {consul: {reads: stale}}
     faults: partition
     duration_seconds: 10
@@ -24,7 +25,7 @@ cases:
     faults: partition
     duration_seconds: 10
 
-  # Tarantool: as etcd.
+  # Tarantool: with local reads, a replica serves reads from its own copy, which may be stale.
   - systems: {tarantool: {local_reads: true}}
     faults: partition
     duration_seconds: 10
@@ -33,8 +34,8 @@ cases:
   - systems: tarantool
     faults: &restart {the master restarts: [kill: {target: leader, at_seconds: [2, 6], for_seconds: 0.5}]}
     duration_seconds: 10
-  # Synchronous writes that wait when the master is killed wait for ever after its restart, and so does all that comes later:
-  # https://github.com/tarantool/tarantool/issues/5856
+  # If the master is killed while synchronous writes are pending, these writes and all later writes hang after its
+  # restart: https://github.com/tarantool/tarantool/issues/5856
   - systems: {tarantool: {synchronous: true}}
     faults: *restart
     duration_seconds: 10
@@ -42,7 +43,7 @@ cases:
     expect: {violation: no progress}
     until_violation: true
 
-  # Redis: the isolated primary goes on acknowledging writes, and loses them when it becomes a backup of the new one.
+  # Redis: an isolated primary keeps acknowledging writes, and loses them when it becomes a backup of the new primary.
   - systems: redis
     faults: {the primary is isolated: [partition: {shape: isolate, target: primary, at_seconds: [3], for_seconds: 6}]}
     duration_seconds: 25
@@ -55,13 +56,15 @@ cases:
     faults: {a backup is isolated: [partition: {shape: isolate, target: follower, at_seconds: [3], for_seconds: 6}]}
     duration_seconds: 25
 
-  # Galera, with its own default: a replica answers before it has applied what others acknowledged. No fault is needed.
+  # Galera: with the default `sync_wait: 0`, a replica serves reads before it has applied writes that other replicas
+  # acknowledged. No fault is needed.
   - systems: {galera: {sync_wait: 0}}
     faults: none
     duration_seconds: 10
     expect: *stale
     until_violation: true
-  # With 0, which MariaDB's manual recommends for Galera, each replica keeps the last second in memory only.
+  # With `flush: 0`, which MariaDB's manual recommends for Galera, each replica keeps the last second of writes only in
+  # memory.
   - systems: {galera: {flush: 0}}
     faults: &outage {all replicas are killed: [kill: {target: all, at_seconds: [5], for_seconds: 1}]}
     duration_seconds: 10
@@ -73,7 +76,8 @@ cases:
     faults: *outage
     duration_seconds: 10
 
-  # MongoDB: as Redis if one replica may acknowledge a write. Linearizable reads would wait there, so clients only write.
+  # MongoDB: with write concern 1, an isolated primary acknowledges writes that are later lost. Linearizable reads would
+  # block on that primary, so the clients send no reads.
   - systems: {mongodb: {write_concern: "1"}}
     workloads: {register: {read: 0}}
     faults: &once {the primary is isolated: [partition: {shape: isolate, target: primary, at_seconds: [3], for_seconds: 7}]}
@@ -81,7 +85,7 @@ cases:
     expect: *lost
     recovery_seconds: 20
     until_violation: true
-  # With `local` reads, the default, the isolated primary returns old values.
+  # With the default read concern `local`, an isolated primary serves stale reads.
   - systems: {mongodb: {read_concern: local}}
     faults: *once
     duration_seconds: 14
@@ -91,7 +95,7 @@ cases:
     faults: *once
     duration_seconds: 14
 
-  # ZooKeeper: as etcd, unless `sync` comes before each read.
+  # ZooKeeper: a replica serves reads from its own copy, which may be stale unless `sync` precedes each read.
   - systems: zookeeper
     faults: &followers {followers are isolated: [partition: {shape: isolate, target: follower, at_seconds: [2, 7, 12]}]}
     duration_seconds: 17
@@ -100,7 +104,8 @@ cases:
   - systems: {zookeeper: {sync: true}}
     faults: *followers
     duration_seconds: 17
-  # A leader that wakes up and doesn't know that there is a new one answers `sync` and reads. A majority would contradict it.
+  # A leader that resumes after a pause does not know that it has been replaced. It serves `sync` and reads without
+  # consulting a majority.
   - systems: {zookeeper: {sync: true}}
     faults: &sleepy {the leader is paused: [pause: {target: leader, at_seconds: [2, 9], for_seconds: 3}]}
     clients: &patient {timeout_seconds: 5}
@@ -112,7 +117,8 @@ cases:
     clients: *patient
     duration_seconds: 15
 
-  # NATS 2.9: of two compare-and-sets from the same value both may succeed. Direct reads are as in etcd.
+  # NATS 2.9: two compare-and-sets from the same value can both succeed. Direct reads use a replica's own copy, which
+  # may be stale.
   - systems: nats
     faults: *followers
     duration_seconds: 17
@@ -129,8 +135,9 @@ cases:
     faults: *followers
     duration_seconds: 17
 
-  # PySyncObj 0.3.14 forgets its term when it restarts. So a majority that restarts while the third replica is cut off begins again
-  # with a lower term than that replica has in its log. It takes over as soon as it is back, without what was acknowledged meanwhile.
+  # PySyncObj 0.3.14 forgets its term when it restarts. If a majority restarts while the third replica is cut off, the
+  # majority continues with a lower term than the third replica has in its log. When that replica reconnects, it becomes
+  # the leader, and the writes that were acknowledged in its absence are lost.
   - systems: {pysyncobj: {version: 0.3.14}}
     workloads: &resting {register: {shared_keys: false}}
     faults: &restarts
@@ -146,8 +153,9 @@ cases:
     faults: *restarts
     duration_seconds: 32
 
-  # Version 0.3.17, found with Rashomon: a leader that was cut off gets a snapshot, and meanwhile acknowledges what only its own
-  # log has. By default there is a snapshot every 5000 entries. The control has none.
+  # PySyncObj 0.3.17, found with Rashomon: while a formerly isolated leader receives a snapshot, it acknowledges writes
+  # that are only in its own log. By default, a snapshot is taken every 5,000 entries. The control case takes no
+  # snapshots.
   - systems: {pysyncobj: {snapshot_entries: 50}}
     workloads: &own_keys {register: {shared_keys: false, processes_per_key: 1}}
     faults: &twice {the leader is isolated: [partition: {shape: isolate, target: leader, at_seconds: [2, 11], for_seconds: 5}]}
@@ -162,9 +170,10 @@ cases:
     clients: {concurrency: 40}
     duration_seconds: 20
 
-  # Version 0.3.17, found with Rashomon: a child process writes the snapshot, and the journal is trimmed up to 50 ms later. A
-  # replica that is killed in between clears its journal, with all that it acknowledged while the snapshot was written. Of
-  # several replicas a majority would have to be killed at such a moment. The control is killed before the snapshot is in place.
+  # PySyncObj 0.3.17, found with Rashomon: a child process writes the snapshot, and the journal is trimmed up to 50 ms
+  # later. A replica that is killed in between clears its journal, and loses the writes that it acknowledged while the
+  # snapshot was being written. In a larger cluster, a majority would have to be killed in that interval. The control
+  # case kills the replica before the snapshot is in place.
   - systems: &snapshots {pysyncobj: {snapshot_entries: 50, state_kb: 500}}
     replicas: 1
     workloads: *own_keys
@@ -179,7 +188,7 @@ cases:
     faults: {killed during a snapshot: [kill: {trigger: {file: dump.tmp, is: created}, for_seconds: 0.5}]}
     duration_seconds: 15
 
-  # Local reads of the same service are as in etcd.
+  # PySyncObj: with local reads, a replica serves reads from its own copy, which may be stale.
   - systems: {pysyncobj: {local_reads: true}}
     faults: partition
     duration_seconds: 10
@@ -189,7 +198,8 @@ cases:
     faults: partition
     duration_seconds: 10
 
-  # PostgreSQL: the isolated primary acknowledges writes until its lease ends, and the new one lacks them. Synchronous, it waits.
+  # PostgreSQL: an isolated primary acknowledges writes until its lease expires, and the new primary lacks them. With
+  # synchronous replication, these writes wait instead.
   - systems: postgresql
     faults: &long
       the primary is isolated for long:
@@ -201,8 +211,9 @@ cases:
     faults: *long
     duration_seconds: 35
 
-  # With Patroni 3.0.2 they are lost even so: the old primary overwrites the lock of the new one when it is back, and leads again.
-  # That takes a request at the moment when etcd has a majority again. About one run in four has it, so there are more seeds.
+  # With Patroni 3.0.2, even synchronous writes are lost. When the old primary reconnects, it overwrites the new
+  # primary's lock and becomes the primary again. This requires a request to arrive just as etcd regains its majority.
+  # That happens in about one run in four, so the case has more seeds.
   - systems: {postgresql: {synchronous: true, patroni: 3.0.2}}
     faults:
       the primary is isolated:

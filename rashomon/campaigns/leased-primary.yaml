@@ -1,5 +1,5 @@
 name: leased-primary
-description: "Reads by lease: correct as long as clocks drift less than the bound, stale beyond it."
+description: "A primary that serves reads under a lease. Reads are correct while clock drift stays within the bound, and can be stale otherwise."
 
 replicas: 3
 clients: {concurrency: 9, rate_per_second: 120}
@@ -7,7 +7,7 @@ duration_seconds: 14
 minimum_operations: 100
 
 cases:
-  # Linearizable under any fault, as long as clocks are right.
+  # The protocol is linearizable under all of these faults, because the clocks are accurate.
   - systems: leased-primary
     replicas: 5
     faults:
@@ -20,7 +20,8 @@ cases:
       - pause: {target: primary}
       - everything: [partition, latency, reset, kill, pause]
 
-  # Clocks are wrong by a tenth, which is within the bound. Healing makes them jump, which counts as well.
+  # Clocks drift by 10%, which is within the bound. Healing the fault makes a clock jump, which also counts against the
+  # bound.
   - systems: {leased-primary: {max_drift: 0.3}}
     faults:
       clocks within the bound:
@@ -28,7 +29,8 @@ cases:
         - clock: {target: follower, rate: 1.1, offset_seconds: 0, every_seconds: 4, for_seconds: 3, first_seconds: 0.7}
         - partition: {shape: isolate, target: primary, every_seconds: 4, for_seconds: 2.5, first_seconds: 1}
 
-  # The primary is cut off, another one is elected and gets a write. Then all replicas get a read, also the old primary.
+  # The primary is cut off, and a new primary is elected and accepts a write. Then every replica receives a read,
+  # including the old primary.
   - systems: leased-primary
     clients: &persistent {concurrency: 10, attempts: 8, timeout_seconds: 0.5}
     duration_seconds: 10
@@ -44,7 +46,8 @@ cases:
         - {at_seconds: 5.6, process: 5, replica: n2, f: read, key: x}
         - {at_seconds: 5.6, process: 6, replica: n3, f: read, key: x}
 
-  # The same, but the clock of the old primary runs at a fifth of its speed, so its lease doesn't seem to be over.
+  # The old primary is cut off again, but its clock runs at a fifth of the normal rate. It believes that its lease is
+  # still valid.
   - systems: leased-primary
     clients: *persistent
     duration_seconds: 10
@@ -62,7 +65,7 @@ cases:
         - {at_seconds: 5.6, process: 6, replica: n3, f: read, key: x}
     expect: violation
 
-  # Clocks are right, but the primary ignores the end of its lease.
+  # The clocks are accurate, but with this bug the primary keeps serving after its lease has expired.
   - clients: *persistent
     duration_seconds: 10
     systems: {leased-primary: {bugs: [serves-after-expiry]}}
@@ -79,7 +82,7 @@ cases:
         - {at_seconds: 5.6, process: 6, replica: n3, f: read, key: x}
     expect: violation
 
-  # Clocks are right, but the others don't wait for the end of the lease.
+  # The clocks are accurate, but with this bug the backups elect a new primary before the old lease has expired.
   - clients: *persistent
     duration_seconds: 10
     systems: {leased-primary: {lease_seconds: 6, bugs: [new-primary-does-not-wait]}}
@@ -96,7 +99,7 @@ cases:
         - {at_seconds: 5.6, process: 6, replica: n3, f: read, key: x}
     expect: violation
 
-  # A lease of six seconds lasts longer on a slow clock. The others wait as long as the bound allows.
+  # A six-second lease lasts longer on a slow clock. The backups wait long enough to cover the maximum drift.
   - clients: *persistent
     duration_seconds: 12
     systems: {leased-primary: {max_drift: 0.3, lease_seconds: 6}}
@@ -113,7 +116,7 @@ cases:
         - {at_seconds: 10, process: 5, replica: n2, f: read, key: x}
         - {at_seconds: 10, process: 6, replica: n3, f: read, key: x}
 
-  # The same without this rule.
+  # With this bug, the backups do not allow for drift, and elect a new primary too early.
   - clients: *persistent
     duration_seconds: 12
     systems: {leased-primary: {max_drift: 0.3, lease_seconds: 6, bugs: [ignores-drift]}}
@@ -131,7 +134,8 @@ cases:
         - {at_seconds: 10, process: 6, replica: n3, f: read, key: x}
     expect: violation
 
-  # The others granted a lease of eight seconds and were restarted. They can't know of it any more, so they wait.
+  # The backups grant an eight-second lease and are then restarted. They no longer remember the grant, so they wait for
+  # a full lease period before they vote.
   - clients: *persistent
     duration_seconds: 12
     systems: {leased-primary: {max_drift: 0.3, lease_seconds: 8}}
@@ -149,7 +153,7 @@ cases:
         - {at_seconds: 9.2, process: 5, replica: n2, f: read, key: x}
         - {at_seconds: 9.2, process: 6, replica: n3, f: read, key: x}
 
-  # The same without this rule.
+  # With this bug, the restarted backups vote without waiting.
   - clients: *persistent
     duration_seconds: 12
     systems: {leased-primary: {max_drift: 0.3, lease_seconds: 8, bugs: [forgets-grants]}}

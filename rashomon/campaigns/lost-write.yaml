@@ -1,5 +1,5 @@
 name: lost-write
-description: "The same write and the same crash, replicated in two ways: one loses the write, the other one keeps it."
+description: "The same write and the same crash on two protocols. Asynchronous primary-backup loses the write, and Multi-Paxos keeps it."
 
 cluster: simulated
 replicas: 3
@@ -14,6 +14,6 @@ cases:
       operations:
         - {at_seconds: 0.1, process: 0, replica: n1, f: write, key: x, value: 1}
         - {at_seconds: 2, process: 1, replica: n2, f: read, key: x}
-        - {at_seconds: 5, process: 1, replica: n1, f: read, key: x}   # n1 is back
+        - {at_seconds: 5, process: 1, replica: n1, f: read, key: x}   # n1 has restarted
   - systems: multi-paxos
     scenario: *scenario

@@ -1,5 +1,5 @@
 name: members
-description: Replicas join, leave and are replaced, alone and among crashes and partitions; every answer stays linearizable.
+description: Replicas join, leave and are replaced, with and without crashes and partitions. The history must stay linearizable.
 
 replicas: {server: 3, spare: 2}
 systems: raft
@@ -11,7 +11,7 @@ faults:
   - join
   - leave: {target: follower}
   - leave: {target: leader}
-  - replace: {target: follower}  # it returns with an empty disk, as a new replica
+  - replace: {target: follower}  # the follower rejoins with an empty disk, as a new member
   - replace: {target: leader, by: spare}
   - changes among crashes: [join, leave, replace, kill: {target: one}]
   - changes among partitions: [join, leave, replace, partition: {shape: isolate, target: leader}]

@@ -1,5 +1,5 @@
 name: multi-paxos
-description: "Multi-Paxos under every fault, one at a time and all at once: linearizable throughout."
+description: "Multi-Paxos under crashes, pauses and network faults, separately and combined. The history must stay linearizable."
 
 replicas: 5
 systems: multi-paxos
@@ -8,7 +8,7 @@ duration_seconds: 30
 minimum_operations: 300
 
 cases:
-  # Linearizable throughout.
+  # The history must be linearizable under each of these faults.
   - faults:
       - none
       - partition: {shape: isolate, target: leader}
@@ -25,8 +25,8 @@ cases:
       - pause: {target: leader}
       - everything: [partition, latency, reset, kill, pause]
 
-  # The leader dies while an operation is under way. The client sends it to the next leader with the same id, which
-  # returns the result if it was executed, and else executes it. It is never executed twice.
+  # The leader crashes while an operation is pending. The client resends the operation to the next leader with the same
+  # id. That leader returns the stored result if the operation was already executed, and executes it otherwise.
   - replicas: 3
     clients: {concurrency: 10, attempts: 20, timeout_seconds: 1}
     duration_seconds: 12

@@ -1,5 +1,5 @@
 name: naive-two-phase
-description: "Two phases without ballots: agreement without faults, and how a second or a dead coordinator breaks it."
+description: "Two-phase agreement without ballots. It works with one coordinator, and fails if there are two or the coordinator is replaced."
 
 replicas: 3
 clients: {concurrency: 10, rate_per_second: 200}
@@ -7,26 +7,28 @@ workloads: {write-once: {processes_per_key: 5}}
 duration_seconds: 12
 
 cases:
-  # With one coordinator and no crash, two phases are enough.
+  # Two phases are enough as long as there is one coordinator and it does not crash.
   - systems: naive-two-phase
     faults: [none, {backups-die: [kill: {target: follower, every_seconds: 4, for_seconds: 1.5}]}]
 
-  # Two coordinators: n1 and n2 can't reach each other, and n3 acknowledges both.
+  # n1 and n2 cannot reach each other, so both act as coordinator. n3 acknowledges the proposals of both.
   - systems: naive-two-phase
     workloads: {write-once: {processes_per_key: 10, operations_per_key: 3}}
     clients: {concurrency: 10, rate_per_second: 300, mode: pinned}
     faults: {two-coordinators: [partition: {shape: bridge, every_seconds: 3, for_seconds: 2, first_seconds: 1}]}
     expect: violation
 
-  # Every replica coordinates; there are no faults.
+  # If every replica acts as a coordinator, the protocol fails even without faults.
   - systems: {naive-two-phase: {coordinators: all}}
     workloads: {write-once: {processes_per_key: 10, operations_per_key: 3}}
     clients: {concurrency: 10, rate_per_second: 300, mode: pinned}
     expect: violation
 
-  # Two scenarios. Every message between replicas takes 0.5 s, so that faults hit between two messages.
+  # In the following two scenarios, every message between replicas takes 0.5 s, so that a fault can be placed between
+  # two messages.
 
-  # From 1 s on n1 and n2 can't reach each other. n2 believes n1 dead and coordinates as well; n3 acknowledges both.
+  # After 1 s, n1 and n2 cannot reach each other. n2 suspects that n1 has crashed, and becomes a second coordinator. n3
+  # acknowledges the proposals of both.
   - systems: {naive-two-phase: {failure_timeout_seconds: 1, answer_seconds: 30}}
     clients: &patient {concurrency: 3, attempts: 1, timeout_seconds: 8, mode: pinned}
     duration_seconds: 10
@@ -41,8 +43,8 @@ cases:
         - {at_seconds: 4, process: 1, replica: n1, f: write, key: x, value: first, outcome: ok, results: [true]}
         - {at_seconds: 4.2, process: 2, replica: n2, f: write, key: x, value: second, outcome: ok, results: [true]}
 
-  # n1 has both acknowledgements and answers its client. Its commit is lost, and n2 doesn't ask for acknowledged values.
-  # (Heartbeats are rare, so that they don't delay other messages.)
+  # n1 receives both acknowledgments and replies to its client, but its commit message is lost. n2 takes over without
+  # asking which values were acknowledged. Heartbeats are rare, so that they do not delay other messages.
   - systems: {naive-two-phase: {heartbeat_seconds: 10, failure_timeout_seconds: 12, answer_seconds: 30}}
     clients: *patient
     duration_seconds: 22

@@ -1,5 +1,5 @@
 name: nearest-copy
-description: "The origin is in Paris and the readers are in Boston: the nearest copy answers fast, and stale."
+description: "The origin is in Paris and the clients are in Boston. Reads from the nearest copy are fast, but can be stale."
 
 cluster: simulated
 replicas: {server: 4, balancer: 1}
@@ -13,15 +13,15 @@ duration_seconds: 8
 checks: {checkers: [staleness, availability, faults, invariants]}
 
 cases:
-  # Every read crosses the ocean to the origin, and none is stale.
+  # Every read crosses the ocean to the origin, so no read is stale.
   - systems: {read-only-replicas: {balancer: none}}
     checks: {checkers: [staleness, linearizable, availability, faults, invariants]}
 
-  # The copies take turns, the one in Tokyo too.
+  # The copies serve reads in turn, including the distant copy in Tokyo.
   - systems: {read-only-replicas: {balancer: hardware}}
 
-  # The copy in Boston answers. It lags by the origin's interval (100 ms) and the way from Paris (40 ms) at most.
-  # When it is dead, the one in Chicago answers.
+  # The copy in Boston serves the reads. It lags by at most the origin's push interval (100 ms) plus the delay from
+  # Paris (40 ms). When it crashes, the copy in Chicago takes over.
   - systems: {read-only-replicas: {balancer: nearest}}
     faults: [none, {nearest-dies: [kill: {target: n2, at_seconds: [2], for_seconds: 7}]}]
     checks: {checkers: [staleness, availability, faults, invariants], staleness_limit_ms: 150}

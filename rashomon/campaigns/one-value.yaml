@@ -1,5 +1,5 @@
 name: one-value
-description: "Two bad approaches to choosing one value, each with the scenario that stops it. Paxos survives both."
+description: "Two flawed ways to agree on a value, each with a scenario in which it makes no progress. Paxos handles both scenarios."
 
 cluster: simulated
 replicas: 3
@@ -9,9 +9,11 @@ simulation: {delay_ms: 10, jitter_ms: 0}
 duration_seconds: 8
 
 cases:
-  # The scenarios are `valid`: no answer is wrong. That there is none (`info`) is what they demand.
+  # The scenarios are `valid`, because no client gets a wrong result. They show the flaws by expecting operations to
+  # time out (`outcome: info`).
 
-  # A value is chosen, and the one acceptor dies. Until it is back, two of three replicas can neither read nor choose.
+  # A value is chosen, and then the only acceptor crashes. Until it restarts, the other two replicas can neither read
+  # nor choose a value.
   - systems: &one-acceptor rashomon.node.examples.one_value:OneAcceptor
     scenario:
       name: n1 dies
@@ -30,7 +32,8 @@ cases:
         - {at_seconds: 2, process: 2, replica: n3, f: read, key: x, outcome: ok, results: [red]}
         - {at_seconds: 2, process: 3, replica: n2, f: write, key: y, value: blue, outcome: ok, results: [true]}
 
-  # Each acceptor gets another value first. Nothing fails, and x never has a value; y, with one proposer, has.
+  # Each acceptor receives a different value first. No value is ever chosen for x, although nothing fails. The key y has
+  # only one proposer, so its value is chosen.
   - systems: &first-wins rashomon.node.examples.one_value:FirstValueWins
     scenario:
       name: three proposers at once
@@ -49,7 +52,8 @@ cases:
         - {at_seconds: 1, process: 3, replica: n3, f: write, key: x, value: green, outcome: ok}
         - {at_seconds: 5, process: 4, replica: n1, f: write, key: x, value: red, outcome: ok, results: [false]}
 
-  # The checker `liveness` kills a minority, with this seed n1, and demands an answer of the others.
+  # The checker `liveness` kills a minority, and requires the remaining replicas to respond. With this seed, it kills
+  # n1.
   - &without-n1
     systems: *one-acceptor
     clients: {concurrency: 3, rate_per_second: 30, mode: pinned}

@@ -1,5 +1,5 @@
 name: partitioned
-description: "Transactions over groups of replicas: dead coordinators and members, and ranges of keys that move."
+description: "Transactions across groups of replicas (shards), while coordinators and members crash and key ranges move between groups."
 
 cluster: simulated
 replicas: {map: 3, group 1: 3, group 2: 3}
@@ -8,16 +8,17 @@ clients: {concurrency: 10, rate_per_second: 100}
 duration_seconds: 20
 
 cases:
-  # Strictly serializable throughout. A range of keys moves every second.
+  # All of these runs must be strictly serializable. A range of keys moves to another group every second.
   - systems: &moving [{partitioned: {move_seconds: 1}}, {partitioned: {move_seconds: 1, groups: multi-paxos}}]
 
-  # One fault after the other: a transaction needs several groups, and under overlapping faults few commit on a small machine.
+  # The faults do not overlap. A transaction needs several groups, so on a small machine few transactions would commit
+  # under overlapping faults.
   - systems: *moving
     workloads: [list-append, bank]
     faults: {everything: {mix: [partition, latency, reset, kill, pause, clock], every_seconds: 4}}
 
-  # The map names the primary of each group for a time. Clocks may drift, but not jump. With the usual timeouts, the signs of life
-  # of nine containers alone would keep two cores busy.
+  # The map appoints each group's primary with a lease, so clocks may drift but not jump. The timeouts are raised,
+  # because with the defaults the heartbeats of nine containers would keep two cores busy.
   - systems:
       partitioned:
         move_seconds: 1
@@ -25,9 +26,9 @@ cases:
         group_options: {retry_seconds: 0.4, failure_timeout_seconds: 1.5, lease_seconds: 2}
     faults: {everything but clocks: {mix: [partition, latency, reset, kill, pause], every_seconds: 4}}
 
-  # The coordinator dies when it has asked for votes. Every message between replicas takes 0.2 s until then. Key a belongs to
-  # group 1, which n4 leads, and b to group 2. The next leader of group 1 finishes the transaction within two seconds: its
-  # client waits no longer.
+  # The coordinator crashes after it has requested the votes. Until then, every message between replicas takes 0.2 s.
+  # Key a belongs to group 1, whose leader is n4, and key b belongs to group 2. The next leader of group 1 must finish
+  # the transaction within two seconds, before the client times out.
   - systems: {partitioned: {groups: multi-paxos}}
     workloads: &scenario rw-register
     clients: {concurrency: 4, attempts: 1, timeout_seconds: 3, mode: pinned}
@@ -50,7 +51,8 @@ cases:
           outcome: ok
           results: [[[r, a, 1], [r, b, 1]]]
 
-  # The same with a single coordinator, n1. Group 1 has said yes, and keeps its lock on a until n1 is back.
+  # Here n1 is the only coordinator, and crashes at the same point. Group 1 has voted yes, so it keeps its lock on key a
+  # until n1 restarts.
   - systems: {partitioned: {groups: multi-paxos, coordinator: single, answer_seconds: 20}}
     workloads: *scenario
     clients: &once {concurrency: 4, attempts: 1, timeout_seconds: 20, mode: pinned}
@@ -74,7 +76,7 @@ cases:
           outcome: ok
           results: [[[r, a, 1], [r, b, 1]]]
 
-  # One member of every group is dead, each of them the leader. Transactions over groups go on.
+  # The leader of every group crashes. Each group still has a majority, so transactions across groups continue.
   - systems: {partitioned: {groups: multi-paxos}}
     workloads: *scenario
     clients: *once
@@ -90,8 +92,8 @@ cases:
         - {at_seconds: 4, process: 1, replica: n2, f: transaction, key: "", value: [[w, a, 1], [w, b, 1]], outcome: ok}
         - {at_seconds: 5, process: 2, replica: n5, f: transaction, key: "", value: [[r, a, null], [w, b, 2]], outcome: ok}
 
-  # The primary of group 1 dies. Its lease of three seconds has to end before the map names another one: until then, nobody can
-  # know that it doesn't answer reads any more.
+  # The primary of group 1 crashes. The map appoints a new primary only after the three-second lease has expired,
+  # because until then the old primary might still be serving reads.
   - systems: {partitioned: {groups: primary-backup, group_options: {lease_seconds: 3}}}
     workloads: *scenario
     clients: {concurrency: 4, attempts: 1, timeout_seconds: 1, mode: pinned}

@@ -1,5 +1,5 @@
 name: paxos
-description: Single-decree Paxos under faults, and the textbook scenarios step by step.
+description: Single-decree Paxos under random faults, and in scripted scenarios of the classic failures.
 
 replicas: 3
 workloads: write-once
@@ -9,7 +9,7 @@ duration_seconds: 12
 minimum_operations: 30
 
 cases:
-  # Many proposers, all faults: no key is ever decided twice.
+  # With many proposers and random faults, no key may ever get two different values.
   - replicas: 5
     clients: {concurrency: 10, rate_per_second: 100, mode: pinned}
     faults:
@@ -18,10 +18,11 @@ cases:
       - partition: {every_seconds: 3, for_seconds: 1.5}
       - everything: [partition, latency, kill, pause]
 
-  # Scenarios. Every message between replicas takes 0.5 s, so that faults hit between two messages:
-  # prepare is sent at 1.5 and arrives at 2.0, prepare-ok at 2.5, accept at 3.0, accept-ok at 3.5.
+  # In the following scenarios, every message between replicas takes 0.5 s unless a scenario sets another latency, so
+  # that a fault can be placed between two messages. `prepare` is sent at 1.5 s and arrives at 2.0 s. `prepare-ok`
+  # arrives at 2.5 s, `accept` at 3.0 s, and `accept-ok` at 3.5 s.
 
-  # Two acceptors promised and know no value: the next proposer may choose its own.
+  # Two acceptors have promised but have not accepted a value, so the next proposer may propose its own value.
   - systems: &scene {paxos: {retry_seconds: 2.2}}
     clients: &patient {concurrency: 10, attempts: 1, timeout_seconds: 8, mode: pinned}
     duration_seconds: 14
@@ -36,7 +37,8 @@ cases:
         - {at_seconds: 6, process: 3, replica: n3, f: read, key: x, outcome: ok, results: [second]}
         - {at_seconds: 11, process: 4, replica: n1, f: read, key: x, outcome: ok, results: [second]}
 
-  # A majority accepted, so the value is chosen, but no replica knows. The next proposer has to find and propose it.
+  # A majority has accepted the value, so it is chosen, but no replica knows that. The next proposer must find the value
+  # and propose it again.
   - systems: *scene
     clients: *patient
     duration_seconds: 16
@@ -51,7 +53,8 @@ cases:
         - {at_seconds: 10, process: 3, replica: n3, f: read, key: x, outcome: ok, results: [first]}
         - {at_seconds: 13.5, process: 4, replica: n1, f: read, key: x, outcome: ok, results: [first]}
 
-  # The same, but n1 and its client know the decision, and the next proposer ignores accepted values.
+  # The value is chosen, and only n1 and its client know that. With this bug, the next proposer ignores accepted values,
+  # and a second value is chosen.
   - systems: {paxos: {retry_seconds: 2.2, bugs: [ignores-accepted]}}
     clients: *patient
     duration_seconds: 14
@@ -65,7 +68,7 @@ cases:
         - {at_seconds: 1.5, process: 1, replica: n1, f: write, key: x, value: first, outcome: ok, results: [true]}
         - {at_seconds: 4.5, process: 2, replica: n2, f: write, key: x, value: second, outcome: ok, results: [true]}
 
-  # One acceptor is down when the decision is sent. It learns the decision later.
+  # One acceptor is down when the decision is sent. It learns the decision after its restart.
   - systems: *scene
     clients: *patient
     duration_seconds: 16
@@ -79,7 +82,7 @@ cases:
         - {at_seconds: 5, process: 2, replica: n2, f: read, key: x, outcome: ok, results: [first]}
         - {at_seconds: 10.5, process: 3, replica: n3, f: read, key: x, outcome: ok, results: [first]}
 
-  # Two proposers prepare at the same time. One is rejected and tries again; all replicas agree in the end.
+  # Two proposers prepare at the same time. One of them is rejected and retries, and all replicas eventually agree.
   - systems: *scene
     clients: *patient
     duration_seconds: 14
@@ -94,8 +97,8 @@ cases:
         - {at_seconds: 11, process: 4, replica: n2, f: read, key: x, outcome: ok, results: [first, second]}
         - {at_seconds: 11, process: 5, replica: n3, f: read, key: x, outcome: ok, results: [first, second]}
 
-  # After its promises, nothing that n1 sends arrives: only n1 has accepted. It is reachable again when n3 is
-  # down, so the next proposer needs its promise, and learns its value.
+  # n1 collects the promises, but its later messages are lost, so only n1 accepts its value. When n1 is reachable again,
+  # n3 is down. The next proposer therefore needs a promise from n1, and learns its value.
   - systems: *scene
     clients: *patient
     duration_seconds: 18
@@ -112,7 +115,8 @@ cases:
         - {at_seconds: 10, process: 3, replica: n2, f: read, key: x, outcome: ok, results: [first]}
         - {at_seconds: 16, process: 4, replica: n3, f: read, key: x, outcome: ok, results: [first]}
 
-  # The same, but n1 stays cut off: the others decide without it, and it learns that its value was not chosen.
+  # Again only n1 accepts its value, but n1 stays cut off. The other replicas choose another value, which n1 learns
+  # later.
   - systems: *scene
     clients: *patient
     duration_seconds: 14
@@ -127,8 +131,8 @@ cases:
         - {at_seconds: 7, process: 3, replica: n3, f: read, key: x, outcome: ok, results: [second]}
         - {at_seconds: 9.5, process: 4, replica: n1, f: read, key: x, outcome: ok, results: [second]}
 
-  # n1 proposed, only n2 accepted, and both die. None of the three others accepted the value, so it
-  # was not chosen, and they may choose another one.
+  # n1 proposes a value, only n2 accepts it too, and both crash. The value was not chosen, because none of the other
+  # three replicas accepted it. They may choose another value.
   - replicas: 5
     systems: *scene
     clients: *patient
@@ -149,8 +153,8 @@ cases:
         - {at_seconds: 15.5, process: 4, replica: n1, f: read, key: x, outcome: ok, results: [second]}
         - {at_seconds: 15.5, process: 5, replica: n2, f: read, key: x, outcome: ok, results: [second]}
 
-  # Five proposers that try again at once when they are rejected: the prepare of one always arrives in time to reject the
-  # accepts of the others. No answer is wrong, because there is none (a livelock).
+  # Five proposers retry immediately when they are rejected. A new `prepare` always arrives in time to invalidate the
+  # other proposers' `accept` messages. This livelock gives no wrong result, because it gives no result at all.
   - replicas: 5
     systems: {paxos: {back_off: false, retry_seconds: 5}}
     clients: &impatient {concurrency: 10, attempts: 1, timeout_seconds: 6, mode: pinned}
@@ -165,7 +169,7 @@ cases:
         - {at_seconds: 2.15, process: 4, replica: n4, f: write, key: x, value: 4, outcome: info}
         - {at_seconds: 2.2, process: 5, replica: n5, f: write, key: x, value: 5, outcome: info}
 
-  # With a random delay before each attempt, one of them succeeds soon.
+  # With a random delay before each retry, one proposer soon succeeds.
   - replicas: 5
     systems: {paxos: {retry_seconds: 2}}
     clients: *impatient

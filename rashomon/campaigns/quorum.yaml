@@ -1,5 +1,5 @@
 name: quorum
-description: "Reads and writes by quorums: linearizable while R + W > N, and stale reads if quorums don't overlap."
+description: "Reads and writes with quorums. They are linearizable if R + W > N, and reads can be stale if the quorums do not overlap."
 
 replicas: 5
 workloads: {register: {cas: 0}}
@@ -8,7 +8,8 @@ duration_seconds: 14
 minimum_operations: 100
 
 cases:
-  # Majorities. A write waits while the replica that numbers it is down, so it is less available than with a leader.
+  # Majority quorums. A write waits while the replica that assigns its version is down, so writes are less available
+  # than with an elected leader.
   - systems: quorum
     faults:
       - none
@@ -20,13 +21,14 @@ cases:
       - clock
       - everything: [partition, latency, reset, kill, pause, clock]
 
-  # Other quorums that overlap: reads from two and writes to four, reads from all and writes to one.
+  # Other overlapping quorums: R = 2 with W = 4, and R = 5 with W = 1.
   - systems: [{quorum: {read_quorum: 2, write_quorum: 4}}, {quorum: {read_quorum: 5, write_quorum: 1}}]
     faults: {trouble: [kill: {target: one, every_seconds: 4, for_seconds: 1.5}, latency: {every_seconds: 5}]}
     simulation: {liveness_seconds: 0}
 
-  # R + W = N: a write needs three replicas and a read two. If these are the two others, the read is
-  # stale. (Some of the eight writes are numbered on the side that they are sent to.)
+  # R + W = N: a write needs three replicas and a read needs two. A read that reaches only the other two replicas is
+  # stale. There are eight writes, so that some of them get their version from a replica on their own side of the
+  # partition.
   - systems: {quorum: {read_quorum: 2, write_quorum: 3, answer_seconds: 1.5}}
     clients: {concurrency: 20, attempts: 1, timeout_seconds: 3, mode: pinned}
     duration_seconds: 10
@@ -51,20 +53,20 @@ cases:
         - {at_seconds: 7, process: 10, replica: n1, f: read, key: x, outcome: ok, results: [old]}
         - {at_seconds: 7, process: 11, replica: n2, f: read, key: x, outcome: ok, results: [old]}
 
-  # R = W = 1: every replica answers alone. Fast, and stale.
+  # R = W = 1: every replica responds on its own. This is fast, but reads can be stale.
   - systems: {quorum: {read_quorum: 1, write_quorum: 1}}
     workloads: &shared {register: {cas: 0, processes_per_key: 10, read: 2, write: 1}}
     faults: &uneven {uneven links: [latency: {latency_ms: 60, jitter_ms: 55, every_seconds: 3, for_seconds: 2.5, first_seconds: 0.5}]}
     expect: violation
 
-  # Writes to all and reads from one overlap. But without a write-back, a read that returned a new value doesn't keep the
-  # next read, from another replica, from returning the old one.
+  # W = 5 and R = 1 overlap. Without write-back, however, one read can return the new value, and a later read from
+  # another replica the old value.
   - systems: {quorum: {read_quorum: 1, write_quorum: 5, bugs: [no-write-back]}}
     workloads: *shared
     faults: *uneven
     expect: violation
 
-  # Versions are timestamps of different clocks: a later write may get an older version.
+  # With this bug, versions are timestamps from different clocks, so a later write can get a lower version.
   - systems: {quorum: {bugs: [versions-by-clock]}}
     workloads: *shared
     faults: {clocks differ: [clock: {target: one, offset_seconds: 2, every_seconds: 3, for_seconds: 2.5, first_seconds: 0.5}]}

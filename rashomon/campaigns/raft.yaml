@@ -1,5 +1,5 @@
 name: raft
-description: Raft under every fault, one at a time and all at once; and what happens without some of its rules.
+description: Raft under crashes, pauses, clock errors and network faults, separately and combined, and with two seeded bugs.
 
 replicas: 5
 systems: raft
@@ -8,7 +8,7 @@ duration_seconds: 20
 minimum_operations: 300
 
 cases:
-  # Linearizable throughout.
+  # The history must be linearizable under each of these faults.
   - faults:
       - none
       - partition: {shape: isolate, target: leader}
@@ -26,12 +26,12 @@ cases:
       - clock
       - everything: [partition, latency, reset, kill, pause, clock]
 
-  # The log is compacted often, so replicas that lag get a snapshot.
+  # The log is compacted often, so lagging replicas must catch up from a snapshot.
   - systems: {raft: {snapshot_every: 20}}
     faults: {laggards: [kill: {target: minority, every_seconds: 4, for_seconds: 2}]}
 
-  # The leader dies while an operation is under way. The client sends it to the next leader with the same id, which
-  # returns the result if it was executed, and else executes it. It is never executed twice.
+  # The leader crashes while an operation is pending. The client resends the operation to the next leader with the same
+  # id. That leader returns the stored result if the operation was already executed, and executes it otherwise.
   - replicas: 3
     clients: {concurrency: 10, attempts: 20, timeout_seconds: 1}
     duration_seconds: 12
@@ -45,8 +45,9 @@ cases:
         - {at_seconds: 7, process: 2, replica: n2, f: cas, key: x, value: [null, second], outcome: ok, results: [false]}
         - {at_seconds: 10.5, process: 3, replica: n1, f: read, key: x, outcome: ok, results: [first]}
 
-  # A leader is cut off, and its clock runs at a tenth of its speed: it still believes that it leads, while another one is
-  # elected and gets a write. Before it answers a read it asks the others whether it still leads, so no clock matters.
+  # The leader is cut off, and its clock runs at a tenth of the normal rate. It still believes that it is the leader
+  # while a new leader accepts a write. It confirms its leadership with a majority before each read, so the slow clock
+  # does no harm.
   - replicas: 3
     clients: &persistent {concurrency: 10, attempts: 8, timeout_seconds: 0.5}
     duration_seconds: 10
@@ -63,7 +64,7 @@ cases:
         - {at_seconds: 5.6, process: 5, replica: n2, f: read, key: x}
         - {at_seconds: 5.6, process: 6, replica: n3, f: read, key: x}
 
-  # Without this question its reads are stale.
+  # With this bug, the old leader skips that confirmation and serves a stale read.
   - replicas: 3
     clients: *persistent
     duration_seconds: 10
@@ -82,7 +83,7 @@ cases:
         - {at_seconds: 5.6, process: 6, replica: n3, f: read, key: x}
     expect: violation
 
-  # Two of five replicas are no majority. With this bug they count as one, and both sides of a partition go on.
+  # With this bug, two of five replicas count as a majority, so both sides of a partition accept writes.
   - systems: {raft: {bugs: [majority-off-by-one]}}
     workloads: {register: {processes_per_key: 10}}
     clients: {concurrency: 10, rate_per_second: 150, mode: pinned}

@@ -1,5 +1,5 @@
 name: read-only-replicas
-description: "One origin, many read-only copies and a load balancer: how stale reads get, and what bounds that."
+description: "One origin with read-only copies behind a load balancer. Measures how stale reads get with push and with pull."
 
 replicas: 4
 workloads: {register: {processes_per_key: 5, read: 8, write: 2, cas: 0}}
@@ -8,16 +8,16 @@ duration_seconds: 10
 checks: {checkers: [staleness, availability, faults]}
 
 cases:
-  # Even without faults reads are stale, so the history is not linearizable.
+  # Reads are stale even without faults, so the history is not linearizable.
   - systems: [{read-only-replicas: {spread: push}}, {read-only-replicas: {spread: pull}}]
     checks: {checkers: [linearizable, staleness, availability, faults]}
     expect: violation
 
-  # How stale? With push: the interval at which the origin sends, and the delay of messages.
+  # With push, staleness depends on the origin's push interval and on the message delay.
   - systems: {read-only-replicas: {spread: push}}
     checks: {checkers: [staleness, availability, faults], staleness_limit_ms: 1500}
 
-  # With pull: at most the time to live, under any fault.
+  # With pull, staleness never exceeds the time to live, under any fault.
   - systems: {read-only-replicas: {spread: pull, ttl_seconds: 0.5}}
     checks: {checkers: [staleness, availability, faults], staleness_limit_ms: 510}
     faults:
@@ -28,14 +28,16 @@ cases:
           - pause: {target: one, every_seconds: 3, for_seconds: 1}
           - latency: {latency_ms: 300, every_seconds: 5, for_seconds: 2}
 
-  # Fail-over: a hardware load balancer switches to another copy at once, DNS when the cached address expires.
+  # Failover: a hardware load balancer switches to another copy at once. With DNS, a client switches only when its
+  # cached address expires.
   - systems:
       - read-only-replicas: {balancer: hardware}
       - read-only-replicas: {balancer: dns, dns_seconds: 3}
     clients: {concurrency: 10, rate_per_second: 150, mode: leader}
     faults: {copy-dies: [kill: {target: n3, at_seconds: [2], for_seconds: 5}]}
 
-  # A copy is cut off from the origin. With push it doesn't notice that it is stale; with a time to live it does.
+  # A copy is cut off from the origin. With push, it keeps serving stale values. With pull, its values expire and reads
+  # fail.
   - systems: {read-only-replicas: {spread: push, balancer: none}}
     faults: {cut-off: [partition: {shape: isolate, target: n3, at_seconds: [2], for_seconds: 6}]}
     checks: {checkers: [staleness, availability, faults], staleness_limit_ms: 2500}
@@ -44,7 +46,7 @@ cases:
     faults: {cut-off: [partition: {shape: isolate, target: n3, at_seconds: [2], for_seconds: 6}]}
     checks: {checkers: [staleness, availability, faults], staleness_limit_ms: 510}
 
-  # With this bug a fetched value never expires.
+  # With this bug, a fetched value never expires.
   - systems: {read-only-replicas: {spread: pull, bugs: [time-to-live-never-ends]}}
     checks: {checkers: [staleness, availability, faults], staleness_limit_ms: 2500}
     expect: violation

@@ -1,5 +1,5 @@
 name: smoke
-description: The shortest useful run of each protocol, for a first look and for CI.
+description: Short runs of primary-backup and Multi-Paxos without faults, as a quick check of an installation or for CI.
 
 replicas: 3
 systems: [primary-backup, multi-paxos]

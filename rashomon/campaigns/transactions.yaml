@@ -1,6 +1,6 @@
 name: transactions
-description: "Transactions on PostgreSQL and MariaDB: isolation levels that they keep, and some that they don't."
-# `sudo scripts/install-systems postgresql-plain mariadb` installs both.
+description: "Transactions on PostgreSQL and MariaDB. Shows which isolation levels hold in several configurations, and which do not."
+# Install both databases with `sudo scripts/install-systems postgresql-plain mariadb`.
 duration_seconds: 20
 workloads: {list-append: {keys: 5, read_only: 0.5}}
 clients: {concurrency: 20}
@@ -15,9 +15,9 @@ cases:
     replicas: 1
     faults: none
 
-  # A standby shows commits in the order of the log, the primary in that in which their sessions hear of the standby's answer. So
-  # two readers see two writes in different orders, a long fork. It takes many short transactions, and is gone if all readers
-  # ask the primary.
+  # A standby makes commits visible in log order. The primary makes them visible in the order in which their sessions
+  # receive the standby's acknowledgment. Two readers can therefore see two writes in different orders (a long fork).
+  # This needs many short transactions, and does not happen if all readers use the primary.
   - systems: &standby {postgresql-plain: {isolation: repeatable read, local_reads: true}}
     replicas: 2
     workloads: {list-append: &short {keys: 20, skew: 0, steps: 1, read_only: 0.5, read_all: 1}}
@@ -30,7 +30,7 @@ cases:
     clients: {concurrency: 12}
     faults: none
 
-  # The same with any transactions, if half of the commits don't wait for a standby that is far away.
+  # The long fork also appears with ordinary transactions if half of the commits do not wait for a distant standby.
   - systems: {postgresql-plain: {isolation: repeatable read, commits: mixed, local_reads: true}}
     replicas: 2
     faults: &distant {the standby is far away: [latency: {latency_ms: 100, jitter_ms: 0, at_seconds: [0.5], for_seconds: 19}]}
@@ -39,7 +39,8 @@ cases:
     replicas: 2
     faults: *distant
 
-  # After a lock time-out MariaDB has rolled back one statement, not the transaction. A client that goes on would commit a part.
+  # After a lock timeout, MariaDB rolls back only the statement, not the transaction. A client that continued would
+  # commit a partial transaction.
   - systems: {mariadb: {lock_wait_timeout: 1}}
     replicas: 1
     faults: {clients are far away: [latency: {links: clients, latency_ms: 100, at_seconds: [0.5], for_seconds: 19}]}

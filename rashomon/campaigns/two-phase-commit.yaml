@@ -1,5 +1,5 @@
 name: two-phase-commit
-description: "Two-phase commit under faults: always correct, and unavailable while its leader is down."
+description: "Two-phase commit under faults. It never returns a wrong result, but blocks while its leader or any other replica is down."
 
 replicas: 3
 clients: {concurrency: 9, rate_per_second: 120}
@@ -7,7 +7,8 @@ duration_seconds: 12
 minimum_operations: 30
 
 cases:
-  # Every answer is right, whichever replica is down. Without the leader nothing commits: see the availability.
+  # All results are correct, whichever replica is down. Nothing commits while the leader is down, which the checker
+  # `availability` reports.
   - systems: two-phase-commit
     faults:
       - none
@@ -19,28 +20,29 @@ cases:
           - pause: {every_seconds: 5, for_seconds: 1}
           - latency: {every_seconds: 5, for_seconds: 2}
 
-  # Every replica answers reads. One that doesn't know the decision yet has to wait.
+  # Every replica serves reads. A replica that has voted but does not know the decision yet must wait.
   - systems: two-phase-commit
     workloads: {register: {processes_per_key: 5}}
     clients: {concurrency: 10, rate_per_second: 120, mode: pinned}
     faults: {split: [partition: {shape: isolate, every_seconds: 3, for_seconds: 1}]}
 
-  # The leader commits without all votes: reads from the replica that missed the write are stale.
+  # With this bug, the leader commits without all votes. A replica that missed the write then serves stale reads.
   - systems: {two-phase-commit: {bugs: [commits-without-all]}}
     workloads: {register: {processes_per_key: 5}}
     clients: {concurrency: 10, rate_per_second: 120, mode: pinned}
     faults: {split: [partition: {shape: isolate, every_seconds: 3, for_seconds: 1}]}
     expect: violation
 
-  # A replica without the decision decides alone.
+  # With this bug, a replica that has not received the decision decides on its own.
   - systems: {two-phase-commit: {bugs: [decides-alone]}}
     workloads: {register: {processes_per_key: 5}}
     clients: {concurrency: 10, rate_per_second: 120, mode: pinned}
     faults: {split: [partition: {shape: isolate, every_seconds: 3, for_seconds: 1}]}
     expect: violation
 
-  # A scenario. Every message between replicas takes 0.5 s: both votes are on their way when the leader
-  # dies. n2 and n3 have voted yes and don't know the decision, so they wait. When the leader returns, it aborts.
+  # In this scenario, every message between replicas takes 0.5 s, and both votes are in flight when the leader crashes.
+  # n2 and n3 have voted yes and do not know the decision, so they wait. The leader aborts the operation after its
+  # restart.
   - systems: {two-phase-commit: {retry_seconds: 2, vote_seconds: 4}}
     workloads: register
     clients: {concurrency: 4, attempts: 1, timeout_seconds: 8, mode: pinned}
