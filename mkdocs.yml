@@ -58,6 +58,19 @@ nav:
       - how-to/extend.md
   - Replication course:
       - course/README.md
+      - course/primary-backup.md
+      - course/log-shipping.md
+      - course/read-only-replicas.md
+      - course/consistency-models.md
+      - course/quorums.md
+      - course/two-phase-commit.md
+      - course/paxos.md
+      - course/multi-paxos-and-raft.md
+      - course/leases.md
+      - course/transactions.md
+      - course/caches.md
+      - course/wide-area.md
+      - course/availability.md
   - Concepts:
       - concepts/verdicts.md
       - concepts/anomalies.md

@@ -1,4 +1,4 @@
-"""docs/caches.md is true: the simulator plays its stories, and transactions cost what it says."""
+"""The lessons on transactions and caches show real message traces and correct message counts."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from rashomon.node.protocols import PROTOCOLS
 from tests.node.test_partitioned import X, Y, leader_of, network, transact
 from tests.support import ROOT
 
-PAGE = (ROOT / "docs" / "caches.md").read_text("utf-8")
-STORIES = re.findall(r"^```\n(\w+): (.*?)\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)
+PAGE = "".join((ROOT / "docs" / "course" / name).read_text("utf-8") for name in ("transactions.md", "caches.md"))
+STORIES = re.findall(r"^```text\n(\w+): (.*?)\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)
 
 
 @pytest.mark.slow
@@ -33,7 +33,7 @@ def test_the_simulator_plays_the_story(campaign: str, name: str, story: str, mon
 
 @pytest.mark.parametrize(
     ("row", "size", "coordinator"),
-    [("nothing is replicated", 1, "replicated"), ("outside of them", 3, "single"), ("coordinator", 3, "replicated")],
+    [("no replication", 1, "replicated"), ("outside the groups", 3, "single"), ("coordinator", 3, "replicated")],
 )
 def test_messages_of_a_transaction(row: str, size: int, coordinator: str) -> None:
     net = network(
