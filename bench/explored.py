@@ -1,11 +1,12 @@
-"""Measures how many explored runs a core does in a second of CPU time: drawn, simulated with all invariants, and checked.
+"""Measures how many randomized runs a core completes per CPU second: generated, simulated with all invariants, and checked.
 
-    python bench/explored.py [runs]                     this checkout
-    python bench/explored.py [runs] --against FOLDER    compared with another checkout
+    python bench/explored.py [runs]                        this checkout
+    python bench/explored.py [runs] --against DIRECTORY    compared with another checkout
 
-The runs are those of `rashomon selftest`, of correct protocols and of seeded bugs. With `--against` the two checkouts take
-turns, each in a process of its own, and everything that a run leaves must be equal: history, statuses, logs, coverage, violated
-invariants, findings, and what could not be decided. The exit code is 1 if anything differs.
+The runs are those of `rashomon selftest`, with correct protocols and with seeded bugs. With `--against`, the two checkouts take
+turns in separate processes, and each run must have the same result in both: the same history, statuses, coverage, violated
+invariants, anomalies, and number of undecided checks. Logs and the sentences of findings and of fault evidence are not
+compared. The errors of operations are. The exit code is 1 if any run differs.
 """
 
 from __future__ import annotations
@@ -23,12 +24,19 @@ import time
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from rashomon.harness.explore.coverage import Coverage, count_configuration, count_events
-from rashomon.harness.explore.generate_run import generate_run
+from rashomon.harness.explore.coverage import Coverage, count_events
 from rashomon.harness.explore.selftest.cases import cases, focus_faults
 from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
+
+try:
+    from rashomon.harness.explore.coverage import count_configuration
+    from rashomon.harness.explore.generate_run import generate_run
+except ImportError:  # --against may name an older checkout
+    from rashomon.harness.explore.draw_run import draw_run as generate_run
+
+    from rashomon.harness.explore.coverage import count_circumstances as count_configuration
 
 ROOT = Path(__file__).parent.parent
 GROUPS = {"correct protocols": ("correct",), "seeded bugs": ("bug", "harmless", "limit")}
@@ -39,7 +47,7 @@ class Measured(NamedTuple):
     """CPU time."""
     has_finding: bool
     digest: str
-    """Of everything that the run has left."""
+    """A hash of the result of the run."""
 
 
 @functools.cache
@@ -48,7 +56,7 @@ def specs(group: str) -> list[RunSpec]:
 
 
 def measure(group: str, seed: int) -> Measured:
-    """Do the run of this seed. The cases of the group take turns."""
+    """Execute the run with this seed. Consecutive seeds cycle through the cases of the group."""
     case = focus_faults(specs(group)[seed % len(specs(group))], seed)
     gc.enable()
     began = time.process_time()
@@ -58,33 +66,49 @@ def measure(group: str, seed: int) -> Measured:
     count_events(coverage, simulated)
     findings, undecided = check_run(spec, simulated)
     seconds = time.process_time() - began
-    gc.disable()  # what a run leaves is collected during the next one, as in an exploration
-    left: list[Any] = [
-        simulated.events, simulated.statuses, simulated.logs, simulated.virtual_seconds, simulated.detector_wrong,
-        coverage.as_json(), repr(simulated.invariant_violations), repr(findings), undecided,
-    ]  # fmt: skip
-    return Measured(seconds, bool(findings), hashlib.sha256(json.dumps(left).encode()).hexdigest())
+    gc.disable()  # the garbage of a run is collected during the next one, as in an exploration
+    result: list[Any] = [
+        [without_prose(event) for event in simulated.events],
+        simulated.statuses,
+        simulated.virtual_seconds,
+        bool(simulated.detector_wrong),
+        coverage.as_json(),
+        [(violation.invariant, violation.time_ns, violation.replicas) for violation in simulated.invariant_violations],
+        [(finding.kind.checker, finding.kind.anomaly, finding.time_ns) for finding in findings],
+        len(undecided),
+    ]
+    return Measured(seconds, bool(findings), hashlib.sha256(json.dumps(result).encode()).hexdigest())
+
+
+def without_prose(event: dict[str, Any]) -> dict[str, Any]:
+    """Remove the sentences from an event of the nemesis or the harness. The events of clients are returned unchanged."""
+    if event["process"] not in ("nemesis", "harness"):
+        return event
+    fields = {name: value for name, value in event.items() if name not in ("description", "error", "value")}
+    if "evidence" in fields:
+        fields["evidence"] = {name: value for name, value in fields["evidence"].items() if name != "detail"}
+    return fields
 
 
 def serve() -> None:
-    """Do the run of each line, a seed and a group, and print what was measured."""
+    """Read a seed and a group from each line of standard input, execute that run, and print the measurement."""
     for line in sys.stdin:
         seed, group = line.rstrip("\n").split(" ", 1)
         print(json.dumps(measure(group, int(seed))), flush=True)
 
 
 class Checkout:
-    """A process that executes runs with one checkout's code and its copy of this script, which knows its module paths."""
+    """A process that executes runs with this script and the code of a given checkout."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         self._process = subprocess.Popen(
-            [sys.executable, folder / "bench" / "explored.py", "--serve"],
+            [sys.executable, __file__, "--serve"],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
-            env={**os.environ, "PYTHONPATH": str(folder.resolve())},
+            env={**os.environ, "PYTHONPATH": str(directory.resolve())},
         )
-        self.measure(next(iter(GROUPS)), 0)  # not counted: imports
+        self.measure(next(iter(GROUPS)), 0)  # a warm-up run, which imports the modules
 
     def measure(self, group: str, seed: int) -> Measured:
         assert self._process.stdin is not None and self._process.stdout is not None
@@ -94,15 +118,15 @@ class Checkout:
 
 def options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("runs", type=int, nargs="?", default=48, help="of each group (default: %(default)s)")
-    parser.add_argument("--against", type=Path, metavar="FOLDER", help="another checkout to compare with")
+    parser.add_argument("runs", type=int, nargs="?", default=48, help="runs in each group (default: %(default)s)")
+    parser.add_argument("--against", type=Path, metavar="DIRECTORY", help="another checkout to compare with")
     parser.add_argument("--first", type=int, default=1, metavar="SEED", help="first seed (default: %(default)s)")
     parser.add_argument("--serve", action="store_true", help=argparse.SUPPRESS)
     return parser.parse_args()
 
 
 def main(runs: int, first: int, against: Path | None) -> int:
-    checkouts = [Checkout(folder) for folder in (ROOT, against) if folder is not None]
+    checkouts = [Checkout(directory) for directory in (ROOT, against) if directory is not None]
     different = 0
     for group in GROUPS:
         pairs = []
@@ -115,7 +139,7 @@ def main(runs: int, first: int, against: Path | None) -> int:
         print(f"{group}: {runs / seconds[0]:.1f} runs per CPU second; {findings} of {runs} have findings")
         if against is not None:
             ratio = statistics.median(other.seconds / own.seconds for own, other in pairs)
-            unequal = [first + place for place, (own, other) in enumerate(pairs) if own.digest != other.digest]
+            unequal = [first + index for index, (own, other) in enumerate(pairs) if own.digest != other.digest]
             different += len(unequal)
             print(
                 f"  {against}: {runs / seconds[1]:.1f}; ratio {seconds[1] / seconds[0]:.2f}, median of the runs {ratio:.2f}; "
