@@ -113,8 +113,10 @@ class KeyedWorkload(Workload):
 
     key_prefix: ClassVar[str]
     processes_per_epoch: ClassVar[int] = 4
-    """In half of the client groups, a client moves on to a new busy key only after this many unknown outcomes. In the
-    other groups, it moves on after every unknown outcome.
+    """The number of unknown outcomes after which a client moves to a new key, in half of the client groups.
+
+    In the other groups, a client moves after every unknown outcome. All clients also move after `operations_per_key`
+    operations.
     """
     takes_null: ClassVar[bool] = False
     """Whether the workload may write null as an ordinary value."""

@@ -293,7 +293,7 @@ def _numbers(column: Sequence[Any]) -> Numbers:
 
 
 def _times(column: Sequence[int | None]) -> Numbers:
-    """Return times as an array, which holds Python's integers if 64 bits are too few. Such times are only displayed."""
+    """Convert timestamps to an array, for display only. The array holds Python integers if a value exceeds 64 bits."""
     try:
         return _numbers(column)
     except OverflowError:
