@@ -56,7 +56,7 @@ STEPS = st.lists(st.one_of(CLAIMS, st.integers(1, 4)), max_size=20)
 @pytest.mark.slow
 @given(STEPS, st.lists(st.booleans(), min_size=20, max_size=20))
 @settings(max_examples=60)
-def test_links_always_follow_from_all_claims(steps: list[object], broken: list[bool]) -> None:
+def test_link_conditions_always_reflect_all_claims(steps: list[object], broken: list[bool]) -> None:
     """Also after calls that failed because the network was broken: the next call that works repairs everything."""
     cluster = FakeCluster(2)
     network, links = cluster.network, cluster.context().links
@@ -108,20 +108,20 @@ def test_dropped_requests_and_dropped_responses_are_both_dropped() -> None:
 def test_only_changed_links_are_applied() -> None:
     cluster = FakeCluster(3)
     links = cluster.context().links
-    one, other = Link(N1, N2), Link(N2, N1)
-    links.claim(1, {one: Condition(Mode.DROP)})
-    links.claim(2, {one: Condition(Mode.LATENCY, latency_ms=5), other: Condition(Mode.DROP)})
-    links.claim(3, {other: Condition(Mode.DROP)})
+    link, reverse_link = Link(N1, N2), Link(N2, N1)
+    links.claim(1, {link: Condition(Mode.DROP)})
+    links.claim(2, {link: Condition(Mode.LATENCY, latency_ms=5), reverse_link: Condition(Mode.DROP)})
+    links.claim(3, {reverse_link: Condition(Mode.DROP)})
     links.release(1)
     links.release(1)
     links.release(2)
     links.release(3)
     assert cluster.network.applied == [
-        {one: Condition(Mode.DROP)},
-        {other: Condition(Mode.DROP)},
-        {one: Condition(Mode.LATENCY, latency_ms=5)},
-        {one: CLEAR},
-        {other: CLEAR},
+        {link: Condition(Mode.DROP)},
+        {reverse_link: Condition(Mode.DROP)},
+        {link: Condition(Mode.LATENCY, latency_ms=5)},
+        {link: CLEAR},
+        {reverse_link: CLEAR},
     ]
 
 
@@ -172,7 +172,7 @@ REPLICA_STEPS = st.lists(
 @pytest.mark.slow
 @given(REPLICA_STEPS)
 @settings(max_examples=60)
-def test_replicas_always_follow_from_all_claims(steps: list[object]) -> None:
+def test_replica_states_always_reflect_all_claims(steps: list[object]) -> None:
     cluster = FakeCluster(2)
     replicas = cluster.context().replicas
     claims: dict[int, dict[str, ReplicaClaim]] = {}
@@ -296,7 +296,7 @@ def test_a_replica_that_crashed_is_restarted_when_its_disk_is_healed() -> None:
 # Packets and disks
 
 
-def test_the_largest_share_of_each_packet_fault_is_in_effect() -> None:
+def test_the_highest_rate_of_each_packet_fault_applies() -> None:
     cluster = FakeCluster(2)
     packets = cluster.context().packets
     link, other = LINKS[:2]
@@ -329,10 +329,10 @@ def test_the_faults_of_a_disk_add_up() -> None:
 def test_packets_disks_and_clocks_that_no_fault_claimed_are_never_set() -> None:
     cluster = FakeCluster(2)
 
-    def refuse(*_: object) -> None:
+    def fail_call(*_: object) -> None:
         raise ClusterError("a fake cluster can't do that")
 
-    cluster.set_packet_faults = cluster.set_disk = cluster.set_clock = refuse  # type: ignore[method-assign, assignment]
+    cluster.set_packet_faults = cluster.set_disk = cluster.set_clock = fail_call  # type: ignore[method-assign, assignment]
     assert cluster.context().close() == []
 
 
@@ -378,7 +378,7 @@ def test_skews_add_up_and_end() -> None:
     assert lab.context.clock_setter.prediction(N2) is None and lab.cluster.is_healthy()
 
 
-def test_what_a_clock_would_have_shown_is_predicted_too() -> None:
+def test_the_reading_of_a_clock_that_was_not_set_back_is_predicted_too() -> None:
     lab = ClockLab()
     lab.clocks.claim(1, {N1: Skew(0.0, 3.0)})
     lab.seconds += 2
@@ -406,7 +406,7 @@ def test_a_clock_is_set_again_after_a_restart_and_after_a_pause() -> None:
     assert lab.ahead(N1) == lab.ahead(N2) == 0.0
 
 
-def test_closing_makes_clocks_true_and_prevents_further_claims() -> None:
+def test_closing_resets_clocks_and_prevents_further_claims() -> None:
     lab = ClockLab()
     lab.clocks.claim(1, {N1: Skew(5.0, 1.0), N2: Skew(0.0, 1.5)})
     lab.cluster.states[N1] = "down"

@@ -56,9 +56,9 @@ EVERY_FAULT: list[tuple[str, dict[str, Any]]] = [
     ("disk-full", {}),
     ("sync-fails", {"target": "minority"}),
 ]
-OF_LINKS = ("partition", "latency", "slow", "reset")
-OF_MESSAGES = ("message-loss", "duplicate", "reorder")
-SIMULATED_ONLY = (*OF_MESSAGES, "disk-slow", "disk-full", "sync-fails")
+LINK_FAULTS = ("partition", "latency", "slow", "reset")
+MESSAGE_FAULTS = ("message-loss", "duplicate", "reorder")
+SIMULATED_ONLY = (*MESSAGE_FAULTS, "disk-slow", "disk-full", "sync-fails")
 SIMULATED = replace(SETTING, cluster="simulated")
 
 
@@ -150,7 +150,7 @@ def test_the_same_seed_makes_the_same_injection(name: str, options: dict[str, An
 
 
 @pytest.mark.parametrize("name", [name for name in FAULTS if name not in MEMBERSHIP_FAULTS])
-def test_an_injection_that_failed_halfway_can_be_healed(name: str) -> None:
+def test_a_partly_failed_injection_can_be_healed(name: str) -> None:
     trial = Trial(name, target="all") if name != "partition" else Trial(name)
     trial.cluster.network.broken = True
 
@@ -171,7 +171,7 @@ def test_an_injection_that_failed_halfway_can_be_healed(name: str) -> None:
 # Overlapping faults
 
 
-def test_links_that_another_fault_affects_are_left_out() -> None:
+def test_links_that_another_fault_affects_are_skipped() -> None:
     trial = Trial("partition", shape="halves")
     trial.inject()
     trial.context.links.claim(2, {Link("n1", "n3"): Condition(Mode.REFUSE)})
@@ -242,7 +242,9 @@ CONDITIONS = st.one_of(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("name", "options"), [one for one in EVERY_FAULT if one[0] in OF_LINKS], ids=str)
+@pytest.mark.parametrize(
+    ("name", "options"), [fault_case for fault_case in EVERY_FAULT if fault_case[0] in LINK_FAULTS], ids=str
+)
 @settings(max_examples=15)
 @given(data=st.data())
 def test_overlapping_faults_never_make_the_evidence_wrong(
@@ -264,7 +266,7 @@ def test_overlapping_faults_never_make_the_evidence_wrong(
         assert trial.verify_healed().effective is not True, "the links still refuse"
 
 
-def test_links_of_replicas_that_are_not_up_are_left_out() -> None:
+def test_links_of_replicas_that_are_not_up_are_skipped() -> None:
     trial = Trial("partition", shape="isolate", target="n1")
     trial.inject()
     trial.context.replicas.claim(2, {"n2": ReplicaClaim.PAUSED})
@@ -277,7 +279,7 @@ def test_links_of_replicas_that_are_not_up_are_left_out() -> None:
     assert "n3" not in probed
 
 
-@pytest.mark.parametrize("name", OF_LINKS)
+@pytest.mark.parametrize("name", LINK_FAULTS)
 def test_without_a_link_to_measure_there_is_no_verdict(name: str) -> None:
     trial = Trial(name)
     trial.inject()
@@ -290,7 +292,7 @@ def test_without_a_link_to_measure_there_is_no_verdict(name: str) -> None:
     assert trial.verify_healed().effective is None
 
 
-def test_a_ping_is_left_out_if_another_fault_came_and_went_meanwhile() -> None:
+def test_a_ping_is_ignored_if_another_fault_started_and_ended_meanwhile() -> None:
     trial = Trial("partition", shape="halves", replicas=2)
     trial.inject()
 
@@ -306,7 +308,7 @@ def test_a_ping_is_left_out_if_another_fault_came_and_went_meanwhile() -> None:
 
 
 @pytest.mark.parametrize("name", ["kill", "pause"])
-def test_a_replica_that_was_down_before_is_left_out(name: str) -> None:
+def test_a_replica_that_was_down_before_is_skipped(name: str) -> None:
     trial = Trial(name, target="n2")
     trial.context.replicas.claim(7, {"n2": ReplicaClaim.DOWN})
     trial.inject()
@@ -328,7 +330,7 @@ def test_killing_a_paused_replica_verifies_the_kill_but_not_the_pause() -> None:
     assert pause.verify().effective is None
 
 
-def test_a_replica_that_does_not_answer_is_not_healed() -> None:
+def test_a_replica_that_does_not_respond_is_not_healed() -> None:
     trial = Trial("kill", target="n2")
     trial.inject()
     trial.heal()
@@ -346,7 +348,7 @@ def test_a_partition_that_cuts_other_links_too_is_ineffective() -> None:
 
 
 @pytest.mark.parametrize("block", ["drop", "refuse"])
-def test_dropping_and_refusing_are_distinguished(block: str) -> None:
+def test_dropped_and_refused_connections_are_distinguished(block: str) -> None:
     trial = Trial("partition", block=block)
     injection = trial.inject()
     other = Condition(Mode.REFUSE if block == "drop" else Mode.DROP)
@@ -366,13 +368,13 @@ def test_links_of_targets() -> None:
     assert set(links_of(replicas, replicas, "both")) == set(all_links(replicas))
 
 
-def test_jitter_is_drawn_once_for_each_link() -> None:
+def test_jitter_is_chosen_once_for_each_link() -> None:
     trial = Trial("latency", latency_ms=100, jitter_ms=40)
     trial.inject()
     conditions = [condition for link, condition in trial.cluster.network.actual.items() if link.source != "client"]
-    drawn = {condition.latency_ms for condition in conditions}
-    assert len(drawn) > 5
-    assert all(60 <= latency_ms <= 140 for latency_ms in drawn)
+    latencies = {condition.latency_ms for condition in conditions}
+    assert len(latencies) > 5
+    assert all(60 <= latency_ms <= 140 for latency_ms in latencies)
     assert {condition.streams for condition in conditions} == {"requests"}
 
 
@@ -406,7 +408,7 @@ def test_slow_pings_of_a_busy_machine_do_not_count_as_a_failed_healing() -> None
     assert trial.verify_healed().effective is False
 
 
-def test_a_ping_that_takes_far_longer_than_a_short_latency_says_nothing_of_its_healing() -> None:
+def test_a_ping_far_slower_than_a_short_latency_does_not_count_against_healing() -> None:
     trial = Trial("latency", latency_ms=30, jitter_ms=0)
     trial.inject()
     trial.heal()
@@ -414,7 +416,7 @@ def test_a_ping_that_takes_far_longer_than_a_short_latency_says_nothing_of_its_h
         assert trial.verify_healed().effective is None
 
 
-def test_a_ping_that_gets_no_answer_does_not_make_a_short_latency_ineffective() -> None:
+def test_an_unanswered_ping_does_not_make_a_short_latency_ineffective() -> None:
     trial = Trial("latency", latency_ms=30, jitter_ms=0)
     trial.inject()
     trial.cluster.hop_seconds = 2.0
@@ -428,34 +430,36 @@ def test_a_long_latency_is_verified_where_it_delays_a_ping_twice() -> None:
     assert trial.verify().effective is True
 
 
-def test_of_many_links_a_sample_is_pinged() -> None:
+def test_only_a_sample_of_many_links_is_pinged() -> None:
     trial = Trial("latency", replicas=9, latency_ms=500, jitter_ms=0)
     trial.inject()
     assert trial.verify().effective is True
     assert len(trial.cluster.pings) == MAX_PINGED_LINKS
 
 
-def test_descriptions_are_for_people() -> None:
-    def described(name: str, **options: Any) -> str:
+def test_descriptions_are_human_readable() -> None:
+    def description_of(name: str, **options: Any) -> str:
         return Trial(name, **options).inject().description
 
-    assert described("latency", target="n2") == snapshot("100 ms +- 50 ms on 8 links of n2")
-    assert described("slow", target="n2", links="clients") == snapshot("2000 bytes/s on 1 client link of n2")
-    assert described("reset", target="n2", links="both") == snapshot("on 9 replica and client links of n2")
-    assert described("kill", target="leader") == "n1"
-    assert described("wipe", target="leader") == "n1"
-    assert described("clock", target="n2") == "+5 s on n2"
-    assert described("clock", target="n2", offset_seconds=-1.5, rate=0.5) == snapshot("-1.5 s, 0.5 times as fast on n2")
-    assert described("message-loss", target="n2") == snapshot("20% of messages lost on 8 links of n2")
-    assert described("duplicate", target="n2", links="clients") == (
+    assert description_of("latency", target="n2") == snapshot("100 ms +- 50 ms on 8 links of n2")
+    assert description_of("slow", target="n2", links="clients") == snapshot("2000 bytes/s on 1 client link of n2")
+    assert description_of("reset", target="n2", links="both") == snapshot("on 9 replica and client links of n2")
+    assert description_of("kill", target="leader") == "n1"
+    assert description_of("wipe", target="leader") == "n1"
+    assert description_of("clock", target="n2") == "+5 s on n2"
+    assert description_of("clock", target="n2", offset_seconds=-1.5, rate=0.5) == snapshot(
+        "-1.5 s, 0.5 times as fast on n2"
+    )
+    assert description_of("message-loss", target="n2") == snapshot("20% of messages lost on 8 links of n2")
+    assert description_of("duplicate", target="n2", links="clients") == (
         snapshot("20% of messages delivered twice within 200 ms on 1 client link of n2")
     )
-    assert described("reorder", target="n2", share=0.5) == snapshot(
+    assert description_of("reorder", target="n2", share=0.5) == snapshot(
         "50% of messages late by up to 200 ms on 8 links of n2"
     )
-    assert described("disk-slow", target="n2") == "100 ms on n2"
-    assert described("disk-full", target="n2") == "on n2"
-    assert described("partition", shape="one-way", target="n2") == snapshot("one-way: nothing from n2, drop")
+    assert description_of("disk-slow", target="n2") == "100 ms on n2"
+    assert description_of("disk-full", target="n2") == "on n2"
+    assert description_of("partition", shape="one-way", target="n2") == snapshot("one-way: nothing from n2, drop")
     trial = Trial("pause", target="leader")
     trial.cluster.roles["n1"] = "follower"
     description = trial.inject().description
@@ -465,7 +469,7 @@ def test_descriptions_are_for_people() -> None:
 # Killing and wiping
 
 
-def test_a_loss_of_power_says_what_was_lost() -> None:
+def test_a_power_loss_reports_the_lost_data() -> None:
     trial = Trial("kill", target="n2", power=True)
     trial.cluster.unsynced_bytes["n2"] = 214
     assert trial.inject().description == "n2, power fails"
@@ -490,7 +494,7 @@ def test_a_kill_alone_loses_nothing_that_was_written() -> None:
 
 
 @pytest.mark.parametrize("run", [replace(SETTING, cluster="docker"), replace(SETTING, records_syncs=False)])
-def test_power_fails_only_where_it_is_known_what_was_synced(run: RunContext) -> None:
+def test_a_power_loss_requires_a_record_of_syncs(run: RunContext) -> None:
     assert fault_problem("kill", {"power": True}, run) == (
         f"kill: the syncs of multi-paxos can't be recorded in a {run.cluster} cluster: leave out `power`, or use "
         "`cluster: local` with a built-in protocol or a system description that has `run`"
@@ -545,7 +549,7 @@ def test_a_changed_rate_is_verified_as_soon_as_it_is_measurable() -> None:
     assert evidence.measurements[0]["ahead_seconds"] == 0.06
 
 
-def test_a_clock_that_is_set_back_stands_still() -> None:
+def test_a_clock_that_is_set_back_stalls() -> None:
     trial = Trial("clock", target="n2", offset_seconds=60)
     trial.inject()
     trial.heal()
@@ -568,7 +572,7 @@ def test_setting_a_clock_slowly_does_not_make_it_wrong() -> None:
     assert trial.verify_healed().effective is True
 
 
-def test_a_clock_is_left_out_while_another_fault_affects_it() -> None:
+def test_a_clock_is_skipped_while_another_fault_affects_it() -> None:
     trial = Trial("clock", target="n2")
     trial.inject()
     trial.context.replicas.claim(2, {"n2": ReplicaClaim.PAUSED})
@@ -598,14 +602,14 @@ def test_the_clock_of_a_replica_that_is_down_is_skewed_after_its_restart() -> No
 
 @pytest.mark.parametrize("name", SIMULATED_ONLY)
 @pytest.mark.parametrize("kind", ["local", "docker"])
-def test_faults_that_a_cluster_does_not_support_are_refused_with_an_alternative(name: str, kind: str) -> None:
+def test_faults_that_a_cluster_does_not_support_are_rejected_with_an_alternative(name: str, kind: str) -> None:
     problem = fault_problem(name, {}, replace(SETTING, cluster=kind))
     assert problem is not None
     assert problem.startswith(f"{name}: ")
     assert kind in problem and snapshot("use `cluster: simulated`, or the fault") in wording(problem)
 
 
-@pytest.mark.parametrize("name", OF_MESSAGES)
+@pytest.mark.parametrize("name", MESSAGE_FAULTS)
 def test_baseline_packet_faults_do_not_change_the_evidence(name: str) -> None:
     usual = PacketFaults(lost=0.1, duplicated=0.1, late=0.1, late_ms=10)
     trial = Trial(name)
@@ -621,7 +625,7 @@ def test_baseline_packet_faults_do_not_change_the_evidence(name: str) -> None:
     assert trial.verify().effective is False
 
 
-def test_a_share_close_to_the_baseline_is_not_measured() -> None:
+def test_a_fault_rate_close_to_the_baseline_is_not_measured() -> None:
     trial = Trial("message-loss", share=0.01)
     trial.cluster.baseline = PacketFaults(lost=0.3)
     trial.inject()
@@ -641,7 +645,7 @@ def test_only_packet_faults_of_the_same_kind_prevent_a_measurement() -> None:
     assert trial.verify_healed().effective is True
 
 
-def test_how_many_test_messages_are_needed() -> None:
+def test_the_number_of_probe_messages_needed() -> None:
     assert messages_to_distinguish(0.0, 1.0) == 10
     assert messages_to_distinguish(0.0, 0.2) == 62
     assert messages_to_distinguish(0.0, 0.01) <= MAX_TEST_MESSAGES, "every accepted share can be verified"
@@ -666,7 +670,7 @@ def test_a_replica_that_exited_is_restarted_when_its_disk_is_healed(name: str) -
     assert evidence.detail == snapshot("1 of 1 disks accept writes; 1 of 1 replicas are up and responding")
 
 
-def test_a_disk_fault_is_not_healed_while_the_replica_does_not_answer() -> None:
+def test_a_disk_fault_is_not_healed_while_the_replica_does_not_respond() -> None:
     trial = Trial("disk-full", target="n2")
     trial.inject()
     trial.heal()
@@ -676,7 +680,7 @@ def test_a_disk_fault_is_not_healed_while_the_replica_does_not_answer() -> None:
     assert trial.verify_healed() == Evidence(None, "not measured: another fault affects n2")
 
 
-def test_a_disk_that_another_fault_affects_is_left_out() -> None:
+def test_a_disk_that_another_fault_affects_is_skipped() -> None:
     trial = Trial("disk-slow", target="n2")
     trial.inject()
     trial.context.disks.claim(2, {"n2": DiskState(full=True)})
@@ -709,7 +713,7 @@ def test_a_replica_that_may_crash_verifies_neither_kill_nor_pause() -> None:
 
 def test_names_and_summaries() -> None:
     processes = ("kill", "pause", "wipe")
-    assert tuple(FAULTS) == (*OF_LINKS, *processes, "clock", *SIMULATED_ONLY, *MEMBERSHIP_FAULTS, *PACKET_FAULTS)
+    assert tuple(FAULTS) == (*LINK_FAULTS, *processes, "clock", *SIMULATED_ONLY, *MEMBERSHIP_FAULTS, *PACKET_FAULTS)
     for name, fault in FAULTS.items():
         assert fault.name == name
         assert fault.summary
@@ -749,7 +753,7 @@ def test_names_and_summaries() -> None:
         ),
     ],
 )
-def test_problems_are_sentences(name: str, options: dict[str, Any], sentence: str) -> None:
+def test_configuration_problems_are_explained(name: str, options: dict[str, Any], sentence: str) -> None:
     assert fault_problem(name, options, SETTING) == sentence
 
 
@@ -767,7 +771,7 @@ def test_an_unknown_fault_raises() -> None:
         make_fault("flood", {})
 
 
-def test_the_fake_network_does_what_its_conditions_say() -> None:
+def test_the_fake_network_applies_its_link_conditions() -> None:
     """The tests above rely on it."""
     cluster = FakeCluster(2)
     link = Link("n1", "n2")

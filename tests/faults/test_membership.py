@@ -63,7 +63,7 @@ def test_a_change_without_effect_is_noticed() -> None:
     assert fault.verify(context, injection).effective is False
 
 
-def test_nobody_says_who_is_a_member() -> None:
+def test_no_replica_reports_the_membership() -> None:
     cluster = cluster_with_spares()
     fault, injection = inject(context := cluster.context(), "join")
     cluster.silent.update(cluster.replicas)
@@ -73,12 +73,12 @@ def test_nobody_says_who_is_a_member() -> None:
 def test_two_faults_change_different_replicas() -> None:
     cluster = cluster_with_spares()
     context = cluster.context()
-    (first, one), (_, other) = inject(context, "join", 1), inject(context, "join", 2)
-    assert {*one.targets, *other.targets} == {"n4", "n5"}
+    (first, first_injection), (_, second_injection) = inject(context, "join", 1), inject(context, "join", 2)
+    assert {*first_injection.targets, *second_injection.targets} == {"n4", "n5"}
     with pytest.raises(ClusterError, check=message_contains(snapshot("no replica matches target 'one'"))):
         inject(context, "join", 3)
-    heal(context, first, one)
-    assert inject(context, "join", 4)[1].targets == one.targets
+    heal(context, first, first_injection)
+    assert inject(context, "join", 4)[1].targets == first_injection.targets
 
 
 def test_no_member_leaves_if_no_majority_would_be_up() -> None:
@@ -92,7 +92,7 @@ def test_no_member_leaves_if_no_majority_would_be_up() -> None:
     assert inject(context, "leave", 2, target="n3")[1].targets == ("n3",), "who is down may leave"
 
 
-def test_a_wiped_member_leaves_and_joins_as_a_new_one() -> None:
+def test_a_wiped_member_leaves_and_joins_as_a_new_member() -> None:
     cluster = cluster_with_spares()
     fault, injection = inject(context := cluster.context(), "wipe", target="n3")
     heal(context, fault, injection)

@@ -52,13 +52,13 @@ def islands(cluster: FakeCluster) -> list[set[str]]:
     return groups
 
 
-def reaches(cluster: FakeCluster, one: str, other: str) -> bool:
+def reaches(cluster: FakeCluster, source: str, target: str) -> bool:
     cut = cluster.network.impaired_links()
-    return one == other or (Link(one, other) not in cut and Link(other, one) not in cut)
+    return source == target or (Link(source, target) not in cut and Link(target, source) not in cut)
 
 
 @pytest.mark.parametrize("count", SIZES)
-def test_halves_are_the_first_half_by_number_and_the_rest(count: int) -> None:
+def test_halves_splits_replicas_by_number(count: int) -> None:
     cluster, injection = inject(count, 1, shape="halves")
     assert islands(cluster) == [set(names(count)[: count // 2]), set(names(count)[count // 2 :])]
     assert injection.targets == names(count)[: count // 2]
@@ -68,12 +68,12 @@ def test_halves_are_the_first_half_by_number_and_the_rest(count: int) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("count", SIZES)
 def test_random_halves_have_the_sizes_of_halves_and_differ_by_seed(count: int) -> None:
-    drawn = set()
+    splits = set()
     for seed in range(40):
         cluster, injection = inject(count, seed, shape="random-halves")
         assert sorted(len(group) for group in islands(cluster)) == sorted([count // 2, count - count // 2])
-        drawn.add(injection.targets)
-    assert len(drawn) > 1
+        splits.add(injection.targets)
+    assert len(splits) > 1
 
 
 @pytest.mark.parametrize("count", SIZES)
@@ -113,7 +113,7 @@ def test_in_a_ring_each_replica_reaches_a_different_majority(count: int) -> None
 
 
 @pytest.mark.parametrize("count", range(3, 10))
-def test_the_links_of_a_ring_follow_from_its_description(count: int) -> None:
+def test_the_links_of_a_ring_match_its_description(count: int) -> None:
     for seed in range(10):
         cluster, injection = inject(count, seed, shape="ring")
         order = injection.description.removeprefix("ring: around ").removesuffix(", drop").split()
@@ -162,15 +162,15 @@ def test_clients_can_be_cut_off_alone() -> None:
 
 
 @pytest.mark.parametrize("shape", ["halves", "random-halves", "isolate", "bridge", "ring", "one-way"])
-def test_a_cluster_that_is_too_small_is_refused(shape: str) -> None:
-    fewest = 3 if shape in ("bridge", "ring") else 2
-    assert problem(fewest - 1, shape=shape) == (
-        f"partition {shape!r} needs {fewest} replicas or more, but the cluster has {fewest - 1}: use more replicas"
+def test_a_cluster_that_is_too_small_is_rejected(shape: str) -> None:
+    min_replicas = 3 if shape in ("bridge", "ring") else 2
+    assert problem(min_replicas - 1, shape=shape) == (
+        f"partition {shape!r} needs {min_replicas} replicas or more, but the cluster has {min_replicas - 1}: use more replicas"
     )
-    assert problem(fewest, shape=shape) is None
+    assert problem(min_replicas, shape=shape) is None
 
 
-def test_impossible_options_are_refused() -> None:
+def test_impossible_options_are_rejected() -> None:
     assert problem(5, shape="ring", clients=True) == (
         snapshot("partition 'ring' has no side for the clients: leave `clients` out, or use shape 'isolate'")
     )
@@ -181,12 +181,12 @@ def test_impossible_options_are_refused() -> None:
 def test_every_replica_is_on_a_side_or_the_bridge() -> None:
     for count in SIZES:
         assert [*split(names(count))[0], *split(names(count))[1]] == list(names(count))
-        one, middle, other = split_around_bridge(names(count))
-        assert sorted([*one, *middle, *other]) == sorted(names(count))
+        left, middle, right = split_around_bridge(names(count))
+        assert sorted([*left, *middle, *right]) == sorted(names(count))
         assert len(links_between([[name] for name in names(count)])) == len(all_links(names(count))) - count
 
 
-def test_halves_are_those_of_the_members() -> None:
+def test_halves_splits_the_members() -> None:
     for seed in range(40):
         for shape in ("halves", "random-halves", "ring", "bridge"):
             cluster = FakeCluster(7)

@@ -24,11 +24,11 @@ def test_no_socket_of_a_connection_waits_for_acknowledgements() -> None:
             _, writer = await asyncio.open_connection(host, int(port))
             while not (proxied := [each for each in proxy._connections if each._server is not None]):
                 await asyncio.sleep(0.01)
-            (one,) = proxied
-            assert isinstance(one, connection.Connection)
-            look(one._client)
-            assert one._server is not None
-            look(one._server)
+            (proxied_connection,) = proxied
+            assert isinstance(proxied_connection, connection.Connection)
+            look(proxied_connection._client)
+            assert proxied_connection._server is not None
+            look(proxied_connection._server)
         writer.close()
         proxy.disable()
         upstream.close()

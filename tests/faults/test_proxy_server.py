@@ -63,8 +63,8 @@ class TestHttp:
         assert process.api.do("GET", "/version")
 
     def test_headers_after_a_body_in_chunks_are_ignored(self, process: ProxyProcess) -> None:
-        answer = exchange(process, CHUNKED + b"2\r\n{}\r\n0\r\nDigest: none\r\n\r\nGET /version HTTP/1.0\r\n\r\n")
-        assert re.findall(rb"HTTP/1.1 (\d+)", answer) == [b"400", b"200"]
+        response = exchange(process, CHUNKED + b"2\r\n{}\r\n0\r\nDigest: none\r\n\r\nGET /version HTTP/1.0\r\n\r\n")
+        assert re.findall(rb"HTTP/1.1 (\d+)", response) == [b"400", b"200"]
 
     @pytest.mark.parametrize(
         "data", [b"", b"GET", b"GET /version HTTP/1.1\r\n", b"POST /x HTTP/1.1\r\nContent-Length: 9\r\n\r\nhalf"]
@@ -87,7 +87,7 @@ class TestHttp:
             {"Host": "host.docker.internal", "Origin": "http://host.docker.internal"},
         ],
     )
-    def test_a_web_page_is_refused_whatever_its_user_agent_is(
+    def test_a_web_page_is_rejected_whatever_its_user_agent_is(
         self, process: ProxyProcess, header: dict[str, str]
     ) -> None:
         """Otherwise it could open a port of this machine to the world."""
@@ -99,22 +99,22 @@ class TestHttp:
     @pytest.mark.parametrize(
         "host", ["localhost:8474", "toxiproxy:8474", "[::1]", "127.0.0.1", "host.docker.internal:8474"]
     )
-    def test_programs_are_answered_under_every_local_name(self, process: ProxyProcess, host: str) -> None:
+    def test_programs_are_served_under_every_local_host_name(self, process: ProxyProcess, host: str) -> None:
         assert process.api.call("GET", "/proxies", headers={"Host": host})[0] == 200
 
-    def test_deeply_nested_json_is_refused(self, process: ProxyProcess) -> None:
-        status, answer = process.api.call("POST", "/proxies", b"[" * 100_000)
-        assert (status, answer["status"]) == (400, 400)
+    def test_deeply_nested_json_is_rejected(self, process: ProxyProcess) -> None:
+        status, response = process.api.call("POST", "/proxies", b"[" * 100_000)
+        assert (status, response["status"]) == (400, 400)
 
     def test_several_requests_on_one_connection(self, process: ProxyProcess) -> None:
-        answer = exchange(
+        response = exchange(
             process,
             b"GET /version HTTP/1.1\r\n\r\nDELETE /proxies/none HTTP/1.1\r\n\r\n"
             b"GET /version HTTP/1.1\r\nConnection: close\r\n\r\n",
         )
-        assert re.findall(rb"HTTP/1.1 (\d+)", answer) == [b"200", b"404", b"200"]
+        assert re.findall(rb"HTTP/1.1 (\d+)", response) == [b"200", b"404", b"200"]
 
-    def test_an_http_1_0_connection_is_closed_after_the_answer(self, process: ProxyProcess) -> None:
+    def test_an_http_1_0_connection_is_closed_after_the_response(self, process: ProxyProcess) -> None:
         assert exchange(process, b"GET /version HTTP/1.0\r\n\r\n").startswith(b"HTTP/1.1 200 OK\r\n")
 
     def test_a_client_that_expects_100_continue_gets_it(self, process: ProxyProcess) -> None:
@@ -138,21 +138,21 @@ class TestHttp:
 
 
 class TestProcess:
-    def test_it_exits_when_standard_input_ends_and_prints_only_its_address(self) -> None:
+    def test_the_server_exits_when_stdin_ends_and_prints_only_its_address(self) -> None:
         with ProxyProcess() as process:
             process.api.do("POST", "/proxies", {"name": "a", "upstream": "127.0.0.1:9"})
             assert process.stop() == ""
             assert process.process.returncode == 0
 
     @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-    def test_it_exits_on_a_signal_also_with_open_connections(self, number: signal.Signals) -> None:
+    def test_the_server_exits_on_a_signal_even_with_open_connections(self, number: signal.Signals) -> None:
         with ProxyProcess() as process, connect(process) as client:
             process.api.do("POST", "/proxies", {"name": "a", "upstream": "127.0.0.1:9"})
             process.process.send_signal(number)
             assert process.process.wait(LIMIT_SECONDS) == 0
             assert receive_to_end(client) == b""
 
-    def test_a_taken_address_is_reported_in_one_sentence(self, process: ProxyProcess) -> None:
+    def test_an_address_in_use_is_reported_in_one_sentence(self, process: ProxyProcess) -> None:
         ended = self.run("--port", str(process.port))
         assert ended.returncode == 3
         assert ended.stderr == (

@@ -195,10 +195,10 @@ class TestLimits:
 
 
 class TestBackPressure:
-    def test_a_service_that_does_not_read_stops_the_client(self, lab: ProxyLab, listener: socket.socket) -> None:
+    def test_a_service_that_does_not_read_blocks_the_client(self, lab: ProxyLab, listener: socket.socket) -> None:
         self.fill_and_drain(lab, listener)
 
-    def test_a_toxic_that_delays_data_stops_the_client(self, lab: ProxyLab, listener: socket.socket) -> None:
+    def test_a_toxic_that_delays_data_blocks_the_client(self, lab: ProxyLab, listener: socket.socket) -> None:
         self.fill_and_drain(lab, listener, lab.add("bandwidth", "upstream", rate=0))
 
     def fill_and_drain(self, lab: ProxyLab, listener: socket.socket, toxic: str | None = None) -> None:
@@ -220,9 +220,7 @@ class TestBackPressure:
             assert hashlib.sha256(receive(service, count)).digest() == sent.digest()
 
     @pytest.mark.slow
-    def test_the_client_stays_stopped_while_one_of_two_buffers_is_full(
-        self, lab: ProxyLab, listener: socket.socket
-    ) -> None:
+    def test_the_client_stays_blocked_while_either_buffer_is_full(self, lab: ProxyLab, listener: socket.socket) -> None:
         """Removing the toxic must not resume reading while the service doesn't read."""
         toxic = lab.add("bandwidth", "upstream", rate=0)
         with lab.connect() as client, accept(listener):
@@ -243,24 +241,24 @@ class TestIntegrity:
         seed = random.SystemRandom().randrange(2**32)
         print(f"seed {seed}")
         rng = random.Random(seed)
-        request, answer = rng.randbytes(4 << 20), rng.randbytes(4 << 20)
+        request, response = rng.randbytes(4 << 20), rng.randbytes(4 << 20)
         with lab.connect() as client, accept(listener) as service:
             sending = [
                 lab.in_background(lambda: client.sendall(request)),
-                lab.in_background(lambda: service.sendall(answer)),
+                lab.in_background(lambda: service.sendall(response)),
             ]
             receiving = [
                 lab.in_background(lambda: receive(service, len(request))),
-                lab.in_background(lambda: receive(client, len(answer))),
+                lab.in_background(lambda: receive(client, len(response))),
             ]
             self.churn(lab, rng)
             for future in sending:
                 future.result()
             assert receiving[0].result() == request
-            assert receiving[1].result() == answer
+            assert receiving[1].result() == response
         traffic = lab.traffic()
         assert traffic["upstream"] == {"passed_bytes": len(request), "dropped_bytes": 0}
-        assert traffic["downstream"] == {"passed_bytes": len(answer), "dropped_bytes": 0}
+        assert traffic["downstream"] == {"passed_bytes": len(response), "dropped_bytes": 0}
 
     def churn(self, lab: ProxyLab, rng: random.Random) -> None:
         """Add, change and remove toxics that lose no data."""
@@ -344,7 +342,7 @@ class TestSeed:
                 upstream.close()
 
     @pytest.mark.slow
-    def test_which_connections_are_affected_follows_from_the_seed(self) -> None:
+    def test_the_seed_determines_which_connections_are_affected(self) -> None:
         first = self.outcomes(7)
         assert set(first) == {"ok", "reset"}
         assert self.outcomes(7) == first
@@ -379,11 +377,11 @@ class TestApply:
         other = ProxyLab(api, f"streams{next(numbers)}", address_of(listener))
         try:
             hole = {"type": "timeout", "stream": "upstream"}
-            status, answer = self.apply(
+            status, response = self.apply(
                 api, {"name": lab.name, "toxics": [hole]}, {"name": other.name, "enabled": False}
             )
             assert status == 200
-            assert answer == {"proxies": {lab.name: lab.show(), other.name: other.show()}}
+            assert response == {"proxies": {lab.name: lab.show(), other.name: other.show()}}
             assert lab.show()["toxics"][0]["name"] == "timeout_upstream"
             assert not other.show()["enabled"]
             assert self.apply(api, {"name": lab.name}, {"name": other.name})[0] == 200

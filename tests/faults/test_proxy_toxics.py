@@ -22,7 +22,7 @@ def chunk_of(size: int, arrived: float = 0.0) -> Chunk:
     return Chunk(bytes(size), arrived)
 
 
-def test_latency_is_drawn_once_for_each_chunk() -> None:
+def test_latency_is_chosen_once_for_each_chunk() -> None:
     effect = effect_of("latency", latency=100, jitter=50)
     first, second = chunk_of(10), chunk_of(10)
     due = effect.due(first, 10, 5.0)
@@ -40,18 +40,18 @@ def test_jitter_beyond_the_latency_never_delivers_before_arrival() -> None:
     ("kind", "attributes"),
     [("latency", {"latency": 100, "jitter": 100}), ("slicer", {"average_size": 500, "size_variation": 400})],
 )
-def test_draws_follow_from_the_seed(kind: str, attributes: dict[str, int]) -> None:
-    def draws(seed: int) -> list[tuple[float, int]]:
+def test_the_seed_determines_random_choices(kind: str, attributes: dict[str, int]) -> None:
+    def random_choices(seed: int) -> list[tuple[float, int]]:
         effect = effect_of(kind, seed, **attributes)
-        drawn = []
+        choices = []
         for _ in range(20):
             size = effect.portion(10_000)
-            drawn.append((effect.due(chunk_of(size), size, 0.0), size))
+            choices.append((effect.due(chunk_of(size), size, 0.0), size))
             effect.passed(size, 0.0, 0.0)
-        return drawn
+        return choices
 
-    assert draws(1) == draws(1)
-    assert draws(1) != draws(2)
+    assert random_choices(1) == random_choices(1)
+    assert random_choices(1) != random_choices(2)
 
 
 def test_bandwidth_spaces_pieces_by_their_size() -> None:
@@ -69,7 +69,7 @@ def test_unused_bandwidth_does_not_allow_a_burst() -> None:
     assert effect.due(chunk_of(10_000), 10_000, 0.0) > 60.0
 
 
-def test_a_bandwidth_of_zero_delays_for_ever() -> None:
+def test_a_bandwidth_of_zero_delays_forever() -> None:
     effect = effect_of("bandwidth", rate=0)
     assert effect.portion(1000) == 1
     assert effect.due(chunk_of(1), 1, 0.0) == NEVER
@@ -105,7 +105,7 @@ def test_new_data_restart_a_timeout() -> None:
     assert effect_of("timeout", timeout=0).deadline == NEVER
 
 
-def test_toxicity_is_the_share_of_affected_connections() -> None:
+def test_toxicity_is_the_fraction_of_affected_connections() -> None:
     toxic = parse_toxic({"type": "noop", "toxicity": 0.25})
     affected = sum(TOXIC_TYPES["noop"].effect(toxic, random.Random(seed), 0.0).active for seed in range(2000))
     assert 400 < affected < 600
@@ -130,7 +130,7 @@ def test_toxicity_is_the_share_of_affected_connections() -> None:
         ({"type": ["noop"]}, snapshot("invalid toxic type")),
     ],
 )
-def test_invalid_toxics_are_refused(body: dict[str, object], sentence: str) -> None:
+def test_invalid_toxics_are_rejected(body: dict[str, object], sentence: str) -> None:
     with pytest.raises(ApiError, check=message_matches(sentence)) as error:
         parse_toxic(body)
     assert error.value.status == 400

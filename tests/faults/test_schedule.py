@@ -54,11 +54,11 @@ def test_injections_are_ordered_numbered_and_within_the_run(
 ) -> None:
     planned = plan_injections(streams, length, seed)
     assert planned == plan_injections(streams, length, seed)
-    assert [one.number for one in planned] == list(range(1, len(planned) + 1))
-    assert [one.at_seconds for one in planned] == sorted(one.at_seconds for one in planned)
-    for one in planned:
-        assert 0 <= one.at_seconds < one.until_seconds <= length + EPSILON
-    assert len({one.seed for one in planned}) == len(planned)
+    assert [injection.number for injection in planned] == list(range(1, len(planned) + 1))
+    assert [injection.at_seconds for injection in planned] == sorted(injection.at_seconds for injection in planned)
+    for injection in planned:
+        assert 0 <= injection.at_seconds < injection.until_seconds <= length + EPSILON
+    assert len({injection.seed for injection in planned}) == len(planned)
 
 
 @settings(max_examples=40)
@@ -66,11 +66,11 @@ def test_injections_are_ordered_numbered_and_within_the_run(
 def test_adding_a_stream_does_not_change_the_others(
     streams: list[FaultStream], faults: list[str], seed: int, data: st.DataObject
 ) -> None:
-    before = [without_number(one) for one in plan_injections(streams, 40, seed)]
+    before = [without_number(injection) for injection in plan_injections(streams, 40, seed)]
     place = data.draw(st.integers(0, len(streams)))
     more = [*streams[:place], stream(*faults), *streams[place:]]
-    after = [without_number(one) for one in plan_injections(more, 40, seed)]
-    assert [one for one in after if one["fault"] not in ("reset", "slow")] == before
+    after = [without_number(injection) for injection in plan_injections(more, 40, seed)]
+    assert [injection for injection in after if injection["fault"] not in ("reset", "slow")] == before
     assert len(after) > len(before)
 
 
@@ -83,7 +83,10 @@ def test_another_seed_changes_the_plan_and_a_longer_run_extends_it() -> None:
 
 
 def test_intervals_vary_around_the_requested_interval() -> None:
-    times = [one.at_seconds for one in plan_injections([stream("kill", every_seconds=5, first_seconds=2)], 1000, 3)]
+    times = [
+        injection.at_seconds
+        for injection in plan_injections([stream("kill", every_seconds=5, first_seconds=2)], 1000, 3)
+    ]
     assert times[0] == 2
     gaps = [later - earlier for earlier, later in itertools.pairwise(times)]
     assert all(5 * (1 - INTERVAL_JITTER) - EPSILON <= gap <= 5 * (1 + INTERVAL_JITTER) + EPSILON for gap in gaps)
@@ -94,7 +97,7 @@ def test_intervals_vary_around_the_requested_interval() -> None:
 
 def test_fixed_times_are_kept_and_sorted() -> None:
     planned = plan_injections([stream("kill", for_seconds=2, at_seconds=[7.5, 0, 3])], 20, 1)
-    assert [(one.at_seconds, one.until_seconds) for one in planned] == [(0, 2), (3, 5), (7.5, 9.5)]
+    assert [(injection.at_seconds, injection.until_seconds) for injection in planned] == [(0, 2), (3, 5), (7.5, 9.5)]
 
 
 def test_without_a_schedule_there_are_no_injections() -> None:
@@ -106,14 +109,18 @@ def test_injections_end_with_the_run_or_are_left_out_if_too_short() -> None:
     length = 10.0
     at = [5.0, 8.0, length - MIN_INJECTION_SECONDS, length - MIN_INJECTION_SECONDS + 0.1, length, length + 5]
     planned = plan_injections([stream("kill", for_seconds=4, at_seconds=at)], length, 1)
-    assert [(one.at_seconds, one.until_seconds) for one in planned] == [(5, 9), (8, 10), (9, 10)]
+    assert [(injection.at_seconds, injection.until_seconds) for injection in planned] == [(5, 9), (8, 10), (9, 10)]
     brief = plan_injections([stream("kill", for_seconds=0.2, at_seconds=at)], length, 1)
-    assert [one.at_seconds for one in brief] == [5, 8, 9, 9.1], "injections that are meant to be short fit in"
+    assert [injection.at_seconds for injection in brief] == [5, 8, 9, 9.1], (
+        "injections that are meant to be short fit in"
+    )
 
 
-def test_choices_are_drawn_by_weight() -> None:
+def test_faults_are_chosen_by_weight() -> None:
     choices = [FaultChoice(fault="kill", weight=3), FaultChoice(fault="pause", weight=1)]
-    counts = Counter(one.fault for one in plan_injections([FaultStream(choices=choices, every_seconds=1)], 2000, 5))
+    counts = Counter(
+        injection.fault for injection in plan_injections([FaultStream(choices=choices, every_seconds=1)], 2000, 5)
+    )
     assert 0.7 < counts["kill"] / counts.total() < 0.8
 
 
@@ -122,7 +129,7 @@ def test_options_are_passed_on_unchanged() -> None:
     assert plan_injections([FaultStream(choices=[choice])], 5, 1)[0].options == {"target": "leader"}
 
 
-def test_how_many_are_active_at_once() -> None:
+def test_the_number_of_concurrently_active_faults() -> None:
     assert max_concurrent([]) == 0
     assert max_concurrent(plan_injections([stream("kill", for_seconds=1, at_seconds=[0, 1, 2])], 20, 1)) == 1
     overlapping = [stream("kill", for_seconds=4, at_seconds=[0, 1, 2]), stream("pause", for_seconds=9, at_seconds=[3])]

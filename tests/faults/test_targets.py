@@ -33,7 +33,7 @@ def pick(target: str, cluster: FakeCluster, seed: int = 0) -> tuple[str, ...]:
         (9, {"one": 1, "minority": 4, "majority": 5, "all": 9}),
     ],
 )
-def test_how_many_replicas_a_target_has(count: int, sizes: dict[str, int]) -> None:
+def test_the_number_of_replicas_in_a_target(count: int, sizes: dict[str, int]) -> None:
     cluster = FakeCluster(count)
     for target, size in sizes.items():
         for seed in range(10):
@@ -42,12 +42,12 @@ def test_how_many_replicas_a_target_has(count: int, sizes: dict[str, int]) -> No
             assert list(chosen) == sorted(chosen)
 
 
-def test_a_name_is_that_replica() -> None:
+def test_a_replica_name_selects_that_replica() -> None:
     assert pick("n3", FakeCluster(5)) == ("n3",)
 
 
 @pytest.mark.parametrize("target", ["one", "minority", "majority"])
-def test_draws_reach_all_replicas_and_do_not_depend_on_the_cluster(target: str) -> None:
+def test_random_targets_cover_all_replicas_and_do_not_depend_on_the_cluster(target: str) -> None:
     healthy, ill = FakeCluster(5), FakeCluster(5)
     ill.states.update(n1="down", n2="paused")
     chosen = [pick(target, healthy, seed) for seed in range(60)]
@@ -79,7 +79,7 @@ def test_every_role_of_a_system_is_a_target(monkeypatch: pytest.MonkeyPatch) -> 
     assert choose_targets("owner", cluster, random.Random(1)).note == snapshot("no owner found, so any replica")
 
 
-def test_a_system_has_its_own_word_for_the_leader() -> None:
+def test_a_system_can_define_its_own_name_for_the_leader_role() -> None:
     cluster = FakeCluster(5, leader_role="head", leader="n4")
     cluster.parts = dict.fromkeys(cluster.replicas, "group 1") | dict.fromkeys(("n4", "n5"), "group 2")
     run = RunContext("local", cluster.replicas, "x", "head", parts=cluster.parts)
@@ -105,7 +105,7 @@ def test_of_several_leaders_the_highest_term_is_chosen() -> None:
     assert hit.note == snapshot("2 replicas said they were the leader: n1 (term 9.n1), n3 (term 10.n3)")
 
 
-def test_of_several_leaders_without_terms_any_is_drawn() -> None:
+def test_a_random_leader_is_chosen_among_several_without_terms() -> None:
     """As in a store with a leader for each shard."""
     cluster = FakeCluster(5, leader="n1")
     cluster.roles.update(n3="leader", n4="leader")
@@ -116,7 +116,7 @@ def test_of_several_leaders_without_terms_any_is_drawn() -> None:
     assert hits == [choose_targets("leader", cluster, random.Random(seed)) for seed in range(60)]
 
 
-def test_replicas_that_do_not_answer_are_not_said_to_be_no_leaders() -> None:
+def test_unresponsive_replicas_are_not_reported_as_non_leaders() -> None:
     cluster = FakeCluster(3)
     cluster.silent.update(cluster.replicas)
     hit = choose_targets("leader", cluster, random.Random(1))
@@ -131,13 +131,13 @@ def test_without_a_leader_any_replica_is_chosen_with_a_note() -> None:
     assert {hit.note for hit in hits} == {"no leader found, so any replica"}
 
 
-def test_a_replica_that_does_not_answer_is_not_chosen_as_follower() -> None:
+def test_a_replica_that_does_not_respond_is_not_chosen_as_follower() -> None:
     cluster = FakeCluster(3, leader="n1")
     cluster.silent.add("n2")
     assert {pick("follower", cluster, seed) for seed in range(20)} == {("n3",)}
 
 
-def test_without_a_follower_that_answers_the_leader_is_not_chosen() -> None:
+def test_the_leader_is_not_chosen_when_no_follower_responds() -> None:
     cluster = FakeCluster(3, leader="n1")
     cluster.states.update(n2="down", n3="down")
     hits = [choose_targets("follower", cluster, random.Random(seed)) for seed in range(20)]
@@ -181,27 +181,29 @@ def test_all_targets_are_accepted_if_the_run_has_them() -> None:
         ),
     ],
 )
-def test_sentences(target: str, where: RunContext, sentence: str) -> None:
+def test_messages_about_targets(target: str, where: RunContext, sentence: str) -> None:
     assert target_problem(target, where) == sentence
 
 
 @pytest.mark.slow
-def test_words_mean_members_and_parts_have_targets() -> None:
+def test_target_keywords_select_members_and_parts_can_be_targeted() -> None:
     cluster = FakeCluster(7)
     cluster.parts |= {"n6": "spare", "n7": "spare"}
-    drawn = {
+    chosen_targets = {
         target: {pick(target, cluster, seed) for seed in range(200)} for target in ("one", "minority", "all", "spare")
     }
     members = set(cluster.replicas[:5])
-    assert {name for names in drawn["one"] for name in names} == members
-    assert {len(names) for names in drawn["minority"]} == {2} and set().union(*drawn["minority"]) == members
-    assert drawn["all"] == {cluster.replicas}
-    assert drawn["spare"] == {("n6",), ("n7",)}
+    assert {name for names in chosen_targets["one"] for name in names} == members
+    assert {len(names) for names in chosen_targets["minority"]} == {2} and set().union(
+        *chosen_targets["minority"]
+    ) == members
+    assert chosen_targets["all"] == {cluster.replicas}
+    assert chosen_targets["spare"] == {("n6",), ("n7",)}
     cluster.present_members = ["n1", "n2", "n6"]
     assert {name for seed in range(200) for name in pick("minority", cluster, seed)} == {"n1", "n2", "n6"}
 
 
-def test_a_minority_of_each_part_and_the_leader_of_one() -> None:
+def test_targeting_a_minority_of_each_part_and_the_leader_of_a_part() -> None:
     cluster = FakeCluster(6)
     cluster.parts = {name: "group 1" if name < "n4" else "group 2" for name in cluster.replicas}
     cluster.roles |= {"n2": "leader", "n5": "leader", "n1": "follower"}

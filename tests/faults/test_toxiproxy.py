@@ -41,7 +41,7 @@ LATENCY = Condition(Mode.LATENCY, "requests", latency_ms=50)
 SLOW = Condition(Mode.SLOW, rate_bytes_per_second=50_000)
 
 
-class OneByOne(ToxiproxyNetwork):
+class UnbatchedNetwork(ToxiproxyNetwork):
     """Uses only the API of a real Toxiproxy, which changes one proxy with each call."""
 
     def create(self) -> None:
@@ -84,13 +84,13 @@ def lab(request: pytest.FixtureRequest, process: ProxyProcess, upstream: Countin
     api = real_server() if request.param == "real" else process.api
     assert api is not None
     places = addresses(upstream.address)
-    network = (OneByOne if request.param == "one by one" else ToxiproxyNetwork)(api.host, api.port, places)
+    network = (UnbatchedNetwork if request.param == "one by one" else ToxiproxyNetwork)(api.host, api.port, places)
     network.create()
     yield NetworkLab(network, api, places)
     network.close()
 
 
-def test_it_implements_the_contract_of_a_network(lab: NetworkLab) -> None:
+def test_the_network_implements_its_contract(lab: NetworkLab) -> None:
     network: Network = lab.network
     assert network.conditions() == dict.fromkeys(LINKS, CLEAR)
     assert network.tainted is None
@@ -186,7 +186,7 @@ def test_a_link_without_a_proxy_is_an_error(lab: NetworkLab) -> None:
         lab.network.apply({Link("n7", "n8"): DROP})
 
 
-def test_a_taken_port_is_an_error_and_other_links_can_still_be_changed(lab: NetworkLab) -> None:
+def test_a_port_in_use_is_an_error_and_other_links_can_still_be_changed(lab: NetworkLab) -> None:
     lab.network.apply({N1_N2: REFUSE, N2_N1: REFUSE})
     with socket.create_server(("127.0.0.1", lab.ports[N1_N2])):
         with pytest.raises(NetworkError, match=f"127.0.0.1:{lab.ports[N1_N2]}.*in use"):
@@ -216,7 +216,7 @@ def test_proxies_of_an_earlier_run_are_replaced_and_other_proxies_stay(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", [ToxiproxyNetwork, OneByOne])
+@pytest.mark.parametrize("kind", [ToxiproxyNetwork, UnbatchedNetwork])
 def test_networks_on_different_servers_are_independent(
     kind: Callable[..., ToxiproxyNetwork], upstream: CountingUpstream
 ) -> None:
@@ -348,7 +348,7 @@ class TestWatchdog:
         assert network.tainted
         network.close()
 
-    def test_a_restart_that_fails_is_one_sentence(
+    def test_a_failed_restart_is_reported_in_one_sentence(
         self, server: RestartableServer, places: dict[Link, ProxyAddress]
     ) -> None:
         def fail() -> None:
@@ -409,10 +409,10 @@ class TestOtherServers:
                 network.create()
 
 
-def test_waiting_for_a_server_gives_its_version(process: ProxyProcess) -> None:
+def test_waiting_for_a_server_returns_its_version(process: ProxyProcess) -> None:
     assert wait_for_server("127.0.0.1", process.port, 5) == "2.12.0"
 
 
-def test_waiting_for_a_server_has_a_limit_of_time() -> None:
+def test_waiting_for_a_server_times_out() -> None:
     with pytest.raises(NetworkError, check=message_matches(snapshot(r"gave up after 0\.1 s"))):
         wait_for_server("127.0.0.1", free_port(), 0.1)

@@ -23,10 +23,10 @@ from rashomon.node.protocols.partitioned.placement import share_of
 from rashomon.node.protocols.partitioned.protocol import Partitioned
 
 GROUPS = {"map": ["n1"], "group 1": ["n2"], "group 2": ["n3"]}
-ONE, TWO = "a", "b"
+GROUP_1_KEY, GROUP_2_KEY = "a", "b"
 """A key of group 1, and one of group 2."""
 NAME = "c/1 of group 1"
-STEPS = [["w", ONE, 1], ["w", TWO, 1]]
+STEPS = [["w", GROUP_1_KEY, 1], ["w", GROUP_2_KEY, 1]]
 REQUEST = {"client": "c", "sequence": 1}
 
 
@@ -70,16 +70,20 @@ class Entries:
     def run(self, group: str, steps: Sequence[Any], client: str = "d") -> Entries:
         return self.add(group, "run", ["ok", steps], client=client, sequence=1, steps=steps)
 
-    def tell(self, commit: bool) -> Entries:
+    def broadcast_decision(self, commit: bool) -> Entries:
         message: Mapping[str, Any] = {"type": "finish", "value": {"transaction": NAME, "commit": commit}}
         self.invariants.on_message("n2", "n3", "finish", dict(message))
         return self
 
 
 def test_a_transaction_over_two_groups_keeps_all_invariants() -> None:
-    entries = Entries().begin().lock().decide().tell(True).finish().run("group 2", [["r", TWO, 1]])
-    entries.add("group 2", "give", ["given", {}], number=1, shares=[share_of(TWO)])
-    entries.add("group 1", "take", ["taken"], number=1, shares=[share_of(TWO)]).run("group 1", [["r", TWO, 1]], "e")
+    entries = (
+        Entries().begin().lock().decide().broadcast_decision(True).finish().run("group 2", [["r", GROUP_2_KEY, 1]])
+    )
+    entries.add("group 2", "give", ["given", {}], number=1, shares=[share_of(GROUP_2_KEY)])
+    entries.add("group 1", "take", ["taken"], number=1, shares=[share_of(GROUP_2_KEY)]).run(
+        "group 1", [["r", GROUP_2_KEY, 1]], "e"
+    )
     assert entries.violated == []
 
 
@@ -88,15 +92,15 @@ def test_a_transaction_over_two_groups_keeps_all_invariants() -> None:
     [
         (Entries().begin().lock().decide().finish(False), ONE_DECISION),
         (Entries().begin().lock().decide().decide(False), ONE_DECISION),
-        (Entries().begin().lock().tell(True), DECIDED_FIRST),
+        (Entries().begin().lock().broadcast_decision(True), DECIDED_FIRST),
         (Entries().begin().decide(), ALL_YES),
-        (Entries().begin().lock().run("group 2", [["r", TWO, None]]), LOCKS_KEPT),
-        (Entries().begin().lock().decide().run("group 2", [["w", TWO, 2]]), LOCKS_KEPT),
-        (Entries().begin().add("group 1", "give", ["given", {}], number=1, shares=[share_of(ONE)]), LOCKS_KEPT),
-        (Entries().run("group 1", [["r", TWO, None]]), ONE_GROUP),
-        (Entries().add("group 1", "take", ["taken"], number=1, shares=[share_of(TWO)]), ONE_GROUP),
-        (Entries().begin().lock().decide().run("group 1", [["w", ONE, 1]], "c"), ONCE),
+        (Entries().begin().lock().run("group 2", [["r", GROUP_2_KEY, None]]), LOCKS_KEPT),
+        (Entries().begin().lock().decide().run("group 2", [["w", GROUP_2_KEY, 2]]), LOCKS_KEPT),
+        (Entries().begin().add("group 1", "give", ["given", {}], number=1, shares=[share_of(GROUP_1_KEY)]), LOCKS_KEPT),
+        (Entries().run("group 1", [["r", GROUP_2_KEY, None]]), ONE_GROUP),
+        (Entries().add("group 1", "take", ["taken"], number=1, shares=[share_of(GROUP_2_KEY)]), ONE_GROUP),
+        (Entries().begin().lock().decide().run("group 1", [["w", GROUP_1_KEY, 1]], "c"), ONCE),
     ],
 )
-def test_what_breaks_a_invariant(entries: Entries, violated: str) -> None:
+def test_entries_that_violate_an_invariant(entries: Entries, violated: str) -> None:
     assert entries.violated == [violated]

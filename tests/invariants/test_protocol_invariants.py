@@ -37,35 +37,35 @@ class Cluster:
         machine = WriteOnce if protocol == "paxos" else KeyValue
         self.invariants = InvariantChecker(machine.is_query, machine.weakly_durable)
         names = ("n1", "n2", "n3")
-        self.judge = InvariantMonitor(cls, machine, cls.Options.model_validate(options or {}), names, self.invariants)
+        self.monitor = InvariantMonitor(cls, machine, cls.Options.model_validate(options or {}), names, self.invariants)
         for name in names:
-            self.judge.start(0, name, [])
+            self.monitor.start(0, name, [])
 
     def append(self, replicas: str, **record: Any) -> Cluster:
         for replica in replicas.split():
-            self.judge.check_actions(0, replica, [("append", "", json.dumps(record), None)])
+            self.monitor.check_actions(0, replica, [("append", "", json.dumps(record), None)])
         return self
 
     def compact(self, replica: str, *records: dict[str, Any]) -> Cluster:
-        self.judge.check_actions(0, replica, [("compact", "", [json.dumps(record) for record in records], None)])
+        self.monitor.check_actions(0, replica, [("compact", "", [json.dumps(record) for record in records], None)])
         return self
 
     def send(self, replica: str, peer: str, type: str, **message: Any) -> Cluster:
-        self.judge.check_actions(0, replica, [("send", peer, json.dumps({"type": type, **message}), type)])
+        self.monitor.check_actions(0, replica, [("send", peer, json.dumps({"type": type, **message}), type)])
         return self
 
-    def ask(self, replica: str, token: int, client: str = "c", sequence: int = 1, f: str = "read") -> Request:
+    def send_request(self, replica: str, token: int, client: str = "c", sequence: int = 1, f: str = "read") -> Request:
         request = Request(client, sequence, {"f": f, "key": "x", "value": None}, token)
-        self.judge.request(replica, request)
+        self.monitor.request(replica, request)
         return request
 
-    def answer(self, replica: str, request: Request, result: Any = None, position: int | None = None) -> Cluster:
-        self.judge.check_actions(0, replica, [("reply", "", request, (Outcome.ok(result), position))])
+    def respond(self, replica: str, request: Request, result: Any = None, position: int | None = None) -> Cluster:
+        self.monitor.check_actions(0, replica, [("reply", "", request, (Outcome.ok(result), position))])
         return self
 
     @property
     def violated(self) -> dict[str, str]:
-        assert not self.judge.unreadable
+        assert not self.monitor.unreadable
         return {violation.invariant: violation.sentence for violation in self.invariants.violations}
 
 
@@ -88,7 +88,7 @@ def test_a_log_that_a_majority_accepts_keeps_all_invariants_of_multi_paxos() -> 
     cluster = accept(multi_paxos(), "n1", 1, A)
     cluster.send("n1", "n2", "accept", ballot=(1, 1), entries=[[1, A]], commit=0)
     accept(cluster, "n2", 1, A).send("n2", "n1", "accepted", ballot=(1, 1), slots=[1])
-    cluster.answer("n1", cluster.ask("n1", 1, f="write")).send("n1", "n2", "commit", ballot=(1, 1), commit=1)
+    cluster.respond("n1", cluster.send_request("n1", 1, f="write")).send("n1", "n2", "commit", ballot=(1, 1), commit=1)
     cluster.append("n3", type="promise", ballot=(2, 3))
     cluster.append("n2", type="promise", ballot=(2, 3))
     cluster.send("n2", "n3", "promise", ballot=(2, 3), applied=0, accepted=[[1, (1, 1), A]])
@@ -109,8 +109,8 @@ def test_a_decree_is_proposed_only_if_no_other_can_be_chosen() -> None:
 
 def test_the_promise_of_a_replica_that_was_replaced_still_counts() -> None:
     cluster = accept(multi_paxos(), "n1", 1, A).append("n2 n3", type="promise", ballot=(2, 2))
-    cluster.judge.wiped(0, "n3", is_newcomer=True)
-    cluster.judge.start(0, "n3", [])
+    cluster.monitor.wiped(0, "n3", is_newcomer=True)
+    cluster.monitor.start(0, "n3", [])
     assert not cluster.send("n2", "n1", "accept", ballot=(2, 2), entries=[[1, B]], commit=0).violated
 
 
@@ -120,7 +120,7 @@ def test_a_leader_needs_the_promises_of_a_majority() -> None:
     assert snapshot("Replicas that had promised this ballot: n3.") in wording(next(iter(cluster.violated.values())))
 
 
-def test_a_promise_never_goes_back_not_even_by_a_snapshot() -> None:
+def test_a_promise_never_decreases_even_after_a_snapshot() -> None:
     cluster = multi_paxos(ballot=(5, 1))
     assert cluster.append("n2", type="promise", ballot=(4, 2)).violated == {
         "a promise never goes back": snapshot("""\
@@ -134,7 +134,7 @@ It went back from ballot 5.1 to ballot 4.2.\
 
 
 @pytest.mark.parametrize(
-    "told",
+    "report",
     [
         ("promise", {"ballot": (2, 3), "applied": 0, "accepted": []}),
         ("promise", {"ballot": (1, 1), "applied": 0, "accepted": []}),
@@ -142,8 +142,8 @@ It went back from ballot 5.1 to ballot 4.2.\
     ],
     ids=["a promise that isn't on disk", "an accepted decree left out", "a decree that isn't on disk"],
 )
-def test_what_an_acceptor_tells_is_what_it_has_on_disk(told: tuple[str, dict[str, Any]]) -> None:
-    cluster = accept(multi_paxos(), "n2", 1, A).send("n2", "n3", told[0], **told[1])
+def test_an_acceptor_reports_only_state_that_is_on_its_disk(report: tuple[str, dict[str, Any]]) -> None:
+    cluster = accept(multi_paxos(), "n2", 1, A).send("n2", "n3", report[0], **report[1])
     assert list(cluster.violated) == [snapshot("what an acceptor tells is what it has on disk")]
 
 
@@ -154,30 +154,30 @@ def test_an_accepted_decree_stays_when_the_journal_is_replaced() -> None:
     assert list(cluster.violated) == [snapshot("what an acceptor tells is what it has on disk")]
 
 
-def test_what_is_taken_for_decided_was_accepted_by_a_majority() -> None:
+def test_a_decided_decree_was_accepted_by_a_majority() -> None:
     cluster = accept(multi_paxos(), "n1", 1, A).send("n1", "n2", "commit", ballot=(1, 1), commit=1)
     assert snapshot("It was accepted by n1 under ballot 1.1.") in wording(next(iter(cluster.violated.values())))
 
 
 def test_a_ballot_belongs_to_one_incarnation() -> None:
     cluster = multi_paxos().send("n1", "n2", "prepare", ballot=(1, 1))
-    cluster.judge.start(0, "n1", [{"type": "promise", "ballot": (1, 1)}])
+    cluster.monitor.start(0, "n1", [{"type": "promise", "ballot": (1, 1)}])
     cluster.send("n1", "n2", "prepare", ballot=(1, 1))
     assert list(cluster.violated) == [snapshot("a ballot belongs to one incarnation of one replica")]
 
 
-def test_answers_are_those_of_the_log_executed_in_order() -> None:
+def test_responses_match_executing_the_log_in_order() -> None:
     cluster = accept(multi_paxos(), "n1 n2", 1, A)
-    cluster.answer("n1", cluster.ask("n1", 1, f="write"), result=7)
+    cluster.respond("n1", cluster.send_request("n1", 1, f="write"), result=7)
     assert snapshot("Executed in log order, the request returns nothing.") in wording(
         next(iter(cluster.violated.values()))
     )
     cluster = accept(multi_paxos(), "n1", 1, A)
-    cluster.answer("n1", cluster.ask("n1", 1, f="write"))
+    cluster.respond("n1", cluster.send_request("n1", 1, f="write"))
     assert snapshot("c before it was committed.") in wording(next(iter(cluster.violated.values())))
 
 
-def test_a_snapshot_has_what_the_log_gives() -> None:
+def test_a_snapshot_matches_the_log() -> None:
     def violated_by(machine: Any, clients: Any) -> dict[str, str]:
         cluster = accept(multi_paxos(), "n1 n2", 1, A)
         record = {"type": "snapshot", "applied": 1, "machine": machine, "clients": clients}
@@ -207,10 +207,12 @@ def elect(cluster: Cluster, leader: str, term: int, voters: str) -> Cluster:
     return cluster.send(leader, "n1", "append", term=term, prev=1, prev_term=1, entries=[], commit=0, round=1)
 
 
-def test_a_log_that_a_majority_has_keeps_all_invariants_of_raft() -> None:
+def test_a_log_replicated_on_a_majority_keeps_all_invariants_of_raft() -> None:
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
-    cluster.send("n2", "n1", "appended", term=1, match=2, round=1).answer("n1", cluster.ask("n1", 1, f="write"))
-    cluster.answer("n1", cluster.ask("n1", 2), result=1, position=2)
+    cluster.send("n2", "n1", "appended", term=1, match=2, round=1).respond(
+        "n1", cluster.send_request("n1", 1, f="write")
+    )
+    cluster.respond("n1", cluster.send_request("n1", 2), result=1, position=2)
     assert not elect(cluster, "n2", 2, "n2 n3").violated
 
 
@@ -222,7 +224,7 @@ def test_a_replica_has_one_vote_in_a_term() -> None:
     assert name in wording(raft().compact("n2", compacted, {"type": "term", "term": 1, "voted": None}).violated)
 
 
-def test_a_leader_has_the_votes_of_a_majority_and_is_the_only_one() -> None:
+def test_a_leader_has_the_votes_of_a_majority_and_is_the_only_leader() -> None:
     assert snapshot("a leader has the votes of a majority") in wording(elect(raft(), "n3", 2, "n3").violated)
     assert snapshot("a term has one leader, in one incarnation") in wording(elect(raft(), "n3", 1, "").violated)
 
@@ -255,7 +257,7 @@ def test_a_committed_entry_is_never_replaced() -> None:
     assert snapshot("overwrote a committed entry.\nEntry 2 was") in wording("".join(cluster.violated.values()))
 
 
-def test_what_a_follower_acknowledges_equals_the_log_of_the_leader() -> None:
+def test_entries_that_a_follower_acknowledges_match_the_log_of_the_leader() -> None:
     cluster = raft().append("n2", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
     elect(cluster, "n3", 2, "n3 n1").append("n2", type="term", term=2, voted=None)
     cluster.append("n3", type="entries", first=2, entries=[[2, None]])
@@ -267,31 +269,31 @@ def test_what_a_follower_acknowledges_equals_the_log_of_the_leader() -> None:
     )
 
 
-def test_a_read_sees_what_was_acknowledged_before_it_came() -> None:
+def test_a_read_sees_all_writes_acknowledged_before_it_arrived() -> None:
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, ["c", 1, write(1)]]])
-    early = cluster.ask("n1", 1)
-    cluster.answer("n1", cluster.ask("n1", 2, f="write"))
-    assert not cluster.answer("n1", early, position=1).violated
-    late = cluster.ask("n1", 3)
-    assert list(cluster.answer("n1", late, position=1).violated) == [
+    early = cluster.send_request("n1", 1)
+    cluster.respond("n1", cluster.send_request("n1", 2, f="write"))
+    assert not cluster.respond("n1", early, position=1).violated
+    late = cluster.send_request("n1", 3)
+    assert list(cluster.respond("n1", late, position=1).violated) == [
         snapshot("a read sees everything that was acknowledged before it came")
     ]
 
 
-def test_no_read_is_answered_after_another_replica_was_elected_whatever_clocks_say() -> None:
+def test_no_read_is_served_after_another_replica_was_elected_regardless_of_clocks() -> None:
     name = snapshot("a replica answers no read after another one was elected")
     cluster = elect(raft("leased-primary"), "n2", 2, "n2 n3")
-    assert name in wording(cluster.answer("n1", cluster.ask("n1", 1), position=1).violated)
+    assert name in wording(cluster.respond("n1", cluster.send_request("n1", 1), position=1).violated)
     cluster = elect(raft("leased-primary"), "n2", 2, "n2 n3")
-    cluster.judge.clock_changed("n1", False, 1.5)  # beyond `max_drift`: a lease promises nothing
-    assert not cluster.answer("n1", cluster.ask("n1", 1), position=1).violated
+    cluster.monitor.clock_changed("n1", False, 1.5)  # beyond `max_drift`: a lease promises nothing
+    assert not cluster.respond("n1", cluster.send_request("n1", 1), position=1).violated
 
 
 def members(*names: str, **disks: int) -> dict[str, Any]:
     return {"members": {**dict.fromkeys(names, 0), **disks}}
 
 
-def test_members_change_one_at_a_time_and_after_a_commit_in_the_own_term() -> None:
+def test_members_change_one_at_a_time_and_after_a_commit_in_the_current_term() -> None:
     name = "members change one at a time, each time after a commit in the leader's own term"
     cluster = raft().append("n1", type="entries", first=2, entries=[[1, members("n1", "n2")]])
     assert not cluster.violated
@@ -303,7 +305,7 @@ def test_members_change_one_at_a_time_and_after_a_commit_in_the_own_term() -> No
     assert snapshot("before it had committed an entry of its term") in wording(cluster.violated[name])
 
 
-def test_a_majority_is_one_of_the_members_that_the_log_names() -> None:
+def test_a_majority_is_counted_among_the_members_in_the_log() -> None:
     """Without n3, which is left, n1 and n2 must both have an entry, and vote."""
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, members("n1", "n2")]])
     cluster.append("n1 n3", type="entries", first=3, entries=[[1, None]])
@@ -318,17 +320,17 @@ def test_a_majority_is_one_of_the_members_that_the_log_names() -> None:
     assert snapshot("vote for it on disk: n2.") in wording("".join(elect(cluster, "n2", 2, "n2 n3").violated.values()))
 
 
-def test_a_replica_without_its_disk_is_another_one() -> None:
+def test_a_replica_that_lost_its_disk_is_a_new_replica() -> None:
     cluster = raft()
-    cluster.judge.wiped(0, "n3", True)
-    cluster.judge.start(0, "n3", [])
+    cluster.monitor.wiped(0, "n3", True)
+    cluster.monitor.start(0, "n3", [])
     cluster.append("n3", type="disk", number=7)
     assert snapshot("vote for it on disk: n2.") in wording("".join(elect(cluster, "n2", 2, "n2 n3").violated.values()))
 
 
-def test_a_newcomer_has_caught_up_and_snapshots_name_the_members() -> None:
+def test_a_new_member_has_caught_up_and_snapshots_list_the_members() -> None:
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, members("n1", "n2")]])
-    cluster.judge.wiped(0, "n3", True)
+    cluster.monitor.wiped(0, "n3", True)
     cluster.append("n3", type="disk", number=7)
     cluster.append("n1", type="entries", first=3, entries=[[1, members("n1", "n2", n3=7)]])
     assert snapshot("but the log of n3 ended at entry 0.") in wording(
@@ -341,7 +343,7 @@ def test_a_newcomer_has_caught_up_and_snapshots_name_the_members() -> None:
     )
 
 
-def test_a_replica_that_has_left_stands_only_if_it_could_win() -> None:
+def test_a_replica_that_has_left_becomes_a_candidate_only_if_it_could_win() -> None:
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, members("n1", "n2")]])
     cluster.append("n3", type="term", term=2, voted="n3")
     vote = {"term": 2, "last_index": 1, "last_term": 1}
@@ -357,31 +359,33 @@ def test_a_lost_entry_of_raft_does_not_end_the_run() -> None:
     cluster.append("n2", type="entries", first=1, entries=[[1, None], [2, None]])
 
 
-def test_a_lease_is_held_by_one_whatever_two_clocks_say() -> None:
+def test_only_one_replica_holds_the_lease_regardless_of_clocks() -> None:
     """With the default options a lease lasts 1 s, and a replica that granted it is bound for 1.222 s."""
 
-    def answered_at_5(replica: str) -> tuple[Cluster, dict[str, float]]:
+    def responded_at_5(replica: str) -> tuple[Cluster, dict[str, float]]:
         """n2 has answered n1, the primary, when both clocks showed 5; now the clock of `replica` shows more."""
         cluster = raft("leased-primary")
         clocks = dict.fromkeys(("n1", "n2", "n3"), 5.0)
-        cluster.judge.clocks.read = clocks.__getitem__
+        cluster.monitor.clocks.read = clocks.__getitem__
         alive = {"type": "alive", "term": 1, "round": 1}
-        cluster.judge.check_actions(0, "n2", [("send", "n1", json.dumps(alive), "alive")], 5.0)
-        cluster.judge.receive("n1", "n2", alive, 5.0)
+        cluster.monitor.check_actions(0, "n2", [("send", "n1", json.dumps(alive), "alive")], 5.0)
+        cluster.monitor.receive("n1", "n2", alive, 5.0)
         return cluster, clocks
 
     for seconds, is_kept in ((0.99, True), (1.01, False)):
-        cluster, clocks = answered_at_5("n1")
+        cluster, clocks = responded_at_5("n1")
         clocks["n1"] += seconds
-        read = cluster.ask("n1", 1)
-        cluster.judge.check_actions(0, "n1", [("reply", "", read, (Outcome.ok(None), 1))], clocks["n1"])
+        read = cluster.send_request("n1", 1)
+        cluster.monitor.check_actions(0, "n1", [("reply", "", read, (Outcome.ok(None), 1))], clocks["n1"])
         assert ("a read is answered only by a leader that a majority has just answered" in cluster.violated) != is_kept
     prevoted = {"type": "prevoted", "stands": 2, "term": 1, "granted": True}
     prevote = {"type": "prevote", "stands": 2, "term": 1, "last_index": 1, "last_term": 1}
     for message in (prevoted, prevote):
         for seconds, is_kept in ((1.21, False), (1.23, True)):
-            cluster, clocks = answered_at_5("n2")
-            cluster.judge.check_actions(0, "n2", [("send", "n3", json.dumps(message), message["type"])], 5.0 + seconds)
+            cluster, clocks = responded_at_5("n2")
+            cluster.monitor.check_actions(
+                0, "n2", [("send", "n3", json.dumps(message), message["type"])], 5.0 + seconds
+            )
             assert bool(cluster.violated) != is_kept
 
 
@@ -389,13 +393,13 @@ def test_a_lease_is_held_by_one_whatever_two_clocks_say() -> None:
 
 
 def test_invariants_of_paxos() -> None:
-    one, two = ["c", 1, write(1)], ["d", 1, write(2)]
+    first_value, second_value = ["c", 1, write(1)], ["d", 1, write(2)]
     cluster = Cluster("paxos").append("n1 n2", type="promise", key="x", n=(1, 1))
-    cluster.append("n1 n2", type="accepted", key="x", n=(1, 1), v=one)
+    cluster.append("n1 n2", type="accepted", key="x", n=(1, 1), v=first_value)
     cluster.append("n2 n3", type="promise", key="x", n=(2, 3))
-    assert not cluster.send("n3", "n2", "accept", key="x", n=(2, 3), v=one).violated
-    cluster.send("n3", "n2", "accept", key="x", n=(2, 3), v=two)
-    cluster.send("n3", "n2", "decide", key="x", v=two)
+    assert not cluster.send("n3", "n2", "accept", key="x", n=(2, 3), v=first_value).violated
+    cluster.send("n3", "n2", "accept", key="x", n=(2, 3), v=second_value)
+    cluster.send("n3", "n2", "decide", key="x", v=second_value)
     cluster.send("n2", "n3", "prepare-ok", key="x", n=(2, 3), n_a=(0, 0), v_a=None)
     cluster.append("n2", type="promise", key="x", n=(1, 2))
     assert list(cluster.violated) == [
@@ -406,10 +410,10 @@ def test_invariants_of_paxos() -> None:
     ]
 
 
-def test_a_promise_of_paxos_that_a_torn_sync_wrote_is_on_disk() -> None:
+def test_a_paxos_promise_written_by_a_torn_sync_counts_as_durable() -> None:
     """Nobody saw the turn in which it was written: the replica was killed before its end."""
     cluster = Cluster("paxos")
-    cluster.judge.start(1, "n3", [{"type": "promise", "key": "x", "n": (5, 1)}])
+    cluster.monitor.start(1, "n3", [{"type": "promise", "key": "x", "n": (5, 1)}])
     assert not cluster.send("n3", "n1", "prepare-ok", key="x", n=(5, 1), n_a=(0, 0), v_a=None).violated
 
 
@@ -419,12 +423,14 @@ def test_invariants_of_quorum() -> None:
         return cluster.append(replicas, type="copy", key="x", copy=[(1, 1), ["x", 1]])
 
     cluster = stored("n2")
-    cluster.answer("n1", cluster.ask("n1", 1, f="write")).answer("n3", cluster.ask("n3", 2), result=1)
+    cluster.respond("n1", cluster.send_request("n1", 1, f="write")).respond(
+        "n3", cluster.send_request("n3", 2), result=1
+    )
     assert not cluster.violated
-    cluster.answer("n3", cluster.ask("n3", 3), result=None)
+    cluster.respond("n3", cluster.send_request("n3", 3), result=None)
     assert list(cluster.violated) == [snapshot("an operation meets everything that was finished before it came")]
     cluster = stored("")
-    cluster.answer("n3", cluster.ask("n3", 2), result=1)
+    cluster.respond("n3", cluster.send_request("n3", 2), result=1)
     assert list(cluster.violated) == [snapshot("what is answered is on the disks of a write quorum")]
     other = {"type": "copy", "key": "x", "copy": [(0, 3), ["x", 0]]}
     assert snapshot("a copy never becomes older") in wording(stored("n2").compact("n2", other).violated)
@@ -435,7 +441,7 @@ def test_invariants_of_two_phase_commit() -> None:
         return Cluster("two-phase-commit").append(replicas, type="prepared", number=1, request=["c", 1, write(1)])
 
     cluster = prepared("n1 n2 n3").append("n1", type="decision", number=1, commit=True, refused={})
-    assert not cluster.answer("n1", cluster.ask("n1", 1, f="write")).violated
+    assert not cluster.respond("n1", cluster.send_request("n1", 1, f="write")).violated
     cluster.append("n2", type="prepared", number=2, request=["c", 2, write(1)])
     cluster.append("n3", type="decision", number=1, commit=False, refused={})
     assert list(cluster.violated) == [
@@ -451,11 +457,11 @@ def test_invariants_of_two_phase_commit() -> None:
     assert list(cluster.violated) == [snapshot("a request is executed once")]
 
 
-def test_a_primary_acknowledges_what_every_member_has_on_disk() -> None:
+def test_a_primary_acknowledges_only_writes_that_every_member_has_on_disk() -> None:
     def primary(replicas: str) -> Cluster:
         cluster = Cluster("primary-backup").append("n1 n2", type="view", view=[1, "n1", 1, ["n1", "n2"]])
         cluster.append(replicas, type="entry", entry=["c", 1, None, ["x", 1]])
-        return cluster.answer("n1", cluster.ask("n1", 1, f="write"))
+        return cluster.respond("n1", cluster.send_request("n1", 1, f="write"))
 
     assert not primary("n1 n2").violated
     assert list(primary("n1").violated) == [snapshot("what is acknowledged is on the disk of every member")]
@@ -477,21 +483,23 @@ def test_the_snapshot_of_a_backup_has_all_clients() -> None:
     assert snapshot("the new journal lacks.") in wording("".join(compacted({}).values()))
 
 
-def test_a_primary_shows_in_a_read_what_every_member_has_on_disk() -> None:
+def test_a_primary_returns_only_values_that_every_member_has_on_disk() -> None:
     cluster = Cluster("primary-backup").append("n1 n2", type="view", view=[1, "n1", 1, ["n1", "n2"]])
-    early = cluster.ask("n1", 1)
+    early = cluster.send_request("n1", 1)
     cluster.append("n1", type="entry", entry=["c", 1, None, ["x", 1]])
-    assert not cluster.answer("n1", early).violated
-    late = cluster.ask("n1", 2)
-    assert snapshot("which n2 did not have") in wording("".join(cluster.answer("n1", late, result=1).violated.values()))
+    assert not cluster.respond("n1", early).violated
+    late = cluster.send_request("n1", 2)
+    assert snapshot("which n2 did not have") in wording(
+        "".join(cluster.respond("n1", late, result=1).violated.values())
+    )
 
 
-def test_a_member_that_has_just_taken_over_had_what_the_old_primary_shows() -> None:
+def test_a_new_primary_already_had_the_values_that_the_old_primary_returns() -> None:
     cluster = Cluster("primary-backup").append("n1 n2", type="view", view=[1, "n1", 1, ["n1", "n2"]])
     cluster.append("n1 n2", type="entry", entry=["c", 1, None, ["x", 1]])
-    asked = cluster.ask("n1", 1)
+    read_request = cluster.send_request("n1", 1)
     cluster.append("n2", type="view", view=[2, "n2", 2, ["n1", "n2"]])
-    assert not cluster.answer("n1", asked, result=1).violated
+    assert not cluster.respond("n1", read_request, result=1).violated
 
 
 def test_invariants_of_causal_broadcast() -> None:
@@ -506,11 +514,11 @@ def test_invariants_of_causal_broadcast() -> None:
     update(cluster, "n1", "n1", 1, 1, ["c", 1])
     update(cluster, "n2", "n1", 1, 1, None)
     update(cluster, "n2", "n2", 1, 2, ["d", 1], n1=1)
-    assert not cluster.answer("n2", cluster.ask("n2", 1), result=2).violated
+    assert not cluster.respond("n2", cluster.send_request("n2", 1), result=2).violated
     update(cluster, "n3", "n2", 1, 2, None, n1=1)
     update(cluster, "n2", "n2", 2, 3, ["d", 2], n2=1)
     update(cluster, "n2", "n2", 3, 1, ["d", 3], n1=1, n2=2)
-    cluster.answer("n2", cluster.ask("n2", 2), result=1)
+    cluster.respond("n2", cluster.send_request("n2", 2), result=1)
     cluster.compact("n2", {"type": "state", "vector": {"n1": 1, "n2": 1, "n3": 0}, "counter": 3, "copies": {}})
     assert list(cluster.violated) == [
         snapshot("an update is installed after all that it depends on"),
@@ -532,9 +540,11 @@ def origin(*requests: tuple[str, int, Any] | None) -> Cluster:
     return cluster
 
 
-def test_copies_install_the_updates_of_the_origin_under_their_numbers() -> None:
+def test_copies_install_the_updates_of_the_origin_with_the_same_sequence_numbers() -> None:
     cluster = origin(("c", 1, None), ("c", 2, None)).append("n2", type="effect", effect=["x", 0], request=None)
-    cluster.answer("n2", cluster.ask("n2", 1, f="write")).answer("n3", cluster.ask("n3", 2), result=7)
+    cluster.respond("n2", cluster.send_request("n2", 1, f="write")).respond(
+        "n3", cluster.send_request("n3", 2), result=7
+    )
     assert not cluster.violated
     cluster.append("n3", type="effect", effect=["x", 1], request=None)
     assert cluster.violated == {
@@ -549,9 +559,12 @@ n3 had x: 1.\
 def test_the_origin_executes_a_request_once_before_it_is_acknowledged() -> None:
     assert list(origin(("c", 1, None), ("c", 1, None)).violated) == [snapshot("a request is executed once")]
     cluster = origin(("c", 1, None))
-    assert "nothing" in cluster.answer("n1", cluster.ask("n1", 1, f="cas"), result=True).violated[CORRECT_REPLIES]
+    assert (
+        "nothing"
+        in cluster.respond("n1", cluster.send_request("n1", 1, f="cas"), result=True).violated[CORRECT_REPLIES]
+    )
     cluster = origin()
-    assert "never executed" in cluster.answer("n1", cluster.ask("n1", 1, f="write")).violated[CORRECT_REPLIES]
+    assert "never executed" in cluster.respond("n1", cluster.send_request("n1", 1, f="write")).violated[CORRECT_REPLIES]
 
 
 def test_a_new_journal_of_a_copy_has_all_its_updates() -> None:
@@ -565,29 +578,31 @@ def test_a_new_journal_of_a_copy_has_all_its_updates() -> None:
 # ---- every protocol
 
 
-def test_a_request_that_was_refused_is_never_executed() -> None:
-    def refused(*outcomes: Outcome) -> dict[str, str]:
+def test_a_request_that_was_rejected_is_never_executed() -> None:
+    def violations_after(*outcomes: Outcome) -> dict[str, str]:
         cluster = accept(multi_paxos(), "n1 n2", 1, A)
         for outcome in outcomes:
-            cluster.judge.sent("c", 1)
-            cluster.judge.ended("n3", "c", 1, outcome)
-        cluster.judge.end_run(0)
+            cluster.monitor.sent("c", 1)
+            cluster.monitor.ended("n3", "c", 1, outcome)
+        cluster.monitor.end_run(0)
         return cluster.violated
 
-    assert not refused(Outcome.info("unknown"), Outcome.fail("not the leader"))
+    assert not violations_after(Outcome.info("unknown"), Outcome.fail("not the leader"))
     assert snapshot("n3 rejected request 1 of c with this error: not the leader.") in wording(
-        "".join(refused(Outcome.fail("not the leader")).values())
+        "".join(violations_after(Outcome.fail("not the leader")).values())
     )
 
 
-def test_a_request_has_one_result_for_ever() -> None:
+def test_the_result_of_a_request_never_changes() -> None:
     cluster = Cluster("naive-two-phase")
-    cluster.answer("n1", cluster.ask("n1", 1, f="cas"), result=True)
-    cluster.answer("n1", cluster.ask("n1", 2), result=1).answer("n2", cluster.ask("n2", 3), result=2)
+    cluster.respond("n1", cluster.send_request("n1", 1, f="cas"), result=True)
+    cluster.respond("n1", cluster.send_request("n1", 2), result=1).respond(
+        "n2", cluster.send_request("n2", 3), result=2
+    )
     assert not cluster.violated, "a repeated read may see more"
     cluster = Cluster("naive-two-phase")
-    cluster.answer("n1", cluster.ask("n1", 1, f="cas"), result=True)
-    cluster.answer("n2", cluster.ask("n2", 2, f="cas"), result=False)
+    cluster.respond("n1", cluster.send_request("n1", 1, f="cas"), result=True)
+    cluster.respond("n2", cluster.send_request("n2", 2, f="cas"), result=False)
     assert cluster.violated == {
         "a request has one result for ever": snapshot("""\
 Request 1 of c got a different result when it was retried.
@@ -627,7 +642,7 @@ def violated_in_simulation(
     return [violation.invariant for violation in simulate(spec).invariant_violations]
 
 
-class CountsFromAnswer(LeasedPrimary):
+class LeaseStartsAtResponse(LeasedPrimary):
     """Its lease begins when a majority has answered, instead of when they were asked."""
 
     def _on_answer(self, sender: str, message: Message) -> None:
@@ -638,15 +653,15 @@ class CountsFromAnswer(LeasedPrimary):
             self.rounds[0] = self.rounds[0]._replace(at=self.io.now())
 
 
-class ReadsAlone(Raft):
+class ReadsLocally(Raft):
     """Its leader answers reads without asking anybody."""
 
     def _read(self, request: Request) -> None:
         self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
 
 
-@pytest.mark.parametrize("name", ["leased-primary", f"{__name__}:CountsFromAnswer", f"{__name__}:ReadsAlone"])
-def test_a_lease_that_is_too_long_shows_without_any_fault(name: str) -> None:
+@pytest.mark.parametrize("name", ["leased-primary", f"{__name__}:LeaseStartsAtResponse", f"{__name__}:ReadsLocally"])
+def test_a_lease_that_is_too_long_is_detected_without_any_fault(name: str) -> None:
     expected = (
         []
         if name == "leased-primary"
@@ -657,12 +672,12 @@ def test_a_lease_that_is_too_long_shows_without_any_fault(name: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["causal", f"{__name__}:ForgetsAKey"])
-def test_a_new_journal_gives_the_state_that_the_replica_has(name: str) -> None:
+def test_a_compacted_journal_restores_the_state_of_the_replica(name: str) -> None:
     violated = violated_in_simulation(name, replicas=2, options={"compact_every": 5}, cas=0)
     assert ("after a restart the state is what it was" in violated) == (name != "causal")
 
 
-class TellsNothing(MultiPaxos):
+class IgnoresCatchUpRequests(MultiPaxos):
     """Doesn't answer replicas that ask for what they have missed."""
 
     def _on_fetch(self, sender: str, message: Message) -> None:
@@ -673,18 +688,18 @@ class TellsNothing(MultiPaxos):
 def test_a_replica_that_is_reachable_catches_up() -> None:
     """In every run some replicas are killed at the end, while the others go on."""
     assert not violated_in_simulation("multi-paxos", replicas=3, options={}, cas=1)
-    violated = violated_in_simulation(f"{__name__}:TellsNothing", replicas=3, options={}, cas=1)
+    violated = violated_in_simulation(f"{__name__}:IgnoresCatchUpRequests", replicas=3, options={}, cas=1)
     assert violated == [snapshot("a replica that is reachable catches up")]
 
 
-def test_after_a_restart_the_state_is_what_it_was() -> None:
+def test_a_restart_restores_the_previous_state() -> None:
     def restarted(log_index: int, digest: str) -> Cluster:
         def status(last: int, digest: str) -> Status:
             return {"role": "", "leader": None, "term": None, "log_index": last, "commit_index": 5, "digest": digest}
 
         cluster = Cluster("causal")
-        cluster.judge.stopped("n1", status(5, "aaa"))
-        cluster.judge.recovered(0, "n1", status(log_index, digest))
+        cluster.monitor.stopped("n1", status(5, "aaa"))
+        cluster.monitor.recovered(0, "n1", status(log_index, digest))
         return cluster
 
     assert not restarted(5, "aaa").violated

@@ -19,7 +19,7 @@ def test_requests_of_two_replicas_may_have_the_same_token(tmp_path: Path) -> Non
     def read(key: str, token: int) -> Request:
         return Request("p1", token, {"f": "read", "key": key, "value": None}, token)
 
-    def answer(log: ActionLog, request: Request, result: object) -> None:
+    def response(log: ActionLog, request: Request, result: object) -> None:
         log.reply(request, Outcome("ok", result), None)
         log.flush()
 
@@ -29,10 +29,10 @@ def test_requests_of_two_replicas_may_have_the_same_token(tmp_path: Path) -> Non
         log.append({"type": "copy", "key": "x", "copy": [[1, 1], ["x", 5]]})
         log.flush()
     n1.request(read("x", 1))
-    answer(n1, read("x", 1), 5)
+    response(n1, read("x", 1), 5)
     n1.request(read("x", 2))  # must meet version 1.1 of x
     n2.request(read("y", 2))
-    answer(n2, read("y", 2), None)
+    response(n2, read("y", 2), None)
     for log in logs:
         log.close()
     spec = spec_of(system={"name": "quorum"})

@@ -24,10 +24,10 @@ from rashomon.node.protocols.client_table import ClientTable
 from tests.support.simulations import simulated_spec
 from tests.support.snapshots import wording
 
-JUDGED = ("rashomon.node.protocols", "rashomon.node.machines", "rashomon.node.bugs")
+CHECKED_PACKAGES = ("rashomon.node.protocols", "rashomon.node.machines", "rashomon.node.bugs")
 
 
-def judging_modules() -> Iterator[ModuleType]:
+def checker_modules() -> Iterator[ModuleType]:
     for package in (invariants, models):
         yield package
         for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
@@ -35,14 +35,14 @@ def judging_modules() -> Iterator[ModuleType]:
 
 
 @pytest.mark.parametrize(
-    "module", list(judging_modules()), ids=lambda module: module.__name__.removeprefix("rashomon.")
+    "module", list(checker_modules()), ids=lambda module: module.__name__.removeprefix("rashomon.")
 )
-def test_it_takes_only_names_of_invariants_from_what_it_judges(module: ModuleType) -> None:
+def test_the_checker_imports_only_invariant_names_from_the_checked_code(module: ModuleType) -> None:
     homes = {
         name: getattr(value, "__module__", None) or getattr(value, "__name__", "")
         for name, value in vars(module).items()
     }
-    assert not {name: home for name, home in homes.items() if str(home).startswith(JUDGED)}
+    assert not {name: home for name, home in homes.items() if str(home).startswith(CHECKED_PACKAGES)}
 
 
 def broken_invariants(**changes: Any) -> dict[str, str]:
@@ -51,7 +51,7 @@ def broken_invariants(**changes: Any) -> dict[str, str]:
     return {event.get("invariant", ""): event["value"] for event in events if event["f"] in ("broken", "invariants")}
 
 
-def test_a_mistake_in_the_client_table_is_seen_though_all_replicas_have_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_client_table_bug_is_detected_even_if_all_replicas_share_it(monkeypatch: pytest.MonkeyPatch) -> None:
     def covers(self: ClientTable, client: str, sequence: int) -> bool:
         return client in self and sequence < self[client][0]  # the last request is executed once more
 
@@ -84,7 +84,7 @@ class WithoutModel(Register):
 
 
 @pytest.mark.parametrize("protocol", ["raft", "multi-paxos", "two-phase-commit"])
-def test_a_mistake_of_the_state_machine_is_seen_by_its_model(protocol: str) -> None:
+def test_a_state_machine_bug_is_detected_by_its_model(protocol: str) -> None:
     broken = broken_invariants(
         system={"name": protocol}, machine=f"{__name__}:CountsOneTooMany", workload={"name": "counter"}
     )
@@ -92,7 +92,7 @@ def test_a_mistake_of_the_state_machine_is_seen_by_its_model(protocol: str) -> N
 
 
 @pytest.mark.parametrize("protocol", ["raft", "multi-paxos"])
-def test_a_snapshot_is_read_though_no_replica_needs_it(protocol: str) -> None:
+def test_a_snapshot_is_checked_even_if_no_replica_needs_it(protocol: str) -> None:
     system = {"name": protocol, "options": {"snapshot_every": 5}}
     broken = broken_invariants(system=system, machine=f"{__name__}:ShortSnapshots")
     assert snapshot("machine restored from the snapshot returns") in wording(

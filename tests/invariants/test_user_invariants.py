@@ -143,7 +143,7 @@ class Yields(Invariants):
         ("no_such_module:OneVote", "cannot import"),
     ],
 )
-def test_other_mistakes_are_bugs_in_the_invariants(declared: object, explanation: str) -> None:
+def test_other_bugs_are_bugs_in_the_invariants(declared: object, explanation: str) -> None:
     with pytest.raises(InvariantsBug, check=message_matches(explanation)):
         simulate_with(declared)
 
@@ -153,7 +153,9 @@ def test_invariants_under_a_similar_attribute_are_not_ignored() -> None:
         invariants_of(type("Mine", (UserRaft,), {"invariants": OneVote}))
 
 
-def test_shrinking_does_not_take_a_bug_for_a_run_without_findings(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_shrinking_does_not_treat_a_bug_in_the_invariants_as_a_run_without_findings(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(UserRaft, "invariants_class", PassesList)
     with pytest.raises(InvariantsBug):
         findings_of(SPEC, stop_at_violation=True)

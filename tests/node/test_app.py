@@ -33,11 +33,11 @@ THREE = ALONE | {
 class ReplicaApps:
     """A replica with its two Flask apps."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         self.crashes: list[tuple[int, str]] = []
         self.shutdowns: list[bool] = []
-        self.folder = folder
-        self.replica = Replica("n1", folder, "secret", lambda code, sentence: self.crashes.append((code, sentence)))
+        self.directory = directory
+        self.replica = Replica("n1", directory, "secret", lambda code, sentence: self.crashes.append((code, sentence)))
         self.public: FlaskClient = public_app(self.replica).test_client()
         self.control: FlaskClient = control_app(self.replica, lambda: self.shutdowns.append(True)).test_client()
 
@@ -66,39 +66,39 @@ def running(apps: ReplicaApps) -> ReplicaApps:
 # Operations
 
 
-def test_operations_are_carried_out(running: ReplicaApps) -> None:
+def test_operations_are_executed(running: ReplicaApps) -> None:
     assert running.op("write", value=[1, {"a": None}]).get_json() == {"type": "ok", "result": None}
-    answer = running.op("read", value=None)
-    assert (answer.status_code, answer.get_json()) == (200, {"type": "ok", "result": [1, {"a": None}]})
+    response = running.op("read", value=None)
+    assert (response.status_code, response.get_json()) == (200, {"type": "ok", "result": [1, {"a": None}]})
 
 
-def test_an_answer_says_which_request_it_answers(running: ReplicaApps) -> None:
+def test_a_response_identifies_its_request(running: ReplicaApps) -> None:
     assert running.op("write", id=7).get_json() == {"id": 7, "type": "ok", "result": None}
-    refused = running.op("write", id=8, run="r0").get_json()
-    assert (refused["id"], refused["type"]) == (8, "fail")
-    assert definite(running.op("write", id="x"))[0] == 400
+    rejection = running.op("write", id=8, run="r0").get_json()
+    assert (rejection["id"], rejection["type"]) == (8, "fail")
+    assert assert_fails_definitely(running.op("write", id="x"))[0] == 400
 
 
-def definite(answer: Any) -> tuple[int, str]:
+def assert_fails_definitely(response: Any) -> tuple[int, str]:
     """Check that the answer is `fail`, with a sentence. Returns its HTTP status and the sentence."""
-    assert answer.get_json()["type"] == "fail"
-    error = answer.get_json()["error"]
+    assert response.get_json()["type"] == "fail"
+    error = response.get_json()["error"]
     assert error and "\n" not in error
-    return answer.status_code, error
+    return response.status_code, error
 
 
 def test_a_replica_that_is_not_provisioned_fails_definitely(apps: ReplicaApps) -> None:
-    assert definite(apps.op()) == (503, snapshot("n1 is not provisioned"))
+    assert assert_fails_definitely(apps.op()) == (503, snapshot("n1 is not provisioned"))
 
 
 def test_an_operation_of_another_run_never_reaches_the_protocol(running: ReplicaApps) -> None:
-    assert definite(running.op(run="r0"))[0] == 409
+    assert assert_fails_definitely(running.op(run="r0"))[0] == 409
     assert running.op("read", value=None).get_json() == {"type": "ok", "result": None}
 
 
 @pytest.mark.parametrize("f", ["increment", ""])
-def test_an_operation_that_the_machine_does_not_know_is_refused(running: ReplicaApps, f: str) -> None:
-    assert definite(running.op(f))[0] == 400
+def test_an_operation_that_the_machine_does_not_know_is_rejected(running: ReplicaApps, f: str) -> None:
+    assert assert_fails_definitely(running.op(f))[0] == 400
 
 
 @pytest.mark.parametrize(
@@ -117,8 +117,8 @@ def test_an_operation_that_the_machine_does_not_know_is_refused(running: Replica
         {"timeout_seconds": "soon"},
     ],
 )
-def test_a_malformed_operation_is_refused(running: ReplicaApps, changes: dict[str, Any]) -> None:
-    assert definite(running.op(**changes))[0] == 400
+def test_a_malformed_operation_is_rejected(running: ReplicaApps, changes: dict[str, Any]) -> None:
+    assert assert_fails_definitely(running.op(**changes))[0] == 400
     assert running.crashes == []
 
 
@@ -126,41 +126,41 @@ def test_a_malformed_operation_is_refused(running: ReplicaApps, changes: dict[st
     "body",
     [b"", b"{", b"[]", b"\xff", b'{"timeout_seconds":NaN}', b'{"x":1e999}', b"[" * 100_000],
 )
-def test_a_body_that_is_no_json_object_is_refused(running: ReplicaApps, body: bytes) -> None:
-    assert definite(running.public.post("/op", data=body))[0] == 400
+def test_a_body_that_is_no_json_object_is_rejected(running: ReplicaApps, body: bytes) -> None:
+    assert assert_fails_definitely(running.public.post("/op", data=body))[0] == 400
     assert running.public.post("/messages", data=body, headers=TOKEN).status_code == 400
 
 
-def test_a_value_nested_too_deep_is_refused_before_it_can_do_harm(running: ReplicaApps) -> None:
+def test_a_value_that_is_nested_too_deeply_is_rejected_early(running: ReplicaApps) -> None:
     value: Any = 1
     for _ in range(NESTING_LIMIT):
         value = [value]
     assert running.op("write", value=value).status_code == 200
     assert running.op("read", value=None).get_json()["result"] == value
-    assert definite(running.op("write", value={"deeper": value}))[0] == 400
+    assert assert_fails_definitely(running.op("write", value={"deeper": value}))[0] == 400
     assert running.crashes == []
 
 
 @pytest.mark.parametrize("value", ["\ud800", "größer ✓", "\0", 10**400, -0.0, ""])
-def test_any_json_value_comes_back_as_it_was(running: ReplicaApps, value: Any) -> None:
+def test_any_json_value_round_trips(running: ReplicaApps, value: Any) -> None:
     assert running.op("write", value=value).status_code == 200
     assert running.op("read", value=None).get_json()["result"] == value
 
 
-def test_too_busy_is_definite(running: ReplicaApps, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_overloaded_replica_fails_definitely(running: ReplicaApps, monkeypatch: pytest.MonkeyPatch) -> None:
     assert running.replica.running
 
     def busy(*_: object) -> bytes:
         raise Busy("224 requests are open already")
 
     monkeypatch.setattr(running.replica.running.runtime, "perform", busy)
-    assert definite(running.op()) == (503, snapshot("n1 is too busy: 224 requests are open already"))
+    assert assert_fails_definitely(running.op()) == (503, snapshot("n1 is too busy: 224 requests are open already"))
 
 
-def test_an_answer_that_does_not_come_is_info(apps: ReplicaApps) -> None:
+def test_a_missing_response_is_info(apps: ReplicaApps) -> None:
     apps.provision(protocol="tests.support.replica_protocols:NeverAnswers")
-    answer = apps.op(timeout_seconds=0.05)
-    assert (answer.status_code, answer.get_json()["type"]) == (200, "info")
+    response = apps.op(timeout_seconds=0.05)
+    assert (response.status_code, response.get_json()["type"]) == (200, "info")
 
 
 # Web pages
@@ -176,23 +176,23 @@ def test_an_answer_that_does_not_come_is_info(apps: ReplicaApps) -> None:
         {"Host": "127.0.0.1.attacker.example"},
     ],
 )
-def test_web_pages_are_refused_on_both_ports(running: ReplicaApps, headers: dict[str, str]) -> None:
+def test_web_pages_are_rejected_on_both_ports(running: ReplicaApps, headers: dict[str, str]) -> None:
     """Also with the token: that of containers which were started by hand is known."""
     operation = {"f": "write", "key": "x", "value": 1}
     body = {"run": "r1", "client": "c1", "sequence": 1, "operation": operation, "timeout_seconds": 20}
-    for answer in (
+    for response in (
         running.public.post("/op", json=body, headers=headers),
         running.public.get("/status", headers=headers),
         running.control.post("/control/shutdown", headers=TOKEN | headers),
     ):
-        assert answer.status_code == 403
-        assert "web page" in answer.get_json()["error"]
+        assert response.status_code == 403
+        assert "web page" in response.get_json()["error"]
     assert running.op("read", value=None).get_json()["result"] is None
     assert running.shutdowns == []
 
 
 @pytest.mark.parametrize("host", ["localhost", "127.0.0.1:8000", "[::1]:8000", "toxiproxy:21012", "n1"])
-def test_programs_of_this_machine_and_of_other_containers_are_answered(running: ReplicaApps, host: str) -> None:
+def test_programs_on_this_machine_and_in_other_containers_are_served(running: ReplicaApps, host: str) -> None:
     assert running.public.get("/ping", headers={"Host": host}).status_code == 204
 
 
@@ -206,13 +206,13 @@ def messages(apps: ReplicaApps, headers: dict[str, str] = TOKEN, **changes: Any)
 
 def test_messages_reach_the_protocol(apps: ReplicaApps) -> None:
     assert apps.provision(**THREE).status_code == 204
-    answer = messages(apps)
-    assert (answer.status_code, answer.data) == (200, b"")
+    response = messages(apps)
+    assert (response.status_code, response.data) == (200, b"")
     wait_for(lambda: apps.op("read", value=None).get_json()["result"] == 5)
 
 
 @pytest.mark.parametrize("headers", [{}, {TOKEN_HEADER: "secreT"}])
-def test_messages_of_strangers_are_refused(apps: ReplicaApps, headers: dict[str, str]) -> None:
+def test_messages_from_unknown_senders_are_rejected(apps: ReplicaApps, headers: dict[str, str]) -> None:
     """A protocol trusts the messages of its peers: a stranger could make a handler raise, which ends the replica."""
     apps.provision(**THREE)
     assert messages(apps, headers, messages=[{"type": "heartbeat"}]).status_code == 403
@@ -232,7 +232,7 @@ def test_messages_of_strangers_are_refused(apps: ReplicaApps, headers: dict[str,
         ({"from": None}, 400),
     ],
 )
-def test_messages_that_are_not_for_this_replica_in_this_run_are_refused(
+def test_messages_that_are_not_for_this_replica_in_this_run_are_rejected(
     apps: ReplicaApps, changes: dict[str, Any], status: int
 ) -> None:
     apps.provision(**THREE)
@@ -240,7 +240,7 @@ def test_messages_that_are_not_for_this_replica_in_this_run_are_refused(
     assert apps.op("read", value=None).get_json()["result"] is None
 
 
-def test_messages_to_a_replica_without_a_provision_or_room_are_lost(
+def test_messages_to_an_unprovisioned_or_full_replica_are_lost(
     apps: ReplicaApps, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert messages(apps).status_code == 503
@@ -264,7 +264,7 @@ def test_status_before_provisioning_is_all_null(apps: ReplicaApps) -> None:
         assert {name: value for name, value in status.items() if value is not None}.keys() == {"id", "host"}
 
 
-def test_status_tells_of_protocol_and_host(apps: ReplicaApps) -> None:
+def test_status_describes_the_protocol_and_the_host(apps: ReplicaApps) -> None:
     apps.provision(**THREE)
     apps.op()
     status = apps.public.get("/status").get_json()
@@ -287,7 +287,7 @@ def test_status_tells_of_protocol_and_host(apps: ReplicaApps) -> None:
     }
 
 
-def test_ping_answers_on_both_ports(apps: ReplicaApps) -> None:
+def test_ping_responds_on_both_ports(apps: ReplicaApps) -> None:
     assert [client.get("/ping").status_code for client in (apps.public, apps.control)] == [204, 204]
 
 
@@ -296,13 +296,13 @@ def test_ping_answers_on_both_ports(apps: ReplicaApps) -> None:
 
 @pytest.mark.parametrize("headers", [{}, {TOKEN_HEADER: ""}, {TOKEN_HEADER: "secreT"}, {TOKEN_HEADER: "größer"}])
 @pytest.mark.parametrize("path", ["provision", "clock", "ping", "shutdown", "nothing"])
-def test_without_the_token_everything_under_control_is_refused(apps: ReplicaApps, headers: Any, path: str) -> None:
-    answer = apps.control.post(f"/control/{path}", json=ALONE, headers=headers)
-    assert answer.status_code == 403
+def test_control_requests_without_the_token_are_rejected(apps: ReplicaApps, headers: Any, path: str) -> None:
+    response = apps.control.post(f"/control/{path}", json=ALONE, headers=headers)
+    assert response.status_code == 403
     assert apps.shutdowns == [] and apps.replica.running is None
 
 
-def test_the_public_port_has_no_control(apps: ReplicaApps) -> None:
+def test_the_public_port_has_no_control_routes(apps: ReplicaApps) -> None:
     assert apps.public.post("/control/shutdown", headers=TOKEN).status_code == 404
 
 
@@ -323,18 +323,16 @@ def test_the_public_port_has_no_control(apps: ReplicaApps) -> None:
         ({"colour": "red"}, "colour"),
     ],
 )
-def test_a_provision_that_makes_no_sense_changes_nothing(
-    running: ReplicaApps, changes: dict[str, Any], expected: str
-) -> None:
+def test_an_invalid_provision_changes_nothing(running: ReplicaApps, changes: dict[str, Any], expected: str) -> None:
     running.op(value=7)
-    answer = running.provision(**changes)
-    assert answer.status_code == 400
-    error = answer.get_json()["error"]
+    response = running.provision(**changes)
+    assert response.status_code == 400
+    error = response.get_json()["error"]
     assert expected in wording(error) and "\n" not in error
     assert running.op("read", value=None).get_json()["result"] == 7
 
 
-def test_members_are_changed_by_the_control_port(apps: ReplicaApps) -> None:
+def test_members_are_changed_through_the_control_port(apps: ReplicaApps) -> None:
     def change(**body: Any) -> Any:
         whole = {"f": "join", "replica": "n2", "timeout_seconds": 20, **body}
         return apps.control.post("/control/members", json=whole, headers=TOKEN)
@@ -356,22 +354,22 @@ def test_members_are_changed_by_the_control_port(apps: ReplicaApps) -> None:
     assert "members of" in change(replica="n1").get_json()["error"]
 
 
-def test_provisioning_wipes_what_was_there(running: ReplicaApps) -> None:
+def test_provisioning_wipes_the_previous_state(running: ReplicaApps) -> None:
     running.op(value=7)
     running.control.post("/control/clock", json={"offset_seconds": 9, "rate": 2}, headers=TOKEN)
     assert running.provision(run="r2").status_code == 204
-    assert definite(running.op())[0] == 409
+    assert assert_fails_definitely(running.op())[0] == 409
     assert running.op("read", value=None, run="r2").get_json()["result"] is None
     host = running.public.get("/status").get_json()["host"]
     assert host["journal_records"] == 0 and host["clock"] == {"offset_seconds": 0, "rate": 1}
 
 
-def test_a_restarted_replica_comes_back_with_what_it_had(running: ReplicaApps) -> None:
+def test_a_restarted_replica_recovers_its_state(running: ReplicaApps) -> None:
     running.op(value=7)
     chances = [running.public.get("/status").get_json()["details"]["chance"]]
     for _ in range(2):
         running.replica.stop()
-        running = ReplicaApps(running.folder)
+        running = ReplicaApps(running.directory)
         running.replica.resume()
         assert running.op("read", value=None).get_json()["result"] == 7
         chances.append(running.public.get("/status").get_json()["details"]["chance"])
@@ -379,7 +377,7 @@ def test_a_restarted_replica_comes_back_with_what_it_had(running: ReplicaApps) -
     assert len(set(chances)) == 3, "every incarnation draws its own chances"
 
 
-def test_a_replica_that_was_never_provisioned_comes_back_with_nothing(apps: ReplicaApps) -> None:
+def test_a_replica_that_was_never_provisioned_restarts_empty(apps: ReplicaApps) -> None:
     apps.replica.resume()
     assert apps.replica.running is None
 
@@ -393,28 +391,28 @@ def test_a_kill_in_the_middle_of_wiping_leaves_a_replica_without_a_provision(
     )
     assert running.provision(run="r2").status_code == 500
     monkeypatch.undo()
-    again = ReplicaApps(running.folder)
+    again = ReplicaApps(running.directory)
     again.replica.resume()
     assert again.replica.running is None
 
 
-def test_a_lost_journal_and_an_unreadable_provision_are_refused(running: ReplicaApps) -> None:
+def test_a_lost_journal_and_an_unreadable_provision_are_rejected(running: ReplicaApps) -> None:
     running.op(value=7)
     running.replica.stop()
-    (running.folder / "journal").unlink()
+    (running.directory / "journal").unlink()
     with pytest.raises(JournalCorrupt):
-        ReplicaApps(running.folder).replica.resume()
-    (running.folder / "provision.json").write_text("{")
+        ReplicaApps(running.directory).replica.resume()
+    (running.directory / "provision.json").write_text("{")
     with pytest.raises(ProvisionCorrupt, match="provision"):
-        ReplicaApps(running.folder).replica.resume()
+        ReplicaApps(running.directory).replica.resume()
 
 
-def test_a_torn_end_is_told_in_the_log(running: ReplicaApps, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_torn_journal_tail_is_logged(running: ReplicaApps, caplog: pytest.LogCaptureFixture) -> None:
     running.op(value=7)
     running.replica.stop()
-    with (running.folder / "journal").open("ab") as journal:
+    with (running.directory / "journal").open("ab") as journal:
         journal.write(b"torn")
-    again = ReplicaApps(running.folder)
+    again = ReplicaApps(running.directory)
     with caplog.at_level(logging.WARNING):
         again.replica.resume()
     assert "last 4 bytes" in caplog.text
@@ -423,45 +421,45 @@ def test_a_torn_end_is_told_in_the_log(running: ReplicaApps, caplog: pytest.LogC
 
 
 def test_the_clock_can_be_skewed(running: ReplicaApps) -> None:
-    answer = running.control.post("/control/clock", json={"offset_seconds": 1.5, "rate": 0.5}, headers=TOKEN)
-    assert answer.status_code == 204
+    response = running.control.post("/control/clock", json={"offset_seconds": 1.5, "rate": 0.5}, headers=TOKEN)
+    assert response.status_code == 204
     assert running.public.get("/status").get_json()["host"]["clock"] == {"offset_seconds": 1.5, "rate": 0.5}
 
 
 @pytest.mark.parametrize("body", [{"rate": 0}, {"rate": -1}, {"offset_seconds": "x"}, {"speed": 1}])
-def test_an_impossible_clock_is_refused(running: ReplicaApps, body: dict[str, Any]) -> None:
-    answer = running.control.post("/control/clock", json=body, headers=TOKEN)
-    assert answer.status_code == 400 and answer.get_json()["error"]
+def test_an_impossible_clock_is_rejected(running: ReplicaApps, body: dict[str, Any]) -> None:
+    response = running.control.post("/control/clock", json=body, headers=TOKEN)
+    assert response.status_code == 400 and response.get_json()["error"]
     assert running.public.get("/status").get_json()["host"]["clock"] == {"offset_seconds": 0, "rate": 1}
 
 
 def test_a_peer_is_pinged_over_the_replicas_own_link(apps: ReplicaApps) -> None:
     apps.provision(**THREE)
-    answer = apps.control.post("/control/ping", json={"peer": "n2", "timeout_seconds": 1}, headers=TOKEN)
-    assert answer.status_code == 200
-    assert answer.get_json()["outcome"] == "refused" and set(answer.get_json()) == {"outcome", "seconds", "detail"}
+    response = apps.control.post("/control/ping", json={"peer": "n2", "timeout_seconds": 1}, headers=TOKEN)
+    assert response.status_code == 200
+    assert response.get_json()["outcome"] == "refused" and set(response.get_json()) == {"outcome", "seconds", "detail"}
 
 
 @pytest.mark.parametrize("body", [{"peer": "n7", "timeout_seconds": 1}, {"peer": "n2"}, {"timeout_seconds": 1}])
-def test_a_ping_of_nobody_is_refused(apps: ReplicaApps, body: dict[str, Any]) -> None:
+def test_a_ping_of_an_unknown_peer_is_rejected(apps: ReplicaApps, body: dict[str, Any]) -> None:
     apps.provision(**THREE)
-    answer = apps.control.post("/control/ping", json=body, headers=TOKEN)
-    assert answer.status_code == 400 and "error" in answer.get_json()
+    response = apps.control.post("/control/ping", json=body, headers=TOKEN)
+    assert response.status_code == 400 and "error" in response.get_json()
 
 
-def test_shutdown_is_answered_and_passed_on(apps: ReplicaApps) -> None:
+def test_shutdown_is_acknowledged_and_forwarded(apps: ReplicaApps) -> None:
     assert apps.control.post("/control/shutdown", headers=TOKEN).status_code == 204
     assert apps.shutdowns == [True]
 
 
 @pytest.mark.parametrize(("method", "path", "status"), [("get", "/nothing", 404), ("get", "/op", 405)])
-def test_what_is_not_there_is_told_in_json(apps: ReplicaApps, method: str, path: str, status: int) -> None:
-    answer = getattr(apps.public, method)(path)
-    assert answer.status_code == status and "error" in json.loads(answer.data)
+def test_not_found_errors_are_json(apps: ReplicaApps, method: str, path: str, status: int) -> None:
+    response = getattr(apps.public, method)(path)
+    assert response.status_code == status and "error" in json.loads(response.data)
 
 
 @pytest.mark.slow
 def test_a_handler_that_raises_ends_the_replica(running: ReplicaApps) -> None:
-    answer = running.op(key="broken", timeout_seconds=0.5)
-    assert answer.get_json()["type"] == "info"
+    response = running.op(key="broken", timeout_seconds=0.5)
+    assert response.get_json()["type"] == "info"
     assert running.crashes and running.crashes[0][0] == 5

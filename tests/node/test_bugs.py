@@ -19,18 +19,18 @@ from tests.support.faulty_runs import faulty_run_spec, find_problem
 from tests.support.snapshots import message_contains, wording
 
 NO_ORDER = "no order explains the operations"
-TELLS_ITS_DISK = "what an acceptor tells is what it has on disk"
+REPORTS_DURABLE_STATE = "what an acceptor tells is what it has on disk"
 EXECUTED = "what is acknowledged was executed"
 SAFE_DECREE = "a decree is proposed only if no other can be chosen"
 ONE_DECREE = "a slot holds one decree"
 KNOWS_EVERYTHING = "knows everything that was acknowledged before"
 
 # Within how many runs a bug is noticed, and one of the ways in which it may be.
-NOTICED: dict[tuple[str, str], tuple[int, tuple[str, ...]]] = {
-    ("multi-paxos", "promise-not-persisted"): (5, ("a promise never goes back", TELLS_ITS_DISK)),
+DETECTED: dict[tuple[str, str], tuple[int, tuple[str, ...]]] = {
+    ("multi-paxos", "promise-not-persisted"): (5, ("a promise never goes back", REPORTS_DURABLE_STATE)),
     ("multi-paxos", "accepted-not-persisted"): (
         8,
-        (KNOWS_EVERYTHING, ONE_DECREE, "a promise never goes back", TELLS_ITS_DISK),
+        (KNOWS_EVERYTHING, ONE_DECREE, "a promise never goes back", REPORTS_DURABLE_STATE),
     ),
     ("multi-paxos", "majority-off-by-one"): (2, (ONE_DECREE, EXECUTED)),
     ("multi-paxos", "new-leader-ignores-accepted"): (15, (KNOWS_EVERYTHING, ONE_DECREE, SAFE_DECREE)),
@@ -49,11 +49,11 @@ NOTICED: dict[tuple[str, str], tuple[int, tuple[str, ...]]] = {
     ),
     ("multi-paxos", "replies-before-sync"): (
         10,
-        ("a promise never goes back", KNOWS_EVERYTHING, ONE_DECREE, TELLS_ITS_DISK),
+        ("a promise never goes back", KNOWS_EVERYTHING, ONE_DECREE, REPORTS_DURABLE_STATE),
     ),
     ("multi-paxos", "sync-skipped"): (
         5,
-        ("a promise never goes back", KNOWS_EVERYTHING, "a ballot belongs to one", TELLS_ITS_DISK),
+        ("a promise never goes back", KNOWS_EVERYTHING, "a ballot belongs to one", REPORTS_DURABLE_STATE),
     ),
     ("multi-paxos", "retried-under-new-name"): (30, (NO_ORDER,)),
     ("primary-backup", "acknowledges-before-backups"): (2, ("is on the disk of every member",)),
@@ -65,13 +65,13 @@ NOTICED: dict[tuple[str, str], tuple[int, tuple[str, ...]]] = {
     ("primary-backup", "sync-skipped"): (5, ("an earlier view", KNOWS_EVERYTHING)),
     ("primary-backup", "retried-under-new-name"): (30, (NO_ORDER, "a request is executed once")),
 }
-ONLY_SPLITS = {"lowest-ballot-wins"}
+PARTITIONS_ONLY = {"lowest-ballot-wins"}
 """What crashes would only hide."""
-ELSEWHERE = {"leader-reads-locally"}
+TESTED_SEPARATELY = {"leader-reads-locally"}
 """What takes a story of its own: below."""
 
 
-AT_ONCE = [
+IN_FAST_TIER = [
     ("multi-paxos", "majority-off-by-one"),
     ("multi-paxos", "replies-before-commit"),
     ("multi-paxos", "sync-skipped"),
@@ -83,12 +83,12 @@ AT_ONCE = [
 
 @pytest.mark.parametrize(
     ("protocol", "bug"),
-    [pytest.param(*pair, marks=() if pair in AT_ONCE else pytest.mark.slow) for pair in NOTICED],
+    [pytest.param(*pair, marks=() if pair in IN_FAST_TIER else pytest.mark.slow) for pair in DETECTED],
 )
 def test_a_bug_is_found(protocol: str, bug: str) -> None:
-    limit, ways = NOTICED[protocol, bug]
+    limit, ways = DETECTED[protocol, bug]
     for seed in range(limit):
-        found = find_problem(faulty_run_spec(protocol, seed, [bug], bug in ONLY_SPLITS), stop_at_violation=True)
+        found = find_problem(faulty_run_spec(protocol, seed, [bug], bug in PARTITIONS_ONLY), stop_at_violation=True)
         if found is not None:
             print(f"seed {seed}: {found}")
             assert any(way in found for way in ways)
@@ -96,10 +96,10 @@ def test_a_bug_is_found(protocol: str, bug: str) -> None:
     pytest.fail(f"{bug} went unnoticed in {limit} runs of {protocol}")
 
 
-def test_every_bug_of_these_protocols_is_noticed_somewhere() -> None:
+def test_every_bug_of_these_protocols_is_covered_by_a_test() -> None:
     for protocol in ("multi-paxos", "primary-backup"):
         harmful = {name for name, place in bugs_of(protocol).items() if not place.harmless}
-        assert harmful - {bug for name, bug in NOTICED if name == protocol} <= ELSEWHERE
+        assert harmful - {bug for name, bug in DETECTED if name == protocol} <= TESTED_SEPARATELY
 
 
 @pytest.mark.slow
@@ -132,7 +132,7 @@ def stale_read(protocol: type[MultiPaxos]) -> bool:
     return read.outcome is not None and read.outcome.result == "old"
 
 
-def test_a_leader_that_reads_locally_tells_what_was_overwritten() -> None:
+def test_a_leader_that_reads_locally_serves_a_stale_read() -> None:
     paxos = with_bugs("multi-paxos", ["leader-reads-locally"])
     assert issubclass(paxos, MultiPaxos) and stale_read(paxos)
     assert not stale_read(MultiPaxos)
@@ -141,11 +141,11 @@ def test_a_leader_that_reads_locally_tells_what_was_overwritten() -> None:
 # ---- switching them on
 
 
-def test_without_bugs_a_protocol_is_itself() -> None:
+def test_without_bugs_the_protocol_class_is_unchanged() -> None:
     assert with_bugs("multi-paxos", []) is MultiPaxos
 
 
-def test_several_bugs_go_together_and_the_name_stays() -> None:
+def test_several_bugs_can_be_combined_and_the_protocol_keeps_its_name() -> None:
     bugs = ["promise-not-persisted", "replies-before-sync", "promise-not-persisted"]
     both = with_bugs("multi-paxos", bugs)
     assert both.name == "multi-paxos" and issubclass(both, MultiPaxos)
@@ -168,13 +168,13 @@ def test_several_bugs_go_together_and_the_name_stays() -> None:
         ("multi-paxos", "rashomon.node.bugs.nowhere:Nothing", snapshot("cannot import bug")),
     ],
 )
-def test_what_is_no_bug_of_a_protocol_is_refused_in_one_sentence(protocol: str, bug: str, sentence: str) -> None:
-    with pytest.raises(UnknownName) as refused:
+def test_an_unknown_bug_is_rejected_in_one_sentence(protocol: str, bug: str, sentence: str) -> None:
+    with pytest.raises(UnknownName) as raised:
         with_bugs(protocol, [bug])
-    assert sentence in wording(str(refused.value)) and "\n" not in str(refused.value)
+    assert sentence in wording(str(raised.value)) and "\n" not in str(raised.value)
 
 
-def test_bugs_of_the_host_fit_every_protocol() -> None:
+def test_host_bugs_apply_to_every_protocol() -> None:
     for protocol in PROTOCOLS:
         for name in HOST_BUGS:
             assert not getattr(with_bugs(protocol, [name]), "__abstractmethods__", None)
@@ -188,7 +188,7 @@ def test_a_replica_is_provisioned_with_bugs() -> None:
         ResolvedProvision("n1", Provision.model_validate({**plain, "bugs": ["sync-skiped"]}))
 
 
-def test_a_campaign_names_bugs_and_its_cases_tell(tmp_path: Path) -> None:
+def test_the_bugs_of_a_campaign_appear_in_its_cases(tmp_path: Path) -> None:
     file = tmp_path / "bugs.yaml"
     file.write_text("systems:\n  - multi-paxos\n  - multi-paxos: {window: 2, bugs: [sync-skipped, local-reads]}\n")
     right, wrong = load_campaign(file)
@@ -204,12 +204,12 @@ def test_a_campaign_names_bugs_and_its_cases_tell(tmp_path: Path) -> None:
         ("[3]", snapshot("`bugs` is a list of names")),
     ],
 )
-def test_a_campaign_with_bugs_that_cannot_be_meant_is_refused(tmp_path: Path, bugs: str, sentence: str) -> None:
+def test_a_campaign_with_invalid_bugs_is_rejected(tmp_path: Path, bugs: str, sentence: str) -> None:
     file = tmp_path / "bugs.yaml"
     file.write_text(f"systems:\n  - multi-paxos: {{bugs: {bugs}}}\n")
-    with pytest.raises(BadInput, match=r"bugs\.yaml") as refused:
+    with pytest.raises(BadInput, match=r"bugs\.yaml") as raised:
         load_campaign(file)
-    assert sentence in wording(str(refused.value))
+    assert sentence in wording(str(raised.value))
 
 
 # ---- what they say of themselves

@@ -50,7 +50,7 @@ def logged(result: SimulationResult, replica: str, text: str) -> list[float]:
 
 
 @pytest.mark.parametrize("name", scenarios())
-def test_scenarios_go_as_they_are_written(name: str) -> None:
+def test_scenarios_have_their_expected_results(name: str) -> None:
     verdict, result = play(name)
     assert (verdict, result.invariant_violations) == ("valid", [])
 
@@ -85,7 +85,7 @@ def test_each_transition_between_the_five_states() -> None:
     assert set().union(*names) == set(TRANSITIONS.values())
 
 
-def test_a_transaction_whose_copy_is_called_back_starts_again() -> None:
+def test_a_transaction_restarts_when_its_copy_is_called_back() -> None:
     assert len(logged(play("a copy is called back")[1], "n2", ": its copy of x was invalidated")) == 1
 
 
@@ -107,11 +107,11 @@ def test_a_new_server_waits_for_the_lease_of_a_silent_cache() -> None:
         ("the owner dies", [], {"client_log": "local"}),
     ],
 )
-def test_without_its_mechanism_a_scenario_goes_wrong(name: str, bugs: list[str], options: dict[str, Any]) -> None:
+def test_a_scenario_fails_without_its_mechanism(name: str, bugs: list[str], options: dict[str, Any]) -> None:
     assert play(name, *bugs, **options)[0] != "valid"
 
 
-def test_a_new_server_that_forgets_what_caches_hold_leaves_an_old_copy(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_new_server_that_forgets_the_contents_of_caches_leaves_a_stale_copy(monkeypatch: pytest.MonkeyPatch) -> None:
     on_holds = CacheServer._on_holds
     monkeypatch.setattr(
         CacheServer, "_on_holds", lambda self, holder, message: on_holds(self, holder, message | {"items": {}})
@@ -129,7 +129,7 @@ def test_a_new_server_that_forgets_what_caches_hold_leaves_an_old_copy(monkeypat
         ("the owner dies", "committed-before-copied", cached_invariants.STORED),
     ],
 )
-def test_each_invariant_notices_its_mistake(name: str, bug: str, invariant: str) -> None:
+def test_each_invariant_detects_its_bug(name: str, bug: str, invariant: str) -> None:
     assert invariant in [violation.invariant for violation in play(name, bug)[1].invariant_violations]
 
 
@@ -165,7 +165,7 @@ def transact(net: FakeNetwork, replica: str, *steps: list[Any]) -> Outcome:
         ({"cache": "write-back", "concurrency": "locking"}, ["w", "x", 2], 0),
     ],
 )
-def test_messages_to_the_server_of_a_client_that_is_alone(
+def test_messages_that_a_single_client_sends_to_the_server(
     options: dict[str, Any], step: list[Any], messages: int
 ) -> None:
     net = network(**options)
@@ -177,7 +177,7 @@ def test_messages_to_the_server_of_a_client_that_is_alone(
     assert len([type for type in sent if type != "renew"]) == 10 * messages
 
 
-def test_a_transaction_says_whose_answer_it_has_waited_for() -> None:
+def test_a_transaction_reports_whose_response_it_waited_for() -> None:
     net = network(server="single")
     transact(net, "n2", ["r", "x", None])
     net.kill("n2")
@@ -185,7 +185,7 @@ def test_a_transaction_says_whose_answer_it_has_waited_for() -> None:
     assert transact(net, "n3", ["w", "y", 1]).type == "ok"
 
 
-def test_a_cache_that_is_heard_but_deaf_loses_its_items() -> None:
+def test_a_cache_that_can_send_but_not_receive_loses_its_items() -> None:
     net = network()
     transact(net, "n2", ["r", "x", None])
     net.cut("n1", "n2")
@@ -246,7 +246,7 @@ def test_an_overloaded_cache_runs_the_newest_transaction_first() -> None:
         ({"lease_seconds": 0.2}, snapshot("expire before they are renewed")),
     ],
 )
-def test_options_that_contradict_each_other_are_refused(options: dict[str, Any], reason: str) -> None:
+def test_options_that_contradict_each_other_are_rejected(options: dict[str, Any], reason: str) -> None:
     with pytest.raises(ValidationError, check=message_matches(reason)):
         CachedOptions(**options)
 

@@ -68,17 +68,17 @@ def seal(net: FakeNetwork, owner: str = "n2", server: str = "n1") -> Answer:
     return net.ask(server, "server", net.unique(), "read", owner)
 
 
-def result(net: FakeNetwork, answer: Answer, limit: float = 3.0) -> Any:
-    assert net.run_until(lambda: answer.outcome is not None, limit)
-    assert answer.outcome is not None and answer.outcome.type == "ok"
-    return answer.outcome.result
+def result(net: FakeNetwork, response: Answer, limit: float = 3.0) -> Any:
+    assert net.run_until(lambda: response.outcome is not None, limit)
+    assert response.outcome is not None and response.outcome.type == "ok"
+    return response.outcome.result
 
 
-def remains_open(net: FakeNetwork, answer: Answer, seconds: float = 3.0) -> bool:
-    return not net.run_until(lambda: answer.outcome is not None, seconds)
+def remains_open(net: FakeNetwork, response: Answer, seconds: float = 3.0) -> bool:
+    return not net.run_until(lambda: response.outcome is not None, seconds)
 
 
-def test_a_log_has_the_replicas_of_its_owners_part() -> None:
+def test_a_log_uses_the_replicas_in_the_part_of_its_owner() -> None:
     assert network()["n4"].log.replicas_of("n4") == ("n4", "n2", "n3")
     assert network(LocalLogs)["n4"].log.replicas_of("n4") == ("n4",)
 
@@ -110,7 +110,7 @@ def test_the_log_of_a_dead_owner_is_read_from_a_majority() -> None:
     assert result(net, seal(net)) == {"x": [1, 1], "y": [2, 2]}
 
 
-def test_a_replica_that_was_away_gets_all_that_it_lacks() -> None:
+def test_a_replica_that_was_down_receives_all_missing_entries() -> None:
     net = network()
     net.kill("n3")
     result(net, append(net, 1, "x"))
@@ -130,10 +130,10 @@ def test_a_local_log_waits_for_its_owner() -> None:
     net = network(LocalLogs)
     result(net, append(net, 1))
     net.kill("n2")
-    answer = seal(net)
-    assert remains_open(net, answer)
+    response = seal(net)
+    assert remains_open(net, response)
     net.restart("n2")
-    assert result(net, answer) == {"x": [1, 1]}
+    assert result(net, response) == {"x": [1, 1]}
 
 
 def test_nothing_is_stored_after_a_log_was_sealed() -> None:
@@ -149,7 +149,7 @@ def test_nothing_is_stored_after_a_log_was_sealed() -> None:
     assert remains_open(net, append(net, 3))
 
 
-def test_a_new_life_begins_with_an_empty_log() -> None:
+def test_a_new_incarnation_begins_with_an_empty_log() -> None:
     net = network()
     result(net, append(net, 1))
     result(net, seal(net))
@@ -191,11 +191,11 @@ def stress(seed: int, protocol: type[Protocol] = Logs) -> int:
     rng = random.Random(f"client log/{seed}")
     net = network(protocol, rng.choice([2, 3, 5]), seed)
     entries = [rng.sample("abcd", rng.randint(1, 3)) for _ in range(80)]
-    answers: list[Answer] = []
+    responses: list[Answer] = []
 
     def write() -> None:
-        if len(answers) < len(entries):
-            answers.append(append(net, len(answers), *entries[len(answers)]))
+        if len(responses) < len(entries):
+            responses.append(append(net, len(responses), *entries[len(responses)]))
             net.after(rng.choice([0.0, 0.01, 0.1]), write)
 
     write()
@@ -213,8 +213,10 @@ def stress(seed: int, protocol: type[Protocol] = Logs) -> int:
     net.run(1.0)
     found = [result(net, seal(net), 5.0)]  # a replica that was killed has forgotten that it was asked
     net.run(1.0)
-    found += [answer.outcome.result for answer in seals if is_ok(answer)]
-    stored = [(answer.outcome.result, keys) for answer, keys in zip(answers, entries, strict=False) if is_ok(answer)]
+    found += [response.outcome.result for response in seals if is_ok(response)]
+    stored = [
+        (response.outcome.result, keys) for response, keys in zip(responses, entries, strict=False) if is_ok(response)
+    ]
     for changes in found:
         for version, keys in stored:
             if any(changes.get(key, [0])[0] < version for key in keys):
@@ -225,8 +227,8 @@ def stress(seed: int, protocol: type[Protocol] = Logs) -> int:
     return len(stored)
 
 
-def is_ok(answer: Answer) -> bool:
-    return answer.outcome is not None and answer.outcome.type == "ok"
+def is_ok(response: Answer) -> bool:
+    return response.outcome is not None and response.outcome.type == "ok"
 
 
 @pytest.mark.slow
@@ -235,7 +237,7 @@ def test_random_faults() -> None:
     assert sum(stress(seed, LocalLogs) for seed in range(50)) > 500
 
 
-class _AnswersAtOnce(ClientLog):
+class _UsesFirstResponse(ClientLog):
     """An entry counts as stored when its owner has it."""
 
     def when_stored(self, on_stored: Callable[[], None]) -> None:
@@ -278,13 +280,15 @@ class _LeavesGaps(ClientLog):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("log", [_AnswersAtOnce, _TakesEntriesAfterSeal, _ForgetsSeals, _TrustsAnyCopy, _LeavesGaps])
-def test_random_faults_find_mistakes(log: type[ClientLog]) -> None:
+@pytest.mark.parametrize(
+    "log", [_UsesFirstResponse, _TakesEntriesAfterSeal, _ForgetsSeals, _TrustsAnyCopy, _LeavesGaps]
+)
+def test_random_faults_find_bugs(log: type[ClientLog]) -> None:
     mistaken = type("Mistaken", (Logs,), {"log_class": log})
     assert_bug_is_found(log.__name__, 300, lambda seed: stress(seed, mistaken))
 
 
-def test_a_copy_knows_what_has_changed_since() -> None:
+def test_a_copy_tracks_later_changes() -> None:
     copy = LogCopy()
     copy.add(1, {"x": [1, "a"], "y": [1, "b"]})
     copy.add(2, {"x": [2, "c"]})

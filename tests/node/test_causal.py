@@ -37,18 +37,18 @@ def read(net: FakeNetwork, replica: str, key: str) -> Any:
     return outcome.result
 
 
-def alike(net: FakeNetwork) -> bool:
+def have_converged(net: FakeNetwork) -> bool:
     return len({(net[name].status()["commit_index"], net[name].status()["digest"]) for name in net.replicas}) == 1
 
 
 # ---- one rule after the other
 
 
-def test_it_is_registered_and_has_no_leader() -> None:
+def test_the_protocol_is_registered_and_has_no_leader() -> None:
     assert PROTOCOLS["causal"] is Causal and Causal.leader_role is None
 
 
-def test_who_was_away_for_so_long_that_not_all_of_it_can_wait_catches_up(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_replica_catches_up_when_its_backlog_exceeds_the_buffer(monkeypatch: pytest.MonkeyPatch) -> None:
     """What all others wait for may find no room among what waits, every time that it is sent."""
     monkeypatch.setattr(causal, "WAITING_LIMIT", 100)
     net = network(5)
@@ -59,37 +59,37 @@ def test_who_was_away_for_so_long_that_not_all_of_it_can_wait_catches_up(monkeyp
         net.run(0.02)
     net.run(1.0)
     net.heal()
-    assert net.run_until(lambda: alike(net), 5.0), net["n1"].vector
+    assert net.run_until(lambda: have_converged(net), 5.0), net["n1"].vector
     assert not net.invariants.violations
 
 
 @pytest.mark.parametrize("replicas", [1, 2, 3, 5])
-def test_what_is_written_anywhere_is_there_at_once_and_everywhere_soon(replicas: int) -> None:
+def test_a_write_is_visible_locally_at_once_and_everywhere_eventually(replicas: int) -> None:
     net = network(replicas)
     for number, name in enumerate(net.replicas):
         write(net, name, f"k{number}", number)
         assert read(net, name, f"k{number}") == number
-    assert net.run_until(lambda: alike(net), 1.0)
+    assert net.run_until(lambda: have_converged(net), 1.0)
     assert [read(net, name, "k0") for name in net.replicas] == [0] * replicas
     assert not net.invariants.violations
 
 
-def test_a_replica_that_is_alone_goes_on() -> None:
+def test_an_isolated_replica_keeps_serving() -> None:
     net = network()
     net.partition({"n1"}, {"n2"}, {"n3"})
     for name in net.replicas:
         write(net, name, "x", name)
         assert read(net, name, "x") == name
     net.heal()
-    assert net.run_until(lambda: alike(net), 2.0)
+    assert net.run_until(lambda: have_converged(net), 2.0)
     assert len({read(net, name, "x") for name in net.replicas}) == 1 and not net.invariants.violations
 
 
-def test_what_would_need_agreement_is_refused_for_certain() -> None:
+def test_operations_that_need_consensus_fail_definitely() -> None:
     assert network().call("n1", "c", 1, "cas", "x", [None, 1]).type == "fail"
 
 
-def question_and_answer(protocol: type[Protocol]) -> tuple[Any, Any]:
+def read_effect_and_cause(protocol: type[Protocol]) -> tuple[Any, Any]:
     """n1 asks, n2 has read that and answers, and n3 hears from n2 alone: what it finds of the answer and the question."""
     net = network(3, protocol)
     net.cut("n1", "n3")
@@ -110,26 +110,26 @@ def question_and_answer(protocol: type[Protocol]) -> tuple[Any, Any]:
     return seen
 
 
-def test_an_answer_waits_for_its_question() -> None:
-    assert question_and_answer(Causal) == (None, None)
+def test_an_effect_is_not_visible_before_its_cause() -> None:
+    assert read_effect_and_cause(Causal) == (None, None)
 
 
 @pytest.mark.parametrize("bug", ["ignores-causes", "forgets-what-was-read"])
-def test_with_these_mistakes_the_answer_is_there_without_its_question(bug: str) -> None:
-    assert question_and_answer(with_bugs("causal", [bug])) == ("!", None)
+def test_with_these_bugs_an_effect_is_visible_before_its_cause(bug: str) -> None:
+    assert read_effect_and_cause(with_bugs("causal", [bug])) == ("!", None)
 
 
-def test_of_two_writes_that_do_not_know_of_each_other_all_choose_the_same() -> None:
+def test_all_replicas_choose_the_same_winner_among_concurrent_writes() -> None:
     net = network(5)
     for name in net.replicas:
         net.ask(name, f"client of {name}", 1, "write", "x", name)
     net.run(0.05)
     assert {read(net, name, "x") for name in net.replicas} == set(net.replicas)
-    assert net.run_until(lambda: alike(net), 2.0)
+    assert net.run_until(lambda: have_converged(net), 2.0)
     assert {read(net, name, "x") for name in net.replicas} == {"n5"}
 
 
-def test_all_replicas_pass_an_update_on_when_its_writer_is_gone() -> None:
+def test_all_replicas_forward_an_update_when_its_writer_is_down() -> None:
     net = network()
     net.cut("n1", "n3")
     write(net, "n1", "x", 1)
@@ -139,11 +139,11 @@ def test_all_replicas_pass_an_update_on_when_its_writer_is_gone() -> None:
     assert read(net, "n3", "x") == 1
 
 
-def test_a_write_that_is_sent_again_is_done_once() -> None:
+def test_a_retried_write_is_executed_once() -> None:
     net = network()
-    answers = [net.ask("n1", "c", 1, "write", "x", 1) for _ in range(3)]
+    responses = [net.ask("n1", "c", 1, "write", "x", 1) for _ in range(3)]
     net.run(0.1)
-    assert [answer.outcome.type for answer in answers if answer.outcome] == ["ok"] * 3
+    assert [response.outcome.type for response in responses if response.outcome] == ["ok"] * 3
     write(net, "n1", "x", 2)
     net.kill("n1")
     net.restart("n1")
@@ -152,18 +152,18 @@ def test_a_write_that_is_sent_again_is_done_once() -> None:
     assert net.call("n1", "c", 0, "write", "x", 3).type == "info"
 
 
-def test_lost_messages_are_made_up_for() -> None:
+def test_lost_messages_are_recovered() -> None:
     net = network(5)
     net.packet_faults = PacketFaults(loss=0.3, duplication=0.2, late=0.2)
     for number in range(40):
         write(net, f"n{number % 5 + 1}", f"k{number % 3}", number)
         net.run(0.02)
     net.packet_faults = PacketFaults()
-    assert net.run_until(lambda: alike(net), 5.0)
+    assert net.run_until(lambda: have_converged(net), 5.0)
     assert not net.invariants.violations
 
 
-def test_the_journal_is_compacted_and_who_lacks_more_than_is_kept_is_given_the_state() -> None:
+def test_the_journal_is_compacted_and_a_replica_that_is_far_behind_gets_a_state_transfer() -> None:
     net = network(3, compact_every=20)
     net.partition({"n1", "n2"}, {"n3"})
     write(net, "n3", "mine", 1)
@@ -175,7 +175,7 @@ def test_the_journal_is_compacted_and_who_lacks_more_than_is_kept_is_given_the_s
     net.restart("n1", "n2")
     assert read(net, "n1", "k2") == 59
     net.heal()
-    assert net.run_until(lambda: alike(net), 3.0)
+    assert net.run_until(lambda: have_converged(net), 3.0)
     assert read(net, "n3", "k2") == 59 and read(net, "n1", "mine") == 1
     assert net.sent["state"] > 0 and not net.invariants.violations
 
@@ -218,7 +218,7 @@ def verdict(checker: str, spec: RunSpec, simulated: SimulationResult) -> str:
     return str(CHECKERS[checker]().check(simulated.events, check_options(spec, LIMITS)).verdict)
 
 
-def sound(seed: int, **changes: Any) -> None:
+def assert_no_violation(seed: int, **changes: Any) -> None:
     print(f"seed {seed}")
     spec, simulated = run(seed, **changes)
     assert not simulated.invariant_violations and simulated.stalled is None
@@ -226,18 +226,18 @@ def sound(seed: int, **changes: Any) -> None:
 
 
 @pytest.mark.parametrize("seed", range(2))
-def test_whatever_happens_causality_holds(seed: int) -> None:
-    sound(seed)
+def test_causality_holds_under_random_faults(seed: int) -> None:
+    assert_no_violation(seed)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("block", range(2))
-def test_whatever_happens_at_length(block: int) -> None:
+def test_causality_holds_under_many_random_faults(block: int) -> None:
     for seed in range(100 + 10 * block, 110 + 10 * block):
-        sound(seed, replicas=3 + seed % 3, nemesis=TRIANGLES if seed % 2 else STORM)
+        assert_no_violation(seed, replicas=3 + seed % 3, nemesis=TRIANGLES if seed % 2 else STORM)
 
 
-def test_it_is_not_linearizable() -> None:
+def test_causal_replication_is_not_linearizable() -> None:
     spec, simulated = run(1, nemesis={"name": "none"})
     assert verdict("linearizable", spec, simulated) == "violation"
 
@@ -256,14 +256,16 @@ FOUND = {
 def test_a_bug_is_found(bug: str) -> None:
     for seed in range(FOUND[bug]):
         spec, simulated = run(seed, (bug,), nemesis=STORM if bug == "skips-updates" else TRIANGLES)
-        found = {one for one in ("causal", "convergent") if verdict(one, spec, simulated) == "violation"}
-        print(f"{bug}, seed {seed}: {sorted(found)}, {[one.invariant for one in simulated.invariant_violations]}")
+        found = {checker for checker in ("causal", "convergent") if verdict(checker, spec, simulated) == "violation"}
+        print(
+            f"{bug}, seed {seed}: {sorted(found)}, {[violation.invariant for violation in simulated.invariant_violations]}"
+        )
         if found or simulated.invariant_violations:
             return
     pytest.fail(f"{bug} went unnoticed in {FOUND[bug]} runs")
 
 
-def test_every_bug_is_looked_for() -> None:
+def test_every_bug_is_covered_by_a_test() -> None:
     own = [name for name, place in bugs_of("causal").paths.items() if ".host:" not in place]
     assert sorted(FOUND) == sorted(own)
 

@@ -8,7 +8,7 @@ from rashomon.node.protocol import Outcome
 from rashomon.node.protocols.client_table import ClientTable
 
 
-def test_the_last_request_is_answered_again_and_an_earlier_one_is_forgotten() -> None:
+def test_the_last_request_keeps_its_result_and_an_earlier_request_is_forgotten() -> None:
     table = ClientTable()
     assert table.outcome("c", 1) is None
     table.record("c", 1, "a")
@@ -28,7 +28,7 @@ def test_a_result_may_be_null() -> None:
     assert table.outcome("c", 0) == Outcome.ok(None)
 
 
-def test_it_travels_as_json() -> None:
+def test_the_table_round_trips_through_json() -> None:
     table = ClientTable()
     table.record("c", 7, [1, None])
     assert ClientTable(json.loads(json.dumps(table))).outcome("c", 7) == Outcome.ok([1, None])

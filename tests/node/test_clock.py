@@ -11,7 +11,7 @@ from rashomon.node.clock import SkewableClock, Timers
 from tests.support.replica_protocols import FakeTime
 
 
-def test_it_shows_true_time_until_it_is_skewed() -> None:
+def test_the_clock_shows_true_time_until_it_is_skewed() -> None:
     source = FakeTime(100)
     clock = SkewableClock(source)
     source.seconds += 5
@@ -30,7 +30,7 @@ def test_an_offset_and_a_rate_count_from_when_they_are_set() -> None:
     assert clock.now() == 165
 
 
-def test_it_stands_still_rather_than_go_back() -> None:
+def test_the_clock_stalls_instead_of_going_backward() -> None:
     source = FakeTime(100)
     clock = SkewableClock(source)
     clock.set(-10, 1)
@@ -41,7 +41,7 @@ def test_it_stands_still_rather_than_go_back() -> None:
     assert clock.now() == 101
 
 
-def test_what_it_could_have_shown_counts_although_nobody_looked() -> None:
+def test_unobserved_readings_count_toward_monotonicity() -> None:
     source = FakeTime(100)
     clock = SkewableClock(source)
     clock.set(0, 10)
@@ -50,7 +50,7 @@ def test_what_it_could_have_shown_counts_although_nobody_looked() -> None:
     assert clock.now() == 110
 
 
-def test_it_never_goes_back_whatever_is_set() -> None:
+def test_the_clock_never_goes_backward_under_any_setting() -> None:
     seed = random.randrange(10**9)
     print(f"seed {seed}")
     rng = random.Random(seed)
@@ -65,7 +65,7 @@ def test_it_never_goes_back_whatever_is_set() -> None:
         latest = clock.now()
 
 
-def test_true_time_until_a_moment_takes_skew_into_account() -> None:
+def test_the_real_time_until_a_deadline_accounts_for_skew() -> None:
     source = FakeTime(100)
     clock = SkewableClock(source)
     clock.set(-10, 2)
@@ -77,12 +77,12 @@ def test_true_time_until_a_moment_takes_skew_into_account() -> None:
 
 
 @pytest.mark.parametrize("rate", [0, -1])
-def test_a_clock_that_stands_still_or_runs_backwards_is_refused(rate: float) -> None:
+def test_a_zero_or_negative_rate_is_rejected(rate: float) -> None:
     with pytest.raises(ValueError, match="above 0"):
         SkewableClock().set(0, rate)
 
 
-def test_timers_go_off_in_the_order_in_which_they_are_due() -> None:
+def test_timers_fire_in_deadline_order() -> None:
     source = FakeTime()
     timers = Timers(SkewableClock(source))
     timers.set("late", 3)
@@ -94,7 +94,7 @@ def test_timers_go_off_in_the_order_in_which_they_are_due() -> None:
     assert timers.true_seconds_until_due() is None
 
 
-def test_a_timer_set_again_or_cancelled_does_not_go_off_as_it_was() -> None:
+def test_a_reset_or_canceled_timer_does_not_fire_at_its_old_deadline() -> None:
     source = FakeTime()
     timers = Timers(SkewableClock(source))
     timers.set("again", 1)
@@ -108,7 +108,7 @@ def test_a_timer_set_again_or_cancelled_does_not_go_off_as_it_was() -> None:
     assert [timers.pop_due(), timers.pop_due()] == ["again", None]
 
 
-def test_a_fast_clock_makes_timers_go_off_early_and_a_slow_one_late() -> None:
+def test_timers_fire_early_on_a_fast_clock_and_late_on_a_slow_clock() -> None:
     source = FakeTime()
     clock = SkewableClock(source)
     timers = Timers(clock)
@@ -123,7 +123,7 @@ def test_a_fast_clock_makes_timers_go_off_early_and_a_slow_one_late() -> None:
     assert timers.pop_due() == "t"
 
 
-def test_timers_set_again_and_again_take_no_more_room() -> None:
+def test_resetting_timers_uses_no_extra_memory() -> None:
     timers = Timers(SkewableClock(FakeTime()))
     for _ in range(10_000):
         timers.set("heartbeat", 60)

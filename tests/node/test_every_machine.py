@@ -48,7 +48,7 @@ def options_of(protocol: type[Protocol], workload: str) -> dict[str, Any]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("name", "workload"), list(carried()))
-def test_a_calm_stretch_of_it_is_what_the_protocol_promises(name: str, workload: str) -> None:
+def test_a_run_without_faults_meets_the_guarantees_of_the_protocol(name: str, workload: str) -> None:
     protocol: type[Protocol] = PROTOCOLS[name]
     is_linearizable = protocol.consistency.startswith("linearizable")
     spec = simulated_spec(
@@ -66,17 +66,17 @@ def test_a_calm_stretch_of_it_is_what_the_protocol_promises(name: str, workload:
     assert counts.ok >= 20 and counts.fail == 0, counts
 
 
-def test_every_machine_is_carried_by_somebody_and_has_a_workload() -> None:
+def test_every_machine_has_a_protocol_and_a_workload() -> None:
     assert {WORKLOADS[workload].machine for _, workload in carried()} == set(MACHINES)
     assert {name for name, _ in carried()} == set(PROTOCOLS)
 
 
-def test_the_gallery_is_one_campaign_with_all_of_them() -> None:
+def test_the_gallery_campaign_covers_all_combinations() -> None:
     cases = {(case.system.name, case.machine) for case in load_campaign(GALLERY)}
     assert cases == {(name, WORKLOADS[workload].machine) for name, workload in carried()}
 
 
-def test_what_a_protocol_cannot_carry_it_refuses_with_the_reason() -> None:
+def test_a_protocol_rejects_an_unsupported_machine_with_a_reason() -> None:
     for name in PROTOCOLS:
         protocol: type[Protocol] = PROTOCOLS[name]
         assert (protocol.machines is None) == (protocol.machines_reason == ""), name

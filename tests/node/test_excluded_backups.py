@@ -62,8 +62,8 @@ cases:
 """
 
 
-def load(folder: Path, campaign: str) -> list[RunSpec]:
-    path = folder / "campaign.yaml"
+def load(directory: Path, campaign: str) -> list[RunSpec]:
+    path = directory / "campaign.yaml"
     path.write_text(campaign, "utf-8")
     return load_campaign(path)
 
@@ -72,7 +72,7 @@ def findings(spec: RunSpec) -> list[str]:
     return [f"{finding.kind}: {finding.sentence}" for finding in check_run(spec, simulate(spec))[0]]
 
 
-def test_what_is_acknowledged_without_a_heard_backup_is_not_lost(tmp_path: Path) -> None:
+def test_writes_acknowledged_without_a_reachable_backup_are_not_lost(tmp_path: Path) -> None:
     specs = load(tmp_path, SCENARIOS)
     assert len(specs) == 4
     assert {spec.case: found for spec in specs if (found := findings(spec))} == {}
@@ -109,14 +109,16 @@ def storm(system: str, seed: int) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize(("system", "seeds"), [("primary-backup", (3, 14)), ("log-shipping", (3, 14))])
-def test_nothing_is_lost_if_a_state_is_late_at_drawn_times(system: str, seeds: Iterable[int], tmp_path: Path) -> None:
+def test_nothing_is_lost_if_a_state_transfer_is_delayed_at_random_times(
+    system: str, seeds: Iterable[int], tmp_path: Path
+) -> None:
     """1,000 runs of each system had no finding. Those of the seeds here lost an element when heard backups were given up."""
     cases = [storm(system, seed) for seed in seeds]
     specs = load(tmp_path, yaml.safe_dump({"cluster": "simulated", "cases": cases}))
     assert {spec.case: found for spec in specs if (found := findings(spec))} == {}
 
 
-class GivesUpHeardBackups(PrimaryBackup):
+class ExcludesReachableBackups(PrimaryBackup):
     """Acknowledges without an excluded backup at once, though the backup may not know that it is excluded."""
 
     def _begin_view(self, members: Iterable[str], since: int | None = None) -> None:
@@ -125,8 +127,8 @@ class GivesUpHeardBackups(PrimaryBackup):
             del self.progress[peer]
 
 
-def test_a_protocol_that_gives_up_who_it_hears_does_not_switch_off_the_invariant(tmp_path: Path) -> None:
-    name = f"{__name__}:{GivesUpHeardBackups.__name__}"
+def test_excluding_a_reachable_backup_does_not_disable_the_invariant(tmp_path: Path) -> None:
+    name = f"{__name__}:{ExcludesReachableBackups.__name__}"
     spec = load(tmp_path, SCENARIOS.replace("[primary-backup, log-shipping]", name))[0]
     found = findings(spec)
     assert snapshot("a new primary knows everything that was acknowledged before") in wording("\n".join(found)), found
@@ -134,7 +136,7 @@ def test_a_protocol_that_gives_up_who_it_hears_does_not_switch_off_the_invariant
 
 def test_shrinking_adds_no_fault_that_the_protocol_does_not_survive(tmp_path: Path) -> None:
     """A partition would replace the lost messages in one line, and makes two primaries without any bug."""
-    name = f"{__name__}:{GivesUpHeardBackups.__name__}"
+    name = f"{__name__}:{ExcludesReachableBackups.__name__}"
     campaign = SCENARIOS.replace("[primary-backup, log-shipping]", f"{{'{name}': {{failure_timeout_seconds: 0.75}}}}")
     campaign = re.sub(r"update (\d): lost", lambda number: f"update @1.{number[1]}: lost", campaign)
     (spec, _), stated = load(tmp_path, campaign), "failure_timeout_seconds"

@@ -23,7 +23,7 @@ def path(tmp_path: Path) -> Path:
     return tmp_path / "journal"
 
 
-def written(path: Path, records: list[dict[str, object]] = RECORDS) -> list[int]:
+def write_journal(path: Path, records: list[dict[str, object]] = RECORDS) -> list[int]:
     """Write a journal with these records, one sync each. Returns the file's size before the first and after each record."""
     journal = Journal.create(path)
     sizes = [path.stat().st_size]
@@ -40,9 +40,9 @@ def torn_write(path: Path) -> tuple[bytes, bytes]:
 
     Returns the file without that record, and what would have been added.
     """
-    sizes = written(path)
+    sizes = write_journal(path)
     last = path.read_bytes()[sizes[-2] :]
-    written(path, RECORDS[:-1])
+    write_journal(path, RECORDS[:-1])
     return path.read_bytes(), last
 
 
@@ -52,12 +52,12 @@ def reopened(path: Path) -> list[dict[str, object]]:
     return records
 
 
-def test_what_was_synced_is_there_again_in_order(path: Path) -> None:
-    written(path)
+def test_synced_records_are_recovered_in_order(path: Path) -> None:
+    write_journal(path)
     assert reopened(path) == RECORDS
 
 
-def test_what_was_not_synced_is_in_no_file(path: Path) -> None:
+def test_unsynced_records_are_in_no_file(path: Path) -> None:
     journal = Journal.create(path)
     journal.append(RECORDS[0])
     journal.sync()
@@ -68,7 +68,7 @@ def test_what_was_not_synced_is_in_no_file(path: Path) -> None:
     journal.close()
 
 
-def test_a_sync_of_nothing_costs_nothing(path: Path) -> None:
+def test_an_empty_sync_does_no_io(path: Path) -> None:
     journal = Journal.create(path)
     journal.sync()
     assert journal.syncs == 0
@@ -79,8 +79,8 @@ def test_a_sync_of_nothing_costs_nothing(path: Path) -> None:
     journal.close()
 
 
-def test_a_reopened_journal_goes_on_where_it_ended(path: Path) -> None:
-    written(path, RECORDS[:2])
+def test_a_reopened_journal_continues_where_it_ended(path: Path) -> None:
+    write_journal(path, RECORDS[:2])
     journal, _ = Journal.open(path)
     journal.append(RECORDS[2])
     journal.sync()
@@ -88,7 +88,7 @@ def test_a_reopened_journal_goes_on_where_it_ended(path: Path) -> None:
     assert reopened(path) == RECORDS
 
 
-def test_a_torn_end_is_cut_at_every_byte_of_the_last_record(path: Path) -> None:
+def test_a_torn_tail_is_truncated_at_every_byte_of_the_last_record(path: Path) -> None:
     durable, last = torn_write(path)
     for length in range(len(last)):
         path.write_bytes(durable + last[:length])
@@ -102,14 +102,14 @@ def test_a_torn_end_is_cut_at_every_byte_of_the_last_record(path: Path) -> None:
 
 
 @pytest.mark.parametrize("tail", [b"\0" * 500, b"\xf5\xfa\xce\xfd" * 50, b"garbage"])
-def test_a_tail_that_is_no_record_is_cut(path: Path, tail: bytes) -> None:
-    written(path)
+def test_a_tail_that_is_not_a_record_is_truncated(path: Path, tail: bytes) -> None:
+    write_journal(path)
     path.write_bytes(path.read_bytes() + tail)
     assert reopened(path) == RECORDS
     assert reopened(path) == RECORDS
 
 
-def test_a_last_record_with_zeros_in_it_is_cut(path: Path) -> None:
+def test_a_last_record_with_zeros_in_it_is_truncated(path: Path) -> None:
     """After a crash a file may have its new length, but not all of its new data."""
     durable, last = torn_write(path)
     for length in range(len(last)):
@@ -121,7 +121,7 @@ def test_a_last_record_with_zeros_in_it_is_cut(path: Path) -> None:
 @pytest.mark.parametrize("zeros", [False, True])
 def test_durable_records_that_are_missing_at_the_end_are_noticed(path: Path, zeros: bool) -> None:
     """A torn write looks alike, but its records were never durable."""
-    sizes = written(path)
+    sizes = write_journal(path)
     whole = path.read_bytes()
     for length in range(sizes[0], sizes[-1]):
         damaged = whole[:length] + (b"\0" * (len(whole) - length) if zeros else b"")
@@ -134,7 +134,7 @@ def test_durable_records_that_are_missing_at_the_end_are_noticed(path: Path, zer
 
 
 def test_missing_records_are_noticed_after_a_compaction_and_after_a_restart_too(path: Path) -> None:
-    written(path)
+    write_journal(path)
     journal, _ = Journal.open(path)
     journal.compact(RECORDS[:1])
     journal.append(RECORDS[1])
@@ -156,8 +156,8 @@ def test_a_record_that_was_written_but_not_synced_is_synced_when_it_is_read(path
         Journal.open(path)
 
 
-def test_any_changed_byte_of_a_record_is_refused(path: Path) -> None:
-    sizes = written(path)
+def test_any_changed_byte_of_a_record_is_rejected(path: Path) -> None:
+    sizes = write_journal(path)
     whole = path.read_bytes()
     count = range(sizes[0] - 8, sizes[0])  # if it is too small nothing is lost, but for the protection that it gives
     for place in sorted({*range(len(whole))} - {*count}):
@@ -165,13 +165,13 @@ def test_any_changed_byte_of_a_record_is_refused(path: Path) -> None:
             damaged = bytearray(whole)
             damaged[place] ^= flip
             path.write_bytes(damaged)
-            with pytest.raises(JournalCorrupt) as refusal:
+            with pytest.raises(JournalCorrupt) as raised:
                 Journal.open(path)
-            assert str(path) in str(refusal.value) and "\n" not in str(refusal.value)
+            assert str(path) in str(raised.value) and "\n" not in str(raised.value)
             assert path.read_bytes() == damaged, "a refused journal is evidence and must stay as it is"
 
 
-def test_any_changed_byte_in_a_last_record_that_was_not_durable_costs_that_record_and_no_other(path: Path) -> None:
+def test_a_changed_byte_in_a_last_record_that_was_not_durable_loses_only_that_record(path: Path) -> None:
     durable, last = torn_write(path)
     for place in range(len(last)):
         damaged = bytearray(last)
@@ -182,7 +182,7 @@ def test_any_changed_byte_in_a_last_record_that_was_not_durable_costs_that_recor
 
 @pytest.mark.parametrize("missing", [0, 1])
 def test_a_record_that_is_missing_as_a_whole_is_noticed(path: Path, missing: int) -> None:
-    sizes = written(path)
+    sizes = write_journal(path)
     whole = path.read_bytes()
     path.write_bytes(whole[: sizes[missing]] + whole[sizes[missing + 1] :])
     with pytest.raises(JournalCorrupt, match=f"but expected record {missing}"):
@@ -190,19 +190,19 @@ def test_a_record_that_is_missing_as_a_whole_is_noticed(path: Path, missing: int
 
 
 @pytest.mark.parametrize("content", [b"", b"\x89RAS", b"something else entirely"])
-def test_what_is_not_a_journal_is_refused(path: Path, content: bytes) -> None:
+def test_a_file_that_is_not_a_journal_is_rejected(path: Path, content: bytes) -> None:
     path.write_bytes(content)
     with pytest.raises(JournalCorrupt, match="not a journal"):
         Journal.open(path)
 
 
-def test_a_journal_that_is_gone_is_refused(path: Path) -> None:
+def test_a_missing_journal_is_rejected(path: Path) -> None:
     with pytest.raises(JournalCorrupt, match="gone"):
         Journal.open(path)
 
 
 def test_compaction_takes_effect_at_the_sync_and_not_before(path: Path) -> None:
-    written(path)
+    write_journal(path)
     journal, _ = Journal.open(path)
     journal.append({"type": "swallowed"})
     journal.compact([{"type": "snapshot"}])
@@ -218,8 +218,8 @@ def test_compaction_takes_effect_at_the_sync_and_not_before(path: Path) -> None:
     assert reopened(path) == [{"type": "snapshot"}, {"type": "after"}, {"type": "later"}]
 
 
-def test_a_compaction_that_was_cut_short_leaves_the_old_journal(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    written(path)
+def test_an_interrupted_compaction_leaves_the_old_journal(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    write_journal(path)
     journal, _ = Journal.open(path)
     journal.compact([{"type": "snapshot"}])
 
@@ -234,7 +234,7 @@ def test_a_compaction_that_was_cut_short_leaves_the_old_journal(path: Path, monk
     assert reopened(path) == RECORDS
 
 
-def test_a_full_disk_is_told_in_one_sentence_and_never_tried_again(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_full_disk_is_reported_in_one_sentence_and_never_retried(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     journal = Journal.create(path)
     journal.append(RECORDS[0])
 
@@ -251,10 +251,10 @@ def test_a_full_disk_is_told_in_one_sentence_and_never_tried_again(path: Path, m
     assert reopened(path) == []
 
 
-def test_a_write_that_takes_several_calls_is_whole(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_write_that_takes_several_calls_is_complete(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     really_write = os.write
     monkeypatch.setattr(os, "write", lambda descriptor, data: really_write(descriptor, data[:7]))
-    written(path)
+    write_journal(path)
     monkeypatch.undo()
     assert reopened(path) == RECORDS
 
@@ -270,7 +270,7 @@ def test_the_data_is_synced_before_sync_returns(path: Path, monkeypatch: pytest.
 
 
 @pytest.mark.parametrize("record", [{"x": float("nan")}, {"x": {1, 2}}, {"x": b"bytes"}])
-def test_what_is_not_json_is_no_record(path: Path, record: dict[str, object]) -> None:
+def test_a_record_that_is_not_json_is_rejected(path: Path, record: dict[str, object]) -> None:
     journal = Journal.create(path)
     with pytest.raises((TypeError, ValueError)):
         journal.append(record)
@@ -278,7 +278,7 @@ def test_what_is_not_json_is_no_record(path: Path, record: dict[str, object]) ->
     journal.close()
 
 
-def test_a_record_that_changes_after_it_was_appended_stays_as_it_was(path: Path) -> None:
+def test_mutating_a_record_after_appending_it_has_no_effect(path: Path) -> None:
     journal = Journal.create(path)
     record: dict[str, list[int]] = {"list": [1]}
     journal.append(record)
@@ -288,7 +288,7 @@ def test_a_record_that_changes_after_it_was_appended_stays_as_it_was(path: Path)
     assert reopened(path) == [{"list": [1]}]
 
 
-def test_a_journal_with_random_damage_is_refused_or_gives_back_what_was_durable(path: Path) -> None:
+def test_a_journal_with_random_damage_is_rejected_or_returns_its_durable_records(path: Path) -> None:
     rng = random.Random(SEED)
     print(f"RASHOMON_SEED={SEED}")
     journal = Journal.create(path)
@@ -308,7 +308,7 @@ def test_a_journal_with_random_damage_is_refused_or_gives_back_what_was_durable(
         path.write_bytes(damaged)
         try:
             assert reopened(path) == durable, number
-        except JournalCorrupt as refusal:
-            assert "\n" not in str(refusal)
+        except JournalCorrupt as raised:
+            assert "\n" not in str(raised)
         path.write_bytes(whole)
     journal.close()

@@ -17,43 +17,43 @@ def operation(f: str, key: Any = "x", value: Any = None) -> Operation:
     return {"f": f, "key": key, "value": value}
 
 
-def held(machine: Machine, key: str = "x") -> Any:
+def stored_value(machine: Machine, key: str = "x") -> Any:
     return machine.apply(operation("read", key))
 
 
-def test_it_is_known_by_its_name() -> None:
+def test_the_machine_is_registered_by_name() -> None:
     assert MACHINES["kv"] is KeyValue
 
 
 def test_a_key_that_was_never_written_holds_null() -> None:
-    assert held(KeyValue()) is None
+    assert stored_value(KeyValue()) is None
 
 
 def test_a_write_is_read_back_and_other_keys_are_left_alone() -> None:
     machine = KeyValue()
     assert machine.apply(operation("write", "x", {"a": [1, 2]})) is None
-    assert held(machine, "x") == {"a": [1, 2]}
-    assert held(machine, "y") is None
+    assert stored_value(machine, "x") == {"a": [1, 2]}
+    assert stored_value(machine, "y") is None
 
 
-def test_cas_changes_the_value_only_if_it_is_the_expected_one() -> None:
+def test_cas_changes_the_value_only_if_it_matches_the_expected_value() -> None:
     machine = KeyValue()
     machine.apply(operation("write", "x", 1))
     assert machine.apply(operation("cas", "x", [7, 8])) is False
-    assert held(machine) == 1
+    assert stored_value(machine) == 1
     assert machine.apply(operation("cas", "x", [1, 2])) is True
-    assert held(machine) == 2
+    assert stored_value(machine) == 2
 
 
 def test_cas_from_null_creates_a_key() -> None:
     machine = KeyValue()
     assert machine.apply(operation("cas", "x", [None, 5])) is True
     assert machine.apply(operation("cas", "x", [None, 6])) is False
-    assert held(machine) == 5
+    assert stored_value(machine) == 5
 
 
 @pytest.mark.parametrize(
-    ("one", "other", "same"),
+    ("left", "right", "same"),
     [
         (1, 1.0, True),
         (1, True, False),
@@ -71,18 +71,18 @@ def test_cas_from_null_creates_a_key() -> None:
         ([], {}, False),
     ],
 )
-def test_values_are_compared_as_json_values(one: Any, other: Any, same: bool) -> None:
-    assert json_equal(one, other) is same
-    assert json_equal(other, one) is same
+def test_values_are_compared_as_json_values(left: Any, right: Any, same: bool) -> None:
+    assert json_equal(left, right) is same
+    assert json_equal(right, left) is same
     machine = KeyValue()
-    machine.apply(operation("write", "x", one))
-    assert machine.apply(operation("cas", "x", [other, "new"])) is same
+    machine.apply(operation("write", "x", left))
+    assert machine.apply(operation("cas", "x", [right, "new"])) is same
 
 
 def test_execute_changes_nothing_and_install_repeats_the_effect_elsewhere() -> None:
     here, there = KeyValue(), KeyValue()
     executed = here.execute(operation("write", "x", 3))
-    assert held(here) is None
+    assert stored_value(here) is None
     here.apply_effect(executed.effect)
     there.apply_effect(executed.effect)
     assert here.digest() == there.digest() != KeyValue().digest()
@@ -106,7 +106,7 @@ def test_a_snapshot_is_a_copy_that_restores_the_state() -> None:
     machine.apply(operation("write", "y", 1))
     assert snapshot == {"x": [1]}
     machine.restore(snapshot)
-    assert (held(machine), machine.digest()) == ([1], digest)
+    assert (stored_value(machine), machine.digest()) == ([1], digest)
     machine.restore(None)
     assert machine.digest() == KeyValue().digest()
 
@@ -119,7 +119,7 @@ def test_writing_null_is_as_if_never_written() -> None:
 
 
 @pytest.mark.parametrize("f", ["read", "write", "cas"])
-def test_its_operations_have_no_problem(f: str) -> None:
+def test_valid_operations_are_accepted(f: str) -> None:
     assert KeyValue().problem(operation(f, "x", {"read": None, "write": 1, "cas": [1, 2]}[f])) is None
 
 
@@ -136,6 +136,6 @@ def test_its_operations_have_no_problem(f: str) -> None:
         (operation(["write"], "x", 1), "function"),  # type: ignore[arg-type]
     ],
 )
-def test_a_wrong_operation_is_told_in_one_sentence(wrong: Operation, word: str) -> None:
+def test_an_invalid_operation_is_reported_in_one_sentence(wrong: Operation, word: str) -> None:
     problem = KeyValue().problem(wrong)
     assert problem is not None and word in wording(problem) and "\n" not in problem

@@ -30,17 +30,17 @@ def test_a_value_is_written_and_read(replica):
     assert client.put("/kv/name", data="no JSON").json == client.get("/kv/name").json == "no JSON"
 
 
-def test_a_machine_without_keys_refuses(replica):
+def test_a_machine_without_keys_rejects_requests(replica):
     replica.provision(Provision(**{**ALONE, "machine": "queue"}))
-    answer = public_app(replica).test_client().put("/kv/x", data="5")
-    assert answer.status_code == 400 and "write" in answer.json["error"]
+    response = public_app(replica).test_client().put("/kv/x", data="5")
+    assert response.status_code == 400 and "write" in response.json["error"]
 
 
-def test_without_a_leader_nothing_happens_and_the_answer_says_so(replica, monkeypatch):
+def test_without_a_leader_nothing_happens_and_the_response_says_so(replica, monkeypatch):
     monkeypatch.setattr(kv_service, "MAX_REQUEST_SECONDS", 0.3)
     peers = {"n2": "http://127.0.0.1:9", "n3": "http://127.0.0.1:9"}
     replica.provision(Provision(**{**ALONE, "replicas": ("n1", "n2", "n3"), "peers": peers}))
-    answer = public_app(replica).test_client().put("/kv/x", data="5")
-    assert answer.status_code == 503 and wording(answer.json["error"]).startswith(
+    response = public_app(replica).test_client().put("/kv/x", data="5")
+    assert response.status_code == 503 and wording(response.json["error"]).startswith(
         snapshot("the operation was not executed")
     )

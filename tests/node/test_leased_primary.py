@@ -88,12 +88,12 @@ def network(replicas: int = 3, seed: int = 1, protocol: type[Protocol] = LeasedP
     return net
 
 
-def test_it_is_registered_and_has_a_leader_role() -> None:
+def test_the_protocol_is_registered_and_has_a_leader_role() -> None:
     assert PROTOCOLS["leased-primary"] is LeasedPrimary
     assert LeasedPrimary.leader_role == "primary"
 
 
-def test_a_lease_that_cannot_be_renewed_in_time_is_refused() -> None:
+def test_a_lease_that_cannot_be_renewed_in_time_is_rejected() -> None:
     with pytest.raises(ValueError, check=message_contains(snapshot("lease_seconds must be larger"))):
         LeasedPrimary.Options(lease_seconds=0.05)
 
@@ -109,7 +109,7 @@ def test_operations_are_executed_everywhere(replicas: int) -> None:
     assert len({net[name].status()["digest"] for name in net.replicas}) == 1 and not net.invariants.violations
 
 
-def test_a_read_under_the_lease_asks_nobody() -> None:
+def test_a_read_under_the_lease_sends_no_messages() -> None:
     net = network(5)
     primary = net.leaders()[0]
     net.partition({primary}, set(net.replicas) - {primary})
@@ -118,7 +118,7 @@ def test_a_read_under_the_lease_asks_nobody() -> None:
     assert not net.sent["append"]
 
 
-def test_a_primary_that_is_cut_off_serves_until_its_lease_ends_and_no_other_is_named_before() -> None:
+def test_an_isolated_primary_serves_until_its_lease_ends_and_is_not_replaced_earlier() -> None:
     net = network(5)
     old = net.leaders()[0]
     cut_at = net.now
@@ -132,7 +132,7 @@ def test_a_primary_that_is_cut_off_serves_until_its_lease_ends_and_no_other_is_n
     assert read.outcome is None or read.outcome.type == "fail"
 
 
-def test_who_was_restarted_votes_for_nobody_until_a_lease_must_have_ended() -> None:
+def test_a_restarted_replica_does_not_vote_until_any_lease_has_expired() -> None:
     net = network(3)
     old = net.leaders()[0]
     others = [name for name in net.replicas if name != old]
@@ -163,12 +163,12 @@ def stale_read(protocol: type[Protocol], granter: float, primary: float, *, amne
     assert net.run_until(lambda: any(name != old for name in net.leaders()), 9.0), net.log()
     new = next(name for name in net.leaders() if name != old)
     assert net.call(new, "d", 1, "write", "x", "new").type == "ok"
-    answer = net.ask(old, "e", 1, "read", "x")
+    response = net.ask(old, "e", 1, "read", "x")
     net.run(0.05)
-    return answer.outcome.result if answer.outcome and answer.outcome.type == "ok" else None
+    return response.outcome.result if response.outcome and response.outcome.type == "ok" else None
 
 
-def test_clocks_within_the_bound_do_no_harm_and_beyond_it_they_do() -> None:
+def test_clock_drift_is_safe_within_the_bound_and_unsafe_beyond_it() -> None:
     assert stale_read(LeasedPrimary, 1.0, 1.0) is None
     assert stale_read(LeasedPrimary, 1.2, 0.8) is None
     assert stale_read(LeasedPrimary, 2.5, 0.8) == "old"
@@ -178,12 +178,12 @@ def test_clocks_within_the_bound_do_no_harm_and_beyond_it_they_do() -> None:
     ("bug", "granter", "primary"),
     [("ignores-drift", 1.2, 0.8), ("new-primary-does-not-wait", 1.0, 1.0), ("serves-after-expiry", 1.0, 1.0)],
 )
-def test_what_each_rule_of_the_lease_is_for(bug: str, granter: float, primary: float) -> None:
+def test_each_lease_rule_is_necessary(bug: str, granter: float, primary: float) -> None:
     assert stale_read(with_bugs("leased-primary", [bug]), granter, primary) == "old"
 
 
 @pytest.mark.parametrize("bugs", [[], ["forgets-grants"]])
-def test_who_forgets_in_a_restart_what_it_granted_must_wait(bugs: list[str]) -> None:
+def test_a_replica_that_forgets_its_grants_in_a_restart_must_wait(bugs: list[str]) -> None:
     assert stale_read(with_bugs("leased-primary", bugs), 1.0, 1.0, amnesia=True) == ("old" if bugs else None)
 
 
@@ -217,20 +217,20 @@ def test_a_late_message_of_an_earlier_term_undoes_nothing(bugs: list[str]) -> No
 
 
 @pytest.mark.parametrize("seed", first_is_fast(range(5)))
-def test_whatever_happens_it_stays_linearizable_while_clocks_keep_within_the_bound(seed: int) -> None:
+def test_linearizable_under_random_faults_while_clocks_stay_within_the_bound(seed: int) -> None:
     run(seed)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("block", range(4))
-def test_whatever_happens_at_length(block: int) -> None:
+def test_linearizable_under_many_random_faults(block: int) -> None:
     for seed in range(10_000 + 10 * block, 10_010 + 10 * block):
         print(f"seed {seed}")
         run(seed)
 
 
 @pytest.mark.slow
-def test_clocks_beyond_the_bound_are_found_out() -> None:
+def test_clock_drift_beyond_the_bound_causes_a_violation() -> None:
     assert runs_until_found(lambda seed: run(seed, random_faults=Racing), 30) is not None
 
 
@@ -248,7 +248,7 @@ def test_random_faults_find_this_bug(bug: str, limit: int) -> None:
     assert_bug_is_found(bug, limit, lambda seed: run(seed, protocol))
 
 
-def test_every_bug_is_looked_for() -> None:
+def test_every_bug_is_covered_by_a_test() -> None:
     paths = bugs_of("leased-primary").paths
     own = [name for name, place in paths.items() if place.startswith("rashomon.node.bugs.leased_primary:")]
     assert sorted(own) == sorted([*FOUND, *RARE, *PLAYED])

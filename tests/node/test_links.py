@@ -73,7 +73,7 @@ def test_batches_are_bounded_in_number_and_size() -> None:
 
 
 @pytest.mark.slow
-def test_a_full_queue_lets_go_of_the_oldest() -> None:
+def test_a_full_queue_drops_the_oldest_message() -> None:
     with Peer("no answer") as peer, sender_to(peer.address, timeout_seconds=0.5, queue_limit=10) as sender:
         sender.send(number(-1))
         wait_for(lambda: peer.requests == 1)
@@ -106,7 +106,7 @@ def test_sending_never_waits_for_a_black_hole() -> None:
         thread.join()
 
 
-def test_a_black_hole_is_given_up_and_healing_is_noticed_on_a_new_connection() -> None:
+def test_a_black_holed_connection_is_abandoned_and_a_new_connection_detects_healing() -> None:
     """A healed black hole is invisible to the sender: the old connection stays dead for ever."""
     with Peer("no answer") as peer, sender_to(peer.address, timeout_seconds=0.2) as sender:
         sender.send(number(1))
@@ -142,7 +142,7 @@ def test_a_closed_connection_is_replaced_without_losing_anything() -> None:
         assert peer.connections == 20
 
 
-def test_a_torn_request_is_lost_and_not_sent_again() -> None:
+def test_a_request_on_a_reset_connection_is_lost_and_not_resent() -> None:
     with Peer() as peer, sender_to(peer.address) as sender:
         sender.send(number(1))
         wait_for(lambda: settled(sender, 1))
@@ -156,7 +156,7 @@ def test_a_torn_request_is_lost_and_not_sent_again() -> None:
         assert sender.counters()["dropped"] == 1
 
 
-def test_what_the_peer_refuses_is_dropped_and_the_connection_kept() -> None:
+def test_messages_that_the_peer_rejects_are_dropped_and_the_connection_is_kept() -> None:
     with Peer("refuse") as peer, sender_to(peer.address, backoff_seconds=0.01) as sender:
         for value in range(3):
             sender.send(number(value))
@@ -165,7 +165,7 @@ def test_what_the_peer_refuses_is_dropped_and_the_connection_kept() -> None:
         assert peer.connections == 1
 
 
-def test_an_answer_may_come_in_pieces() -> None:
+def test_a_response_may_come_in_pieces() -> None:
     with Peer("byte by byte") as peer, sender_to(peer.address) as sender:
         for value in range(3):
             sender.send(number(value))
@@ -174,7 +174,7 @@ def test_an_answer_may_come_in_pieces() -> None:
         assert peer.connections == 1
 
 
-def test_a_peer_that_speaks_no_http_is_given_up() -> None:
+def test_a_peer_that_does_not_speak_http_is_abandoned() -> None:
     with Peer("not HTTP") as peer, sender_to(peer.address, backoff_seconds=0.01, timeout_seconds=20) as sender:
         sender.send(number(1))
         wait_for(lambda: sender.counters()["dropped"] == 1)
@@ -184,7 +184,7 @@ def test_a_peer_that_speaks_no_http_is_given_up() -> None:
         assert peer.connections == 2
 
 
-def test_an_unreachable_peer_is_not_tried_all_the_time(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unreachable_peer_is_retried_with_backoff(monkeypatch: pytest.MonkeyPatch) -> None:
     attempts: list[int] = []
     really_post = module._Connection.post
 
@@ -222,7 +222,7 @@ def test_closing_a_sender_does_not_wait_for_a_black_hole() -> None:
         assert not closing.is_alive() and not sender._thread.is_alive()
 
 
-def test_a_ping_tells_the_ways_of_failing_apart() -> None:
+def test_a_ping_distinguishes_kinds_of_failure() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         outcome = ping(f"http://127.0.0.1:{silent.getsockname()[1]}", 0.2)
         assert outcome["outcome"] == "timeout" and outcome["seconds"] >= 0.2
@@ -238,14 +238,14 @@ def test_a_ping_tells_the_ways_of_failing_apart() -> None:
         (b"nonsense\r\n\r\n", "closed"),
     ],
 )
-def test_a_ping_is_ok_only_if_the_replica_answers(answer: bytes, expected: str) -> None:
+def test_a_ping_is_ok_only_if_the_replica_responds(response: bytes, expected: str) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
 
         def serve() -> None:
             connection, _ = listener.accept()
             with connection:
                 connection.recv(4096)
-                connection.sendall(answer)
+                connection.sendall(response)
 
         thread = threading.Thread(target=serve)
         thread.start()
@@ -254,6 +254,6 @@ def test_a_ping_is_ok_only_if_the_replica_answers(answer: bytes, expected: str) 
 
 
 @pytest.mark.parametrize("address", ["", "127.0.0.1:80", "http://:80", "http://n2", "https://n2:80", "http://n2:x"])
-def test_what_is_no_address_of_a_replica_is_told_in_one_sentence(address: str) -> None:
+def test_an_invalid_replica_address_is_reported_in_one_sentence(address: str) -> None:
     with pytest.raises(ValueError, check=message_contains(snapshot("not the address of a replica"))):
         check_address(address)

@@ -22,11 +22,11 @@ NEVER: dict[str, Any] = {**BUSY, "apply_seconds": 1000.0}
 
 def network(replicas: int = 3, protocol: type[Protocol] = LogShipping, **options: Any) -> FakeNetwork:
     net = FakeNetwork(protocol, replicas, 1, {**BUSY, **options})
-    ruled_by(net, "n1")
+    wait_for_primary(net, "n1")
     return net
 
 
-def ruled_by(net: FakeNetwork, primary: str) -> None:
+def wait_for_primary(net: FakeNetwork, primary: str) -> None:
     """Wait until this replica is primary and all that are up belong to it."""
 
     def settled() -> bool:
@@ -50,11 +50,11 @@ def to_replay(net: FakeNetwork, replica: str) -> int:
 # ---- the log
 
 
-def test_it_is_registered() -> None:
+def test_the_protocol_is_registered() -> None:
     assert PROTOCOLS["log-shipping"] is LogShipping
 
 
-def test_a_backup_has_on_disk_what_is_acknowledged_and_has_not_executed_it() -> None:
+def test_a_backup_stores_acknowledged_writes_without_executing_them() -> None:
     net = network(**NEVER)
     write(net, "n1", 5)
     for backup in ("n2", "n3"):
@@ -64,7 +64,7 @@ def test_a_backup_has_on_disk_what_is_acknowledged_and_has_not_executed_it() -> 
     assert not net.invariants.violations
 
 
-def test_an_active_backup_carries_its_log_out_in_the_background() -> None:
+def test_an_active_backup_executes_its_log_in_the_background() -> None:
     net = network()
     write(net, "n1", 5)
     assert net.run_until(lambda: to_replay(net, "n2") == to_replay(net, "n3") == 0, 1.0)
@@ -76,7 +76,7 @@ def test_a_promoted_backup_replays_first(options: dict[str, Any]) -> None:
     net = network(**options)
     write(net, "n1", 20)
     net.kill("n1")
-    ruled_by(net, "n2")
+    wait_for_primary(net, "n2")
     assert "replays 20 updates" in net.log()
     assert [net.call("n2", "r", number, "read", f"k{number % 7}").result for number in range(14, 21)] == list(
         range(14, 21)
@@ -84,26 +84,26 @@ def test_a_promoted_backup_replays_first(options: dict[str, Any]) -> None:
     assert not net.invariants.violations
 
 
-def test_without_the_replay_what_was_acknowledged_is_gone() -> None:
+def test_without_the_replay_acknowledged_writes_are_lost() -> None:
     net = network(protocol=with_bugs("log-shipping", ["promoted-without-replay"]), passive=True)
     write(net, "n1", 20)
     net.kill("n1")
-    ruled_by(net, "n2")
+    wait_for_primary(net, "n2")
     assert net.call("n2", "r", 1, "read", "k6").result is None
     assert net.invariants.violations
 
 
-def test_a_request_that_comes_again_to_the_promoted_backup_is_not_done_again() -> None:
+def test_a_request_retried_on_the_promoted_backup_is_not_executed_again() -> None:
     net = network(passive=True)
     assert net.call("n1", "c", 1, "cas", "x", [None, 1]).result is True
     net.kill("n1")
-    ruled_by(net, "n2")
+    wait_for_primary(net, "n2")
     assert net.call("n2", "c", 1, "cas", "x", [None, 1]).result is True
     assert net.call("n2", "d", 1, "read").result == 1
 
 
 @pytest.mark.parametrize("passive", [False, True])
-def test_after_a_crash_of_all_the_logs_on_disk_are_enough(passive: bool) -> None:
+def test_the_logs_on_disk_are_enough_after_all_replicas_crash(passive: bool) -> None:
     net = network(passive=passive, **NEVER)
     write(net, "n1", 20)
     net.kill(*net.replicas)
@@ -111,31 +111,31 @@ def test_after_a_crash_of_all_the_logs_on_disk_are_enough(passive: bool) -> None
     net.run(2.0)
     assert net.leaders() == [], "n1 may know more"
     net.restart("n1")
-    ruled_by(net, "n1")
+    wait_for_primary(net, "n1")
     assert net.call("n1", "r", 1, "read", "k6").result == 20
     assert not net.invariants.violations
 
 
-def test_the_last_of_three_still_has_everything() -> None:
+def test_the_last_of_three_replicas_still_has_all_data() -> None:
     net = network(passive=True)
     write(net, "n1", 10)
     net.kill("n1")
-    ruled_by(net, "n2")
+    wait_for_primary(net, "n2")
     write(net, "n2", 10)
     net.kill("n2")
-    ruled_by(net, "n3")
+    wait_for_primary(net, "n3")
     write(net, "n3", 3)
     assert net.call("n3", "r", 1, "read", "k1").result == 1 and net.call("n3", "r", 2, "read", "k4").result == 4
     assert not net.invariants.violations
 
 
-def test_who_returns_is_given_the_state_and_logs_from_there() -> None:
+def test_a_returning_replica_gets_a_state_transfer_and_logs_from_there() -> None:
     net = network(passive=True)
     write(net, "n1", 5)
     net.kill("n3")
     net.run(1.0)
     net.restart("n3")
-    ruled_by(net, "n1")
+    wait_for_primary(net, "n1")
     for number in range(1, 4):
         assert net.call("n1", "c", number, "write", "x", number).type == "ok"
     assert net["n3"].applied == 8 and to_replay(net, "n3") >= 3
@@ -145,21 +145,21 @@ def test_who_returns_is_given_the_state_and_logs_from_there() -> None:
 
 
 @pytest.mark.parametrize("options", [{}, {"passive": True}], ids=["active", "passive"])
-def test_logs_are_cut_to_a_checkpoint_and_still_hold_everything(options: dict[str, Any]) -> None:
+def test_logs_are_truncated_at_a_checkpoint_without_losing_data(options: dict[str, Any]) -> None:
     net = network(compact_every=20, **options)
     write(net, "n1", 200)
     net.run(0.5)
     assert all(len(host.disk.durable) <= 70 for host in net.hosts.values())
     assert all(to_replay(net, name) <= 40 for name in net.replicas)
     net.kill("n1")
-    ruled_by(net, "n2")
+    wait_for_primary(net, "n2")
     assert [net.call("n2", "r", number, "read", f"k{number % 7}").result for number in range(194, 201)] == [
         *range(194, 201)
     ]
     assert net["n2"].applied == 200 and not net.invariants.violations
 
 
-def test_a_checkpoint_that_comes_late_takes_nothing_back() -> None:
+def test_a_late_checkpoint_undoes_nothing() -> None:
     net = network(passive=True)
     write(net, "n1", 5)
     old = {**net["n1"]._state(), "view": list(net["n1"].view)}
@@ -170,11 +170,11 @@ def test_a_checkpoint_that_comes_late_takes_nothing_back() -> None:
     net["n2"].on_message("n1", old)
     assert (net["n2"].applied, to_replay(net, "n2")) == (6, 1)
     net.kill("n1")
-    ruled_by(net, "n2")
+    wait_for_primary(net, "n2")
     assert net.call("n2", "r", 1, "read", "k5").result == "new"
 
 
-def test_passive_backups_cannot_answer_reads() -> None:
+def test_passive_backups_cannot_serve_reads() -> None:
     with pytest.raises(ValueError, check=message_contains(snapshot("cannot serve reads: set `reads: primary`"))):
         LogShipping.Options(passive=True, reads="any")
 
@@ -187,13 +187,13 @@ SLOW: dict[str, Any] = {"apply_seconds": 0.7}
 
 @pytest.mark.slow
 @pytest.mark.parametrize("options", [PASSIVE, SLOW], ids=["passive", "slow"])
-def test_crashes_do_it_no_harm(options: dict[str, Any]) -> None:
+def test_safe_under_crashes(options: dict[str, Any]) -> None:
     assert find_problem(faulty_run_spec("log-shipping", 1, **options)) is None
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("options", [{}, PASSIVE, SLOW], ids=["usual", "passive", "slow"])
-def test_crashes_do_it_no_harm_at_length(options: dict[str, Any]) -> None:
+def test_safe_under_many_crashes(options: dict[str, Any]) -> None:
     for seed in range(10):
         assert find_problem(faulty_run_spec("log-shipping", seed, **options)) is None, f"seed {seed}"
 
@@ -228,6 +228,6 @@ def test_a_rare_bug_is_found(bug: str) -> None:
     found(bug, *FOUND_LATE[bug])
 
 
-def test_every_bug_is_looked_for() -> None:
+def test_every_bug_is_covered_by_a_test() -> None:
     own = [name for name, place in bugs_of("log-shipping").paths.items() if ".host:" not in place]
     assert sorted([*FOUND, *FOUND_LATE]) == sorted(own)

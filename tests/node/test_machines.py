@@ -110,7 +110,7 @@ def op(f: str, value: Any = None, key: str = "x") -> Operation:
         ),
     ],
 )
-def test_what_a_machine_answers(name: str, steps: list[tuple[str, Any, Any]]) -> None:
+def test_results_of_operations(name: str, steps: list[tuple[str, Any, Any]]) -> None:
     machine: Machine = MACHINES[name]()
     for f, value, expected in steps:
         result = machine.apply(op(f, value))
@@ -161,12 +161,12 @@ def test_what_a_machine_answers(name: str, steps: list[tuple[str, Any, Any]]) ->
         ("transactions", op("transaction", [["r", "x", 5]]), snapshot("a read takes no value, not 5")),
     ],
 )
-def test_what_a_machine_refuses(name: str, operation: Operation, sentence: str) -> None:
+def test_invalid_operations_are_rejected(name: str, operation: Operation, sentence: str) -> None:
     problem = MACHINES[name]().problem(operation)
     assert problem is not None and wording(problem).startswith(sentence)
 
 
-def something_to_do(name: str, rng: random.Random, number: int) -> tuple[str, Any]:
+def random_operation(name: str, rng: random.Random, number: int) -> tuple[str, Any]:
     """A random function with a value that it takes."""
     person, few = rng.choice(NAMES), rng.randrange(3)
     choices: dict[str, list[tuple[str, Any]]] = {
@@ -196,14 +196,14 @@ def something_to_do(name: str, rng: random.Random, number: int) -> tuple[str, An
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", MACHINES)
-def test_a_machine_and_its_model_tell_the_same_story(name: str) -> None:
+def test_a_machine_and_its_model_give_the_same_results(name: str) -> None:
     """Also: `execute` changes nothing, effects are the same on every replica, and snapshots contain the whole state."""
     model = MODELS["register" if name == "kv" else name]()
     for seed in range(100):
         rng = random.Random(f"{name} {seed}")
         machine, copy, state = MACHINES[name](), MACHINES[name](), model.initial()
         for number in range(25):
-            f, value = something_to_do(name, rng, number)
+            f, value = random_operation(name, rng, number)
             where = f"{name}, seed {seed}, operation {number}: {f}({value})"
             assert machine.problem(op(f, value)) is None, where
             before = machine.digest()
@@ -217,9 +217,9 @@ def test_a_machine_and_its_model_tell_the_same_story(name: str) -> None:
                 assert effect is None, where
             seen: Judged = judged(0, f, value, json.loads(json.dumps(result)), 0, 1)
             assert model.problem(seen) is None, where
-            answer = model.step(state, seen)
-            assert not isinstance(answer, str), f"{where} = {result}: {answer}"
-            state = answer[0]
+            response = model.step(state, seen)
+            assert not isinstance(response, str), f"{where} = {result}: {response}"
+            state = response[0]
             if rng.random() < 0.2:
                 restored: Machine = MACHINES[name]()
                 restored.restore(json.loads(json.dumps(machine.snapshot())))
@@ -230,22 +230,22 @@ def test_a_machine_and_its_model_tell_the_same_story(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", KEYED)
-def test_objects_have_nothing_to_do_with_each_other(name: str) -> None:
+def test_objects_are_independent(name: str) -> None:
     rng = random.Random(name)
     together, apart = MACHINES[name](), {"x": MACHINES[name](), "y": MACHINES[name]()}
     for number in range(60):
-        f, value = something_to_do(name, rng, number)
+        f, value = random_operation(name, rng, number)
         key = rng.choice(["x", "y"])
         operation = op(f, value, key)
         assert together.apply(operation) == apart[key].apply(operation), (number, operation)
 
 
-def test_what_a_snapshot_holds_does_not_change_any_more() -> None:
+def test_a_snapshot_is_not_affected_by_later_operations() -> None:
     for name in MACHINES:
         machine: Machine = MACHINES[name]()
         rng = random.Random(f"snapshot {name}")
         for number in range(20):
-            f, value = something_to_do(name, rng, number)
+            f, value = random_operation(name, rng, number)
             snapshot = machine.snapshot()
             text = json.dumps(snapshot, sort_keys=True)
             machine.apply(op(f, value))

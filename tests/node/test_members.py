@@ -18,7 +18,7 @@ def test_any_two_majorities_share_a_member():
         members = Members(names)
         agreeing = [some for some in subsets(names) if members.agree(some)]
         assert min(map(len, agreeing)) == members.majority
-        assert all(one & other for one in agreeing for other in agreeing)
+        assert all(majority & other for majority in agreeing for other in agreeing)
 
 
 def test_two_groups_agree_only_together():

@@ -34,12 +34,12 @@ def network(replicas: int = 3, seed: int = 1, **options: Any) -> FakeNetwork:
     net = FakeNetwork(MultiPaxos, replicas, seed, options)
     if replicas > 1:  # where one replica decides alone, there are no messages to see it by
         PaxosInvariants(net)
-    led(net, "n1")
+    wait_for_leader(net, "n1")
     net.run(0.5)
     return net
 
 
-def led(net: FakeNetwork, leader: str, limit: float = 5.0) -> None:
+def wait_for_leader(net: FakeNetwork, leader: str, limit: float = 5.0) -> None:
     """Wait until one replica leads and has finished what it inherited."""
     assert net.run_until(lambda: net.leaders() == [leader] and not net[leader].proposals, limit), net.log()
 
@@ -47,7 +47,7 @@ def led(net: FakeNetwork, leader: str, limit: float = 5.0) -> None:
 # ---- without faults
 
 
-def test_it_is_registered_and_has_a_leader_role() -> None:
+def test_the_protocol_is_registered_and_has_a_leader_role() -> None:
     assert PROTOCOLS["multi-paxos"] is MultiPaxos
     assert MultiPaxos.leader_role == "leader"
 
@@ -65,7 +65,7 @@ def test_the_lowest_numbered_replica_leads_and_operations_are_executed_everywher
     assert net.leaders() == ["n1"] and net["n1"].ballot[0] == 1, "a leader that works is left alone"
 
 
-def test_a_follower_refuses_for_certain_and_says_who_leads() -> None:
+def test_a_follower_fails_definitely_and_names_the_leader() -> None:
     net = network()
     outcome = net.call("n3", "c", 1, "write", "x", 5)
     assert (outcome.type, outcome.error, outcome.leader) == ("fail", snapshot("not the leader"), "n1")
@@ -98,11 +98,11 @@ def test_messages_leave_after_the_disk_write() -> None:
     assert clients.count("ok") > 30 and checked > 100
 
 
-def test_requests_that_come_together_share_decrees() -> None:
+def test_concurrent_requests_share_decrees() -> None:
     net = network(5)
     net.sent.clear()
-    answers = [net.ask("n1", f"c{number}", 1, "write", f"k{number}", number) for number in range(200)]
-    assert all(wait_for_answer(net, answer).type == "ok" for answer in answers)
+    responses = [net.ask("n1", f"c{number}", 1, "write", f"k{number}", number) for number in range(200)]
+    assert all(wait_for_answer(net, response).type == "ok" for response in responses)
     assert net["n1"].applied < 60
     assert net.sent["accept"] < 240, "four messages a decree, not four a request"
 
@@ -130,11 +130,11 @@ def test_the_proposer_dies_after_prepare() -> None:
     on_first_message(net, "prepare", lambda source, target, message: net.after(0.02, lambda: net.kill(source)))
     assert net.run_until(lambda: net.hosts["n1"].state == "down", 2.0)
     assert net["n2"].promised == net["n3"].promised == (1, 1), "promised to a replica that is no more"
-    led(net, "n2")
+    wait_for_leader(net, "n2")
     assert net["n2"].ballot > (1, 1)
     assert net.call("n2", "c", 1, "write", "x", 5).type == "ok"
     net.restart("n1")
-    led(net, "n1")
+    wait_for_leader(net, "n1")
     assert net["n1"].ballot > (2, 2), "a ballot is never used twice"
     assert net.call("n1", "c", 2, "read", "x").result == 5
 
@@ -143,7 +143,7 @@ def test_the_proposer_dies_after_a_majority_accepted_and_before_anyone_knows() -
     net = network()
     on_first_message(net, "accepted", lambda source, target, message: net.kill("n1"))
     first = net.ask("n1", "c", 1, "cas", "x", [None, 5])
-    led(net, "n2")
+    wait_for_leader(net, "n2")
     assert first.outcome is None
     wait_until_equal(net)
     assert value_at(net, "n2") == value_at(net, "n3") == 5, "it was chosen: the next leader has to finish it"
@@ -151,7 +151,7 @@ def test_the_proposer_dies_after_a_majority_accepted_and_before_anyone_knows() -
     assert net["n2"].clients["c"] == [1, True]
 
 
-def test_a_client_asks_the_next_leader_whether_its_operation_was_executed() -> None:
+def test_a_client_retries_on_the_next_leader_to_learn_the_outcome() -> None:
     net = network()
     isolate(net, "n1")
     lost = net.ask("n1", "lost", 1, "cas", "x", [None, "lost"])
@@ -160,59 +160,59 @@ def test_a_client_asks_the_next_leader_whether_its_operation_was_executed() -> N
     net.heal()
     assert net.run_until(lambda: net["n2"].leading, 5.0)
     twice = [net.ask(name, "lost", 1, "cas", "x", [None, "lost"]) for name in ("n2", "n2", "n2")]
-    assert [wait_for_answer(net, one).result for one in twice] == [True] * 3, "it was not; now it is, once"
+    assert [wait_for_answer(net, retry).result for retry in twice] == [True] * 3, "it was not; now it is, once"
     assert lost.outcome is None
     net.kill("n2")
     net.restart("n1")
-    led(net, "n1")
+    wait_for_leader(net, "n1")
     assert net.call("n1", "lost", 1, "cas", "x", [None, "lost"]).result is True
     assert net.call("n1", "other", 1, "cas", "x", [None, "other"]).result is False
     wait_until_equal(net)
     assert net["n1"].clients == {"lost": [1, True], "other": [1, False]}
 
 
-def accepted_by_one(net: FakeNetwork) -> Answer:
+def accept_on_one_replica(net: FakeNetwork) -> Answer:
     """n1 proposes for slot 1, only n2 hears it, and n1 dies."""
     for peer in net["n1"].io.peers:
         if peer != "n2":
             net.cut("n1", peer)
     net.cut("n2", "n1")
-    answer = net.ask("n1", "c", 1, "write", "x", "first")
+    response = net.ask("n1", "c", 1, "write", "x", "first")
     assert net.run_until(lambda: 1 in net["n2"].accepted, 0.2)
     net.kill("n1")
     net.heal()
-    return answer
+    return response
 
 
-def test_a_decree_that_one_replica_accepted_and_the_next_leader_hears_of_is_finished() -> None:
+def test_a_decree_accepted_by_one_replica_is_completed_if_the_next_leader_learns_of_it() -> None:
     net = network(3)
-    answer = accepted_by_one(net)
-    led(net, "n2")
+    response = accept_on_one_replica(net)
+    wait_for_leader(net, "n2")
     assert net.call("n2", "d", 1, "read", "x").result == "first"
-    assert answer.outcome is None, "it happened, and its client was not told"
+    assert response.outcome is None, "it happened, and its client was not told"
 
 
-def test_a_decree_that_one_replica_accepted_and_the_next_leader_does_not_hear_of_is_void() -> None:
+def test_a_decree_accepted_by_one_replica_is_dropped_if_the_next_leader_does_not_learn_of_it() -> None:
     net = network(5)
-    accepted_by_one(net)
+    accept_on_one_replica(net)
     net.kill("n2")
-    led(net, "n3")
+    wait_for_leader(net, "n3")
     assert net.call("n3", "d", 1, "write", "x", "second").type == "ok"
     net.restart("n1", "n2")
-    led(net, "n1")
+    wait_for_leader(net, "n1")
     wait_until_equal(net)
     assert net.call("n1", "e", 1, "read", "x").result == "second"
     assert net["n1"].log[1][0][0] == "d", "the slot that was meant for the first"
 
 
-def test_master_and_the_one_that_accepted_die_at_once_and_their_decree_may_come_back_before_another_is_chosen() -> None:
+def test_a_decree_of_a_dead_leader_and_acceptor_may_return_until_another_is_chosen() -> None:
     net = network(5)
-    accepted_by_one(net)
+    accept_on_one_replica(net)
     net.kill("n2")
-    led(net, "n3")
+    wait_for_leader(net, "n3")
     net.kill("n3")
     net.restart("n1", "n2", "n3")
-    led(net, "n1")
+    wait_for_leader(net, "n1")
     wait_until_equal(net)
     assert value_at(net, "n5") == "first"
 
@@ -228,7 +228,7 @@ def test_an_acceptor_dies_after_it_accepted() -> None:
     assert value_at(net, "n2") == value_at(net, "n3") == 6
 
 
-def test_two_proposers_only_the_higher_ballot_goes_on() -> None:
+def test_of_two_proposers_only_the_higher_ballot_proceeds() -> None:
     net = network()
     isolate(net, "n1")
     net.run(0.2)
@@ -239,11 +239,11 @@ def test_two_proposers_only_the_higher_ballot_goes_on() -> None:
     net["n1"].detector.failure_timeout_seconds = 0.75
     net.heal()
     assert wait_for_answer(net, lost).type == "fail", "another decree took its slot: now it is certain"
-    led(net, "n1")
+    wait_for_leader(net, "n1")
     assert net.call("n1", "d", 2, "read", "x").result == "new"
 
 
-def test_an_old_leader_answers_no_read_from_what_it_remembers() -> None:
+def test_an_old_leader_serves_no_read_from_its_local_state() -> None:
     net = network()
     net.call("n1", "c", 1, "write", "x", "old")
     net.pause("n1")
@@ -257,7 +257,7 @@ def test_an_old_leader_answers_no_read_from_what_it_remembers() -> None:
     assert read.outcome is None or read.outcome.type == "fail"
     net.heal()
     assert wait_for_answer(net, net.ask("n2", "c", 2, "read", "x")).result in ("new", None)
-    led(net, "n1")
+    wait_for_leader(net, "n1")
     assert net.call("n1", "e", 1, "read", "x").result == "new"
 
 
@@ -265,7 +265,7 @@ def test_a_gap_is_filled_with_a_no_op() -> None:
     net = network(3)
     net.cut("n1", "n2")
     net.cut("n1", "n3")
-    gone = net.ask("n1", "c", 1, "write", "x", "gone")
+    lost = net.ask("n1", "c", 1, "write", "x", "gone")
     net.run(0.02)
     net.heal()
     net.cut("n2", "n1")
@@ -273,11 +273,11 @@ def test_a_gap_is_filled_with_a_no_op() -> None:
     assert net.run_until(lambda: 2 in net["n2"].accepted, 0.1) and 1 not in net["n2"].accepted
     net.kill("n1")
     net.heal()
-    led(net, "n2")
+    wait_for_leader(net, "n2")
     wait_until_equal(net)
     assert net["n2"].log[1] == [] and net["n2"].log[2][0][0] == "d"
     assert value_at(net, "n3", "x") is None and value_at(net, "n3", "y") == "kept"
-    assert gone.outcome is None and kept.outcome is None
+    assert lost.outcome is None and kept.outcome is None
     assert net.call("n2", "c", 1, "write", "x", "gone").type == "ok", "asked again, it is done after all"
 
 
@@ -334,19 +334,19 @@ def test_a_request_that_is_sent_again_elsewhere_is_executed_once() -> None:
     wait_until_equal(net)
     assert net.call("n3", "c", 1, "cas", "x", [None, 1]).result is True, "a follower that has applied it knows it, too"
     net.kill("n1")
-    led(net, "n2")
+    wait_for_leader(net, "n2")
     assert net.call("n2", "c", 1, "cas", "x", [None, 1]).result is True
     assert net["n2"].applied == 1
 
 
-def test_two_copies_that_arrive_before_the_first_is_decided_share_its_answer() -> None:
+def test_duplicates_that_arrive_before_the_decision_share_one_response() -> None:
     net = network()
     copies = [net.ask("n1", "c", 1, "cas", "x", [None, 1]) for _ in range(3)]
     assert [wait_for_answer(net, copy).result for copy in copies] == [True] * 3
     assert net["n1"].applied == 1
 
 
-def test_a_request_older_than_the_last_one_of_its_client_is_unknown_and_not_executed() -> None:
+def test_a_request_older_than_the_last_request_of_its_client_is_unknown_and_not_executed() -> None:
     net = network()
     net.call("n1", "c", 1, "write", "x", 1)
     net.call("n1", "c", 2, "write", "x", 2)
@@ -354,7 +354,7 @@ def test_a_request_older_than_the_last_one_of_its_client_is_unknown_and_not_exec
     assert value_at(net, "n1") == 2
 
 
-def test_a_leader_without_a_majority_resigns_and_then_refuses_for_certain() -> None:
+def test_a_leader_without_a_majority_resigns_and_then_fails_definitely() -> None:
     net = network(5, answer_seconds=3.0)
     isolate(net, "n1", "n2")
     proposed = net.ask("n1", "c", 1, "write", "x", "stuck")
@@ -363,18 +363,18 @@ def test_a_leader_without_a_majority_resigns_and_then_refuses_for_certain() -> N
     assert net.call("n1", "d", 1, "write", "x", "refused").type == "fail"
     assert proposed.outcome is None, "nobody can know what comes of it"
     assert wait_for_answer(net, proposed).type == "info", "at some time its client must be told so"
-    led(net, "n3")
+    wait_for_leader(net, "n3")
     net.heal()
-    led(net, "n1")
+    wait_for_leader(net, "n1")
     wait_until_equal(net)
 
 
-def test_a_deposed_leader_that_proposed_a_request_learns_what_came_of_it() -> None:
+def test_a_deposed_leader_learns_the_outcome_of_its_proposal() -> None:
     net = network(3)
     net.cut("n2", "n1")
     net.cut("n3", "n1")
     proposed = net.ask("n1", "c", 1, "write", "x", "finished by another")
-    led(net, "n2")
+    wait_for_leader(net, "n2")
     assert proposed.outcome is None
     net.heal()
     assert wait_for_answer(net, proposed).type == "ok"
@@ -387,20 +387,20 @@ def test_a_deposed_leader_that_proposed_a_request_learns_what_came_of_it() -> No
 def test_the_lowest_numbered_replica_takes_the_lead_back_when_it_returns() -> None:
     net = network(5)
     net.kill("n1")
-    led(net, "n2")
+    wait_for_leader(net, "n2")
     net.call("n2", "c", 1, "write", "x", 5)
     net.restart("n1")
-    led(net, "n1")
+    wait_for_leader(net, "n1")
     assert net.call("n1", "c", 2, "read", "x").result == 5
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("deaf", [True, False])
-def test_a_leader_that_is_deaf_or_mute_is_replaced_and_does_not_disturb(deaf: bool) -> None:
+def test_a_leader_that_cannot_receive_or_send_is_replaced_and_causes_no_disruption(deaf: bool) -> None:
     net = network(5)
     for peer in ("n2", "n3", "n4", "n5"):
         net.cut(*((peer, "n1") if deaf else ("n1", peer)))
-    led(net, "n2")
+    wait_for_leader(net, "n2")
     clients = Clients(net, 3, homes=("n2",))
     net.run(5.0)
     assert net.leaders() == ["n2"] and clients.count("ok") > 150
@@ -418,7 +418,7 @@ def test_a_replica_that_does_not_hear_the_leader_does_not_disturb_it() -> None:
     assert net.call("n2", "z", 1, "write", "x", 1).leader == "n1"
 
 
-def test_a_ring_in_which_everybody_hears_two_neighbours_has_one_leader() -> None:
+def test_a_ring_in_which_each_replica_hears_two_neighbors_has_one_leader() -> None:
     net = network(5)
     names = net.replicas
     for place, name in enumerate(names):
@@ -430,7 +430,7 @@ def test_a_ring_in_which_everybody_hears_two_neighbours_has_one_leader() -> None
     assert net.leaders() == ["n1"] and clients.count("ok") > 100
 
 
-def test_after_the_leader_died_requests_are_answered_again_within_two_seconds() -> None:
+def test_after_the_leader_died_requests_are_served_again_within_two_seconds() -> None:
     net = network(5)
     clients = Clients(net, 4)
     net.run(1.0)
@@ -463,7 +463,7 @@ def test_a_replica_that_lags_a_little_is_sent_the_decrees() -> None:
     assert value_at(net, "n3") == 89, "what it was told is on its disk"
 
 
-def test_a_replica_that_lags_much_is_sent_a_snapshot_with_the_table_of_clients() -> None:
+def test_a_replica_that_is_far_behind_is_sent_a_snapshot_with_the_client_table() -> None:
     net = network(3, snapshot_every=10)
     net.kill("n3")
     for sequence in range(1, 101):
@@ -474,11 +474,11 @@ def test_a_replica_that_lags_much_is_sent_a_snapshot_with_the_table_of_clients()
     assert net.sent["snapshot"] >= 1 and value_at(net, "n3") == 100
     net.kill("n1", "n2")
     net.restart("n2")
-    led(net, "n2")
+    wait_for_leader(net, "n2")
     assert net.call("n3", "c", 100, "cas", "x", [99, 100]).result is True
 
 
-def test_the_journal_and_the_log_are_bounded_and_still_hold_everything() -> None:
+def test_the_journal_and_the_log_are_bounded_and_no_data_is_lost() -> None:
     net = network(3, snapshot_every=10)
     for sequence in range(1, 201):
         net.call("n1", "c", sequence, "write", f"k{sequence % 7}", sequence)
@@ -488,13 +488,13 @@ def test_the_journal_and_the_log_are_bounded_and_still_hold_everything() -> None
     digest = net["n1"].status()["digest"]
     net.kill(*net.replicas)
     net.restart(*net.replicas)
-    led(net, "n1")
+    wait_for_leader(net, "n1")
     assert net.call("n1", "c", 200, "write", "k4", 200).type == "ok"
     wait_until_equal(net)
     assert net["n2"].status()["digest"] == digest
 
 
-def test_an_acceptor_accepts_nothing_far_beyond_what_it_knows() -> None:
+def test_an_acceptor_rejects_slots_far_beyond_its_log() -> None:
     net = network(3, window=2)
     entries = [[slot, []] for slot in range(1, 40)]
     net.transmit("n1", "n3", json.dumps({"type": "accept", "ballot": [1, 1], "entries": entries, "commit": 0}))
@@ -515,13 +515,13 @@ def stressed(seed: int, replicas: int, protocol: type[MultiPaxos] = MultiPaxos) 
 
 
 @pytest.mark.parametrize("seed", first_is_fast(range(6)))
-def test_whatever_happens_it_stays_linearizable_and_recovers(seed: int) -> None:
+def test_linearizable_and_recovers_under_random_faults(seed: int) -> None:
     stressed(seed, 3 + 2 * (seed % 2))
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("block", range(4))
-def test_whatever_happens_at_length(block: int) -> None:
+def test_linearizable_under_many_random_faults(block: int) -> None:
     for seed in range(10_000 + 20 * block, 10_020 + 20 * block):
         print(f"seed {seed}")
         stressed(seed, 3 + seed % 3)
@@ -581,12 +581,12 @@ class LeadsBeforeItCaughtUp(MultiPaxos):
         super()._lead_if_promised()
 
 
-class CarriesOutTwice(MultiPaxos):
+class ExecutesTwice(MultiPaxos):
     def _is_repeated(self, client: str, sequence: int) -> bool:
         return False
 
 
-class SaysFailWhenItDoesNotKnow(MultiPaxos):
+class ReportsUnknownAsFailed(MultiPaxos):
     def _step_down(self, reason: str) -> None:
         super()._step_down(reason)
         for id in list(self.pending):
@@ -618,8 +618,8 @@ class SnapshotsWithoutTheUndecided(MultiPaxos):
         pytest.param(TrustsTheLowestBallot, 60, marks=pytest.mark.slow),
         pytest.param(BelievesInAnyCommit, 30, marks=pytest.mark.slow),
         (LeadsBeforeItCaughtUp, 50),
-        (CarriesOutTwice, 60),
-        pytest.param(SaysFailWhenItDoesNotKnow, 30, marks=pytest.mark.slow),
+        (ExecutesTwice, 60),
+        pytest.param(ReportsUnknownAsFailed, 30, marks=pytest.mark.slow),
         pytest.param(ReadsLocally, 300, marks=pytest.mark.slow),
         (SnapshotsWithoutTheUndecided, 20),
     ],

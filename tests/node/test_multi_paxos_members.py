@@ -34,13 +34,13 @@ def call(net, sequence, f, value=None):
     raise AssertionError(outcome)
 
 
-def test_a_newcomer_counts_when_it_has_joined():
+def test_a_new_member_counts_once_it_has_joined():
     net = network({"server": 3, "spare": 2})
     call(net, 1, "write", 5)
     net.kill("n2", "n3")
-    answer = net.ask("n1", "c", 2, "write", "x", 6)
+    response = net.ask("n1", "c", 2, "write", "x", 6)
     net.run(2.0)
-    assert answer.outcome is None or answer.outcome.type != "ok", "spare replicas are no majority"
+    assert response.outcome is None or response.outcome.type != "ok", "spare replicas are no majority"
     net.restart("n2", "n3")
     assert net.change_for_good("join", "n4")
     assert net.change_for_good("join", "n5")
@@ -60,7 +60,7 @@ def test_a_leader_that_leaves_is_followed_by_another():
     assert net.leaders() == ["n2"], "who has left disturbs nobody"
 
 
-def test_a_replica_without_its_disk_is_a_new_one():
+def test_a_replica_that_lost_its_disk_is_a_new_replica():
     net = network({"server": 3})
     call(net, 1, "write", 5)
     net.wipe("n3")
@@ -68,21 +68,21 @@ def test_a_replica_without_its_disk_is_a_new_one():
     net.run(2.0)
     assert value_at(net, "n3") == 5, "it learns"
     net.kill("n2")
-    answer = net.ask("n1", "c", 2, "write", "x", 6)
+    response = net.ask("n1", "c", 2, "write", "x", 6)
     net.run(2.0)
-    assert answer.outcome is None or answer.outcome.type != "ok", "and has no vote"
+    assert response.outcome is None or response.outcome.type != "ok", "and has no vote"
     net.restart("n2")
     assert net.run_until(lambda: bool(net.leaders()), 5.0)
-    refused = net.change(net.leaders()[0], "join", "n3")
+    rejection = net.change(net.leaders()[0], "join", "n3")
     net.run(0.1)
-    assert refused.outcome.error == snapshot("n3 has lost its disk: it has to leave before it joins again")
+    assert rejection.outcome.error == snapshot("n3 has lost its disk: it has to leave before it joins again")
     assert net.change_for_good("leave", "n3")
     assert net.change_for_good("join", "n3")
     net.kill("n2")
     assert call(net, 3, "write", 7) is None
 
 
-def test_a_late_message_from_before_the_loss_of_a_disk_makes_no_member_that_cannot_vote():
+def test_a_late_message_from_before_a_disk_loss_creates_no_member_that_cannot_vote():
     net, old = network({"server": 3}), []
     call(net, 1, "write", 5)
     net.message_observers.append(
@@ -105,7 +105,7 @@ def test_a_late_message_from_before_the_loss_of_a_disk_makes_no_member_that_cann
     assert call(net, 2, "read") == 5
 
 
-def test_the_last_member_stays_also_if_the_one_before_it_leaves_by_an_inherited_decree():
+def test_the_last_member_stays_even_if_another_leaves_through_an_inherited_decree():
     net = network({"server": 2})
     call(net, 1, "write", 5)
     net.partition(["n1"], ["n2"])
@@ -123,42 +123,42 @@ def test_the_last_member_stays_also_if_the_one_before_it_leaves_by_an_inherited_
 
 
 @pytest.mark.parametrize(("leaves", "stays"), [("n1", "n2"), ("n2", "n1")])
-def test_the_last_member_needs_nothing_of_one_whose_leaving_is_confirmed(leaves, stays):
+def test_the_last_member_does_not_depend_on_a_replica_whose_removal_is_confirmed(leaves, stays):
     net = network({"server": 2})
     call(net, 1, "write", 5)
     net.run(0.5)
-    answer = net.change("n1", "leave", leaves)
+    response = net.change("n1", "leave", leaves)
     assert net.run_until(lambda: bool(net["n2"].accepted), 1.0)
     net.cut("n1", "n2")
-    net.run_until(lambda: answer.outcome is not None, 0.2)
+    net.run_until(lambda: response.outcome is not None, 0.2)
     net.heal()
-    assert net.run_until(lambda: answer.outcome is not None, 5.0)
-    assert answer.outcome.type == "ok"
+    assert net.run_until(lambda: response.outcome is not None, 5.0)
+    assert response.outcome.type == "ok"
     net.kill(stays)
     net.wipe(leaves)
     net.restart(leaves, stays)
     assert call(net, 2, "read") == 5
 
 
-def test_a_member_without_its_disk_is_no_part_of_the_majority_that_would_be_left():
+def test_a_member_without_its_disk_does_not_count_toward_the_remaining_majority():
     net = network({"server": 3})
     call(net, 1, "write", 5)
     net.wipe("n3")
     net.restart("n3")
     net.run(2.0)
-    answer = net.change("n1", "leave", "n2")
+    response = net.change("n1", "leave", "n2")
     net.run(2.0)
-    assert answer.outcome.error == snapshot("n2 can't leave: n1 hears no majority of the others")
+    assert response.outcome.error == snapshot("n2 can't leave: n1 hears no majority of the others")
     assert call(net, 2, "read") == 5
 
 
-def test_what_cannot_be_done_is_refused():
+def test_impossible_changes_are_rejected():
     net = network({"server": 3, "spare": 2})
     net.kill("n3", "n5")
     net.run(2.0)
-    answers = [net.change("n1", f, member) for f, member in [("join", "n5"), ("leave", "n2"), ("leave", "n4")]]
+    responses = [net.change("n1", f, member) for f, member in [("join", "n5"), ("leave", "n2"), ("leave", "n4")]]
     net.run(0.1)
-    assert [(answer.outcome.type, answer.outcome.error) for answer in answers] == [
+    assert [(response.outcome.type, response.outcome.error) for response in responses] == [
         ("fail", snapshot("n5 can't join: n1 doesn't hear it")),
         ("fail", snapshot("n2 can't leave: n1 hears no majority of the others")),
         ("ok", None),
@@ -166,7 +166,7 @@ def test_what_cannot_be_done_is_refused():
 
 
 @pytest.mark.parametrize("seed", first_is_fast(range(12)))
-def test_members_change_among_faults(seed):
+def test_members_change_under_faults(seed):
     rng = random.Random(seed)
     parts = rng.choice(
         [{"server": 3, "spare": 2}, {"spare": 2, "server": 3}, {"server": 4, "spare": 1}, {"server": 1, "spare": 4}]

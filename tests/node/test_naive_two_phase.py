@@ -32,13 +32,13 @@ def read(net: FakeNetwork, replica: str, key: str = "x") -> Any:
 # ---- while all is well
 
 
-def test_it_is_registered_and_the_lowest_number_coordinates() -> None:
+def test_the_protocol_is_registered_and_the_lowest_number_coordinates() -> None:
     assert PROTOCOLS["naive-two-phase"] is NaiveTwoPhase
     assert network(5).leaders() == ["n1"]
 
 
 @pytest.mark.parametrize("replicas", [1, 2, 3, 5])
-def test_what_is_committed_is_in_the_same_slot_everywhere(replicas: int) -> None:
+def test_a_committed_operation_has_the_same_slot_everywhere(replicas: int) -> None:
     net = network(replicas)
     for value in range(5):
         assert net.call("n1", "c", value, "write", "x", value).type == "ok"
@@ -60,12 +60,12 @@ def test_an_operation_takes_three_messages_for_each_other_replica() -> None:
     }
 
 
-def test_who_does_not_coordinate_says_who_does() -> None:
+def test_a_participant_names_the_coordinator() -> None:
     outcome = network().call("n2", "c", 1, "write", "x", 5)
     assert outcome.type == "fail" and outcome.leader == "n1"
 
 
-def test_a_request_that_comes_again_is_answered_and_not_done_again() -> None:
+def test_a_retried_request_gets_its_result_and_is_not_executed_again() -> None:
     net = network()
     copies = [net.ask("n1", "c", 1, "cas", "x", [None, 1]) for _ in range(3)]
     assert [wait_for_answer(net, copy).result for copy in copies] == [True] * 3
@@ -73,7 +73,7 @@ def test_a_request_that_comes_again_is_answered_and_not_done_again() -> None:
     assert net.call("n1", "c", 0, "write", "x", 7).type == "info"
 
 
-def test_lost_messages_are_sent_again_and_who_missed_something_is_given_the_state() -> None:
+def test_lost_messages_are_resent_and_a_lagging_replica_gets_a_state_transfer() -> None:
     net = network(5)
     net.packet_faults = PacketFaults(loss=0.1)
     for number in range(30):
@@ -83,7 +83,7 @@ def test_lost_messages_are_sent_again_and_who_missed_something_is_given_the_stat
     assert not net.invariants.violations
 
 
-def test_the_dead_backup_that_comes_back_is_given_the_state() -> None:
+def test_a_restarted_backup_gets_a_state_transfer() -> None:
     net = network()
     net.kill("n3")
     assert net.call("n1", "c", 1, "write", "x", 5).type == "ok"
@@ -92,13 +92,13 @@ def test_the_dead_backup_that_comes_back_is_given_the_state() -> None:
     assert not net.invariants.violations
 
 
-def test_without_a_majority_a_client_is_told_that_it_is_not_known() -> None:
+def test_without_a_majority_the_outcome_is_reported_as_unknown() -> None:
     net = network(answer_seconds=0.5)
     net.kill("n2", "n3")
     assert wait_for_answer(net, net.ask("n1", "c", 1, "write", "x", 5)).type == "info"
 
 
-def test_the_journal_is_compacted_and_still_holds_everything() -> None:
+def test_the_journal_is_compacted_and_no_data_is_lost() -> None:
     net = network(3, compact_every=20)
     for sequence in range(1, 101):
         assert net.call("n1", "c", sequence, "write", f"k{sequence % 7}", sequence).type == "ok"
@@ -119,12 +119,12 @@ def test_two_coordinators_fill_one_slot_with_two_values() -> None:
     assert net.run_until(lambda: net.leaders() == ["n1", "n2"], 3.0)
     # n3 acks the value of n1 and then that of n2, before it hears of either's commit: both replace nothing by something.
     both = [net.ask(name, f"client of {name}", 1, "cas", "x", [None, f"of {name}"]) for name in ("n1", "n2")]
-    assert [wait_for_answer(net, answer, invariants_hold=False).result for answer in both] == [True, True]
+    assert [wait_for_answer(net, response, invariants_hold=False).result for response in both] == [True, True]
     net.run(0.1)
     assert net.invariants.violations[0].invariant == ONE_VALUE
 
 
-def test_what_a_dying_coordinator_acknowledged_is_forgotten() -> None:
+def test_a_write_acknowledged_by_a_dying_coordinator_is_lost() -> None:
     net = network()
 
     def die(source: str, target: str, message: Any) -> None:
@@ -140,15 +140,15 @@ def test_what_a_dying_coordinator_acknowledged_is_forgotten() -> None:
     assert net.invariants.violations[0].invariant == ONE_VALUE
 
 
-def test_a_coordinator_that_slept_and_is_behind_is_given_the_state() -> None:
+def test_a_coordinator_that_was_paused_and_is_behind_gets_a_state_transfer() -> None:
     net = network()
     assert net.call("n1", "c", 1, "write", "x", "old").type == "ok"
     net.pause("n1")
     assert net.run_until(lambda: "n2" in net.leaders(), 3.0)
     assert net.call("n2", "d", 1, "write", "x", "new").type == "ok"
     net.resume("n1")
-    told_late = wait_for_answer(net, net.ask("n1", "c", 2, "cas", "x", ["old", "older"]))
-    assert told_late.result is not True, "it is sent the state before it gets a majority"
+    late_outcome = wait_for_answer(net, net.ask("n1", "c", 2, "cas", "x", ["old", "older"]))
+    assert late_outcome.result is not True, "it is sent the state before it gets a majority"
 
 
 # ---- at length
@@ -158,7 +158,7 @@ def make_clients(net: FakeNetwork) -> Clients:
     return Clients(net, 5, keys=("x", "y"), pause_seconds=0.04, patience_seconds=0.4, duplicated=0.1)
 
 
-class Weathered(RandomFaults):
+class SurvivableFaults(RandomFaults):
     """Only what it promises to survive: messages that are late, lost or repeated, and backups that stand still."""
 
     def step(self) -> None:
@@ -171,7 +171,7 @@ class Weathered(RandomFaults):
 
 
 def run(seed: int, random_faults: type[RandomFaults], protocol: type[Protocol] = NaiveTwoPhase, **options: Any) -> None:
-    patient = {"failure_timeout_seconds": 5.0, "answer_seconds": 10.0} if random_faults is Weathered else {}
+    patient = {"failure_timeout_seconds": 5.0, "answer_seconds": 10.0} if random_faults is SurvivableFaults else {}
     everything = FAST | patient | options
     stress(
         protocol,
@@ -188,22 +188,22 @@ def run(seed: int, random_faults: type[RandomFaults], protocol: type[Protocol] =
 def test_with_one_coordinator_and_no_failure_it_is_linearizable() -> None:
     for seed in range(5):
         print(f"seed {seed}")
-        run(seed, Weathered)
+        run(seed, SurvivableFaults)
 
 
 @pytest.mark.long
-def test_with_one_coordinator_and_no_failure_at_length() -> None:
+def test_linearizable_with_one_coordinator_and_no_failure_over_many_runs() -> None:
     for seed in range(1_000, 1_030):
         print(f"seed {seed}")
-        run(seed, Weathered)
+        run(seed, SurvivableFaults)
 
 
-def test_random_faults_break_it_soon() -> None:
+def test_random_faults_quickly_cause_a_violation() -> None:
     runs = runs_until_found(lambda seed: run(100 + seed, RandomFaults), 5)
     assert runs is not None
 
 
-def test_with_everybody_as_coordinator_no_fault_is_needed() -> None:
+def test_with_every_replica_as_coordinator_a_violation_needs_no_fault() -> None:
     with pytest.raises(ProtocolViolation):
         for seed in range(3):
-            run(seed, Weathered, coordinators="all")
+            run(seed, SurvivableFaults, coordinators="all")

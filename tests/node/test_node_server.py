@@ -5,7 +5,7 @@ from flask import Flask
 from rashomon.node.server import Server, listen
 
 
-def test_closing_succeeds_though_a_worker_wakes_the_server_first() -> None:
+def test_closing_succeeds_even_if_a_worker_wakes_the_server_first() -> None:
     """The server's thread has then closed everything before `close` writes to the pipe that wakes it."""
     server = Server(Flask("app"), listen("127.0.0.1", 0), threads=1, name="test")
     trigger = server._waitress.trigger

@@ -63,8 +63,8 @@ def test_observations_are_described_in_words(protocol: str, monkeypatch: pytest.
         assert not re.search(r"\d", observation.invariant), observation
         value = getattr(observation, "value", None)
         if value is not None:
-            described = _FORMATS[getattr(observation, "format", "")](value)
-            assert not JSON.search(CAS.sub("", described)), (observation, described)
+            description = _FORMATS[getattr(observation, "format", "")](value)
+            assert not JSON.search(CAS.sub("", description)), (observation, description)
         for where in ("place", "token"):
             assert not JSON.search(str(getattr(observation, where, ""))), observation
 
@@ -89,9 +89,9 @@ def test_every_protocol_has_a_promised_case() -> None:
         ("entry", "of another form", snapshot("of another form")),
     ],
 )
-def test_a_value_in_words(format: str, value: object, words: str) -> None:
+def test_values_are_formatted_as_words(format: str, value: object, words: str) -> None:
     assert describe_value(value, format) == words
 
 
-def test_states_are_compared_at_first_each_time_and_later_now_and_then() -> None:
+def test_states_are_compared_at_every_step_at_first_and_periodically_later() -> None:
     assert [number for number in range(40) if is_state_compared(number)] == [*range(17), 24, 32]

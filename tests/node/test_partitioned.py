@@ -90,7 +90,7 @@ def test_replicas_without_parts_are_divided(replicas: int, sizes: list[int]) -> 
     assert set().union(*groups.values()) == set(net.replicas)
 
 
-def test_parts_without_a_map_are_refused() -> None:
+def test_parts_without_a_map_are_rejected() -> None:
     with pytest.raises(
         ValueError,
         check=message_contains(snapshot("a part 'map' and at least one other part, but has group 1, group 2")),
@@ -106,7 +106,7 @@ def test_parts_without_a_map_are_refused() -> None:
         ({"group 1": (0, 9), "group 2": (9, 12)}, snapshot("share 9 is assigned to both group 1 and group 2")),
     ],
 )
-def test_wrong_ranges_are_refused(ranges: Any, problem: str) -> None:
+def test_wrong_ranges_are_rejected(ranges: Any, problem: str) -> None:
     with pytest.raises(ValueError, check=message_matches(problem)):
         first_owners({"map": ("n1",), "group 1": ("n2",), "group 2": ("n3",)}, ranges)
 
@@ -116,7 +116,7 @@ def test_wrong_ranges_are_refused(ranges: Any, problem: str) -> None:
 
 @pytest.mark.parametrize("groups", ["raft", "multi-paxos"])
 @pytest.mark.parametrize("coordinator", ["replicated", "single"])
-def test_a_transaction_over_groups_happens_as_a_whole(groups: str, coordinator: str) -> None:
+def test_a_transaction_over_groups_is_atomic(groups: str, coordinator: str) -> None:
     net = network(groups=groups, coordinator=coordinator)
     for number, replica in enumerate(net.replicas):
         outcome = transact(net, ["append", X, number], ["r", Y, None], ["append", Y, number], replica=replica)
@@ -158,14 +158,14 @@ def test_groups_that_cannot_reach_each_other() -> None:
     assert transact(net, ["r", X, None], ["r", Y, None], replica="n4").result == [["r", X, 2], ["r", Y, 2]]
 
 
-def test_the_next_leader_finishes_what_the_coordinator_began() -> None:
+def test_the_next_leader_finishes_the_transaction_of_the_coordinator() -> None:
     net = network()
     transact(net, ["r", X, None], ["r", Y, None], replica="n2")  # now the leaders are known
     coordinator = kill_leader_at(net, "group 1", "lock")
-    answer = net.ask("n2", "writer", 1, "transaction", "", [["w", X, 1], ["w", Y, 1]])
+    response = net.ask("n2", "writer", 1, "transaction", "", [["w", X, 1], ["w", Y, 1]])
     assert net.run_until(lambda: bool(coordinator), 1.0)
-    assert net.run_until(lambda: answer.outcome is not None, 2.0)
-    assert answer.outcome == Outcome.ok([["w", X, 1], ["w", Y, 1]])
+    assert net.run_until(lambda: response.outcome is not None, 2.0)
+    assert response.outcome == Outcome.ok([["w", X, 1], ["w", Y, 1]])
     assert transact(net, ["r", X, None], ["r", Y, None], replica="n2").result == [["r", X, 1], ["r", Y, 1]]
 
 
@@ -173,14 +173,14 @@ def test_transactions_wait_for_a_single_coordinator() -> None:
     net = network(coordinator="single")
     transact(net, ["r", X, None], ["r", Y, None], replica="n2")  # now the leaders are known
     coordinator = kill_leader_at(net, "coordinator", "lock")
-    answer = net.ask("n2", "writer", 1, "transaction", "", [["w", X, 1], ["w", Y, 1]])
-    assert not net.run_until(lambda: answer.outcome is not None, 5.0)
+    response = net.ask("n2", "writer", 1, "transaction", "", [["w", X, 1], ["w", Y, 1]])
+    assert not net.run_until(lambda: response.outcome is not None, 5.0)
     assert coordinator == ["n1"]
     blocked = transact(net, ["r", X, None], replica="n2", client="d")
     assert (blocked.type, blocked.error) == ("fail", snapshot("waited 0.5 s for writer/1 of coordinator"))
     net.restart("n1")
-    assert net.run_until(lambda: answer.outcome is not None, 3.0)
-    assert answer.outcome == Outcome.ok([["w", X, 1], ["w", Y, 1]])
+    assert net.run_until(lambda: response.outcome is not None, 3.0)
+    assert response.outcome == Outcome.ok([["w", X, 1], ["w", Y, 1]])
 
 
 def test_a_repeated_request_gets_its_first_result_everywhere() -> None:
@@ -191,12 +191,12 @@ def test_a_repeated_request_gets_its_first_result_everywhere() -> None:
     assert transact(net, ["r", X, None], ["r", Y, None], client="d").result == [["r", X, [1]], ["r", Y, [1]]]
 
 
-def test_transactions_that_need_the_same_keys_never_wait_for_ever() -> None:
+def test_transactions_that_need_the_same_keys_never_wait_forever() -> None:
     net = network()
     orders = [[["append", X, 1], ["append", Y, 1]], [["append", Y, 2], ["append", X, 2]]]
-    answers = [net.ask(f"n{1 + n % 9}", f"c{n}", 1, "transaction", "", orders[n % 2]) for n in range(12)]
-    assert net.run_until(lambda: all(answer.outcome for answer in answers), 3.0)
-    done = sum(answer.outcome is not None and answer.outcome.type == "ok" for answer in answers)
+    responses = [net.ask(f"n{1 + n % 9}", f"c{n}", 1, "transaction", "", orders[n % 2]) for n in range(12)]
+    assert net.run_until(lambda: all(response.outcome for response in responses), 3.0)
+    done = sum(response.outcome is not None and response.outcome.type == "ok" for response in responses)
     result = transact(net, ["r", X, None], ["r", Y, None]).result
     assert result[0][2] == result[1][2] and len(result[0][2]) == done > 0
 
@@ -210,7 +210,7 @@ def test_a_key_that_belongs_to_no_group() -> None:
     assert transact(net, ["w", X, 1], ["w", key, 1]) == Outcome.fail(f"{key} belongs to no group")
 
 
-def test_a_map_that_nobody_can_read() -> None:
+def test_an_unreadable_map() -> None:
     net = network(answer_seconds=2.0)
     net.kill("n1", "n2", "n3")
     outcome = transact(net, ["w", X, 1], replica="n5")
@@ -266,7 +266,7 @@ def test_a_range_waits_for_transactions_in_doubt() -> None:
 
 
 @pytest.mark.parametrize("bugs", [[], ["named-too-early"]])
-def test_no_other_primary_is_named_before_the_lease_is_over(bugs: list[str]) -> None:
+def test_no_new_primary_is_chosen_before_the_lease_expires(bugs: list[str]) -> None:
     """The primary of group 1 is cut off from all others, and goes on answering its clients."""
     protocol = with_bugs("partitioned", bugs)
     net = network(protocol=protocol, groups="primary-backup", group_options={"lease_seconds": 3})
@@ -274,9 +274,9 @@ def test_no_other_primary_is_named_before_the_lease_is_over(bugs: list[str]) -> 
     transact(net, ["w", X, 1], replica="n4")
     net.partition({"n4"}, set(net.replicas) - {"n4"})
     cut_at = net.now
-    answer = net.ask("n5", "other", 1, "transaction", "", [["w", X, 2]])
-    assert net.run_until(lambda: answer.outcome is not None, 8.0)
-    assert answer.outcome is not None and answer.outcome.type == "ok"
+    response = net.ask("n5", "other", 1, "transaction", "", [["w", X, 2]])
+    assert net.run_until(lambda: response.outcome is not None, 8.0)
+    assert response.outcome is not None and response.outcome.type == "ok"
     read = net.ask("n4", "reader", 1, "transaction", "", [["r", X, None]])
     net.run(0.1)
     if bugs:
@@ -286,7 +286,7 @@ def test_no_other_primary_is_named_before_the_lease_is_over(bugs: list[str]) -> 
         assert net.now - cut_at > 2.5
 
 
-def test_a_member_that_was_left_out_returns() -> None:
+def test_an_excluded_member_returns() -> None:
     net = network(groups="primary-backup")
     net.kill("n5")
     assert transact(net, ["w", X, 1], ["w", Y, 1]).type == "ok"
@@ -352,7 +352,7 @@ def scenarios() -> dict[str, RunSpec]:
     return {case.scenario.name: case for case in cases if case.scenario}
 
 
-def judge(case: RunSpec) -> str:
+def check_case(case: RunSpec) -> str:
     """Simulate a scenario, and say whether it went as it is written."""
     checker = CHECKERS["scenario"]()
     return checker.check(simulate(case).events, check_options(case, LIMITS)).verdict
@@ -360,11 +360,11 @@ def judge(case: RunSpec) -> str:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", scenarios())
-def test_scenarios_go_as_they_are_written(name: str) -> None:
-    assert judge(scenarios()[name]) == "valid"
+def test_scenarios_have_their_expected_results(name: str) -> None:
+    assert check_case(scenarios()[name]) == "valid"
 
 
-def test_without_a_replicated_coordinator_nobody_finishes_the_transaction() -> None:
+def test_without_a_replicated_coordinator_the_transaction_never_finishes() -> None:
     """The same scenario, but the coordinator that dies is a single one."""
     case = scenarios()["the next leader decides"]
     assert case.scenario is not None
@@ -379,7 +379,7 @@ def test_without_a_replicated_coordinator_nobody_finishes_the_transaction() -> N
             "scenario": case.scenario.model_copy(update={"faults": faults}),
         }
     )
-    assert judge(single) != "valid"
+    assert check_case(single) != "valid"
 
 
 def test_without_a_majority_of_each_group_transactions_over_groups_stop() -> None:
@@ -388,4 +388,4 @@ def test_without_a_majority_of_each_group_transactions_over_groups_stop() -> Non
     fault = case.scenario.faults[-1]
     second = fault.model_copy(update={"options": {"target": "n8"}})
     scenario = case.scenario.model_copy(update={"faults": [*case.scenario.faults, second]})
-    assert judge(case.model_copy(update={"scenario": scenario})) != "valid"
+    assert check_case(case.model_copy(update={"scenario": scenario})) != "valid"

@@ -40,7 +40,7 @@ class FreshKeys(Sequence[str]):
         return f"k{int(self.net.now / 0.1)}.{index}"
 
 
-class Foggy(RandomFaults):
+class SlowLinkFaults(RandomFaults):
     """Mostly slow links, and a majority that is often missed by one."""
 
     def step(self) -> None:
@@ -56,7 +56,13 @@ def make_clients(net: FakeNetwork) -> Clients:
 
 def run(seed: int, protocol: type[Protocol] = Paxos) -> tuple[FakeNetwork, Clients]:
     return stress(
-        protocol, seed, 3 + 2 * (seed % 2), FAST, make_clients=make_clients, random_faults=Foggy, converges=False
+        protocol,
+        seed,
+        3 + 2 * (seed % 2),
+        FAST,
+        make_clients=make_clients,
+        random_faults=SlowLinkFaults,
+        converges=False,
     )
 
 
@@ -69,7 +75,7 @@ def network(replicas: int = 3, seed: int = 1, **options: Any) -> FakeNetwork:
 # ---- without faults
 
 
-def test_it_is_registered_and_has_no_leader() -> None:
+def test_the_protocol_is_registered_and_has_no_leader() -> None:
     assert PROTOCOLS["paxos"] is Paxos
     assert Paxos.leader_role is None
 
@@ -86,7 +92,7 @@ def test_the_first_value_stays_on_every_replica(replicas: int) -> None:
     assert not net.invariants.violations
 
 
-def test_a_key_that_nobody_writes_may_be_read_again_and_again() -> None:
+def test_an_unwritten_key_can_be_read_repeatedly() -> None:
     """At once each time; and each time takes promises, which must not fill the disk."""
     net = network(3, snapshot_every=20, retry_seconds=0.25)
     for _ in range(50):
@@ -100,7 +106,7 @@ def test_a_key_that_nobody_writes_may_be_read_again_and_again() -> None:
     assert [read(net, name) for name in net.replicas] == [5] * 3
 
 
-def test_a_decision_takes_three_messages_for_each_of_the_others_and_their_two_answers() -> None:
+def test_a_decision_takes_three_messages_and_two_responses_for_each_peer() -> None:
     net = network(5)
     net.call("n1", "c", 1, "write", "x", 5)
     net.run(0.1)
@@ -116,11 +122,11 @@ def test_the_example_of_the_lectures() -> None:
         known.extend((name, *_known(net, name)) for name in ("n2", "n3"))
 
     on_first_message(net, "accept", look)
-    answer = net.ask("n1", "c", 1, "write", "x", "val1")
+    response = net.ask("n1", "c", 1, "write", "x", "val1")
     assert net.run_until(lambda: bool(net.sent["accept-ok"]), 1.0)
     assert all(n_h == (1, 1) for _, n_h, n_a, _ in known if n_a == (0, 0))
     assert _known(net, "n1") == ((1, 1), (1, 1), "val1")
-    assert wait_for_answer(net, answer).result is True
+    assert wait_for_answer(net, response).result is True
 
 
 def _known(net: FakeNetwork, replica: str, key: str = "x") -> tuple[Any, ...]:
@@ -153,7 +159,7 @@ def test_the_proposer_dies_after_a_majority_accepted_and_before_anyone_knows() -
     assert net.call("n2", "c", 1, "write", "x", "first").result is True, "asked again, it is still the first's"
 
 
-def accepted_by_one(net: FakeNetwork) -> None:
+def accept_on_one_replica(net: FakeNetwork) -> None:
     """n1 has its value accepted by itself and by n2 alone, and dies."""
 
     def isolate_with_one(source: str, target: str, message: Message) -> None:
@@ -168,25 +174,25 @@ def accepted_by_one(net: FakeNetwork) -> None:
     net.heal()
 
 
-def test_a_value_that_one_replica_accepted_wins_if_the_next_proposer_hears_of_it() -> None:
+def test_a_value_accepted_by_one_replica_wins_if_the_next_proposer_learns_of_it() -> None:
     net = network(3)
-    accepted_by_one(net)
+    accept_on_one_replica(net)
     assert net.call("n3", "d", 1, "write", "x", "second").result is False
     assert read(net, "n2") == "first"
 
 
-def test_a_value_that_one_replica_accepted_is_void_if_the_next_proposer_does_not_hear_of_it() -> None:
+def test_a_value_accepted_by_one_replica_is_dropped_if_the_next_proposer_does_not_learn_of_it() -> None:
     net = network(5)
-    accepted_by_one(net)
+    accept_on_one_replica(net)
     net.kill("n2")
     assert net.call("n3", "d", 1, "write", "x", "second").result is True
     net.restart("n1", "n2")
     assert [read(net, name) for name in net.replicas] == ["second"] * 5
 
 
-def test_master_and_the_one_that_accepted_die_at_once_and_come_back_after_another_value_won() -> None:
+def test_the_proposer_and_the_only_acceptor_die_and_return_after_another_value_won() -> None:
     net = network(5)
-    accepted_by_one(net)
+    accept_on_one_replica(net)
     net.kill("n2")
     net.run(1.0)
     assert read(net, "n4") is None, "nothing is chosen"
@@ -204,10 +210,10 @@ def test_an_acceptor_dies_after_it_accepted() -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_of_many_proposers_at_once_one_wins_and_all_agree(seed: int) -> None:
+def test_one_of_many_concurrent_proposers_wins_and_all_agree(seed: int) -> None:
     net = network(5, seed)
-    answers = [net.ask(name, name, 1, "write", "x", name) for name in net.replicas]
-    results = [wait_for_answer(net, answer).result for answer in answers]
+    responses = [net.ask(name, name, 1, "write", "x", name) for name in net.replicas]
+    results = [wait_for_answer(net, response).result for response in responses]
     assert sorted(results) == [False] * 4 + [True]
     winner = net.replicas[results.index(True)]
     assert [read(net, name) for name in net.replicas] == [winner] * 5
@@ -216,12 +222,12 @@ def test_of_many_proposers_at_once_one_wins_and_all_agree(seed: int) -> None:
 def rounds(back_off: bool, seed: int) -> tuple[int, bool]:
     """Two proposers at the same time on links that never vary: how often one is rejected in two seconds, and the end."""
     net = FakeNetwork(Paxos, 3, seed, {"back_off": back_off}, WriteOnce, PacketFaults(0.005, 0.005))
-    answers = [net.ask(name, name, 1, "write", "x", name) for name in ("n1", "n2")]
-    decided = net.run_until(lambda: all(answer.outcome for answer in answers), 2.0)
+    responses = [net.ask(name, name, 1, "write", "x", name) for name in ("n1", "n2")]
+    decided = net.run_until(lambda: all(response.outcome for response in responses), 2.0)
     return sum(net[name].rejections for name in net.replicas), decided
 
 
-def test_a_duel_without_back_off_goes_on_and_on_and_with_it_ends() -> None:
+def test_dueling_proposers_finish_only_with_backoff() -> None:
     with_it = [rounds(True, seed) for seed in range(4)]
     without = [rounds(False, seed) for seed in range(4)]
     assert all(decided for _, decided in with_it) and max(count for count, _ in with_it) < 20
@@ -235,12 +241,12 @@ def one_chosen_value(bugs: list[str], *, amnesia: bool) -> FakeNetwork:
     """n1 and n2 accepted `first`; `second` was then chosen by n3, n4 and n5, and only n3 knows, which died. Now n2 proposes."""
     net = FakeNetwork(with_bugs("paxos", bugs), 5, 1, {"retry_seconds": 50.0}, machine=WriteOnce)
     net.run(0.01)
-    accepted_by_one(net)
+    accept_on_one_replica(net)
     net.cut("n3", "n1")
     net.cut("n3", "n2")
     on_first_message(net, "decide", lambda source, target, message: net.kill("n3"))
-    answer = net.ask("n3", "d", 1, "write", "x", "second")
-    assert net.run_until(lambda: net.hosts["n3"].state == "down", 1.0) and answer.outcome is None
+    response = net.ask("n3", "d", 1, "write", "x", "second")
+    assert net.run_until(lambda: net.hosts["n3"].state == "down", 1.0) and response.outcome is None
     net.heal()
     if amnesia:
         net.kill("n4", "n5")
@@ -258,13 +264,13 @@ def one_chosen_value(bugs: list[str], *, amnesia: bool) -> FakeNetwork:
 
 
 @pytest.mark.parametrize("amnesia", [False, True])
-def test_what_is_chosen_stays_chosen(amnesia: bool) -> None:
+def test_a_chosen_value_stays_chosen(amnesia: bool) -> None:
     net = one_chosen_value([], amnesia=amnesia)
     assert not net.invariants.violations and {read(net, name) for name in net.replicas} == {"second"}
 
 
 @pytest.mark.parametrize("bug", ["ignores-accepted", "accepted-not-persisted", "lowest-accepted-wins"])
-def test_what_is_chosen_does_not_stay_chosen_with_this_bug(bug: str) -> None:
+def test_a_chosen_value_changes_with_this_bug(bug: str) -> None:
     net = one_chosen_value([bug], amnesia=bug == "accepted-not-persisted")
     assert ONE_VALUE in [violation.invariant for violation in net.invariants.violations]
 
@@ -272,7 +278,7 @@ def test_what_is_chosen_does_not_stay_chosen_with_this_bug(bug: str) -> None:
 # ---- availability
 
 
-def test_with_two_of_five_away_it_decides_and_with_three_it_waits() -> None:
+def test_five_replicas_decide_with_two_down_and_wait_with_three_down() -> None:
     net = network(5)
     net.kill("n1", "n2")
     assert net.call("n3", "c", 1, "write", "x", 5).result is True
@@ -291,7 +297,7 @@ def test_after_a_timeout_the_outcome_is_unknown() -> None:
     assert wait_for_answer(net, net.ask("n1", "c", 1, "write", "x", 5)).type == "info"
 
 
-def test_the_journal_is_bounded_by_what_is_decided() -> None:
+def test_the_journal_size_is_bounded_by_the_decided_values() -> None:
     net = network(3, snapshot_every=10)
     for number in range(50):
         assert net.call("n1", "c", number + 1, "write", f"k{number}", number).result is True
@@ -303,7 +309,7 @@ def test_the_journal_is_bounded_by_what_is_decided() -> None:
     assert net.call("n3", "c", 50, "write", "k49", 49).result is True, "asked again"
 
 
-def test_a_second_change_that_another_machine_would_make_is_refused_for_certain() -> None:
+def test_a_second_write_to_a_decided_key_fails_definitely() -> None:
     net = FakeNetwork(Paxos, 3, 1)
     assert net.call("n1", "c", 1, "write", "x", 5).type == "ok"
     assert net.call("n2", "d", 1, "write", "x", 6).type == "fail"
@@ -314,13 +320,13 @@ def test_a_second_change_that_another_machine_would_make_is_refused_for_certain(
 
 
 @pytest.mark.parametrize("seed", first_is_fast(range(6)))
-def test_whatever_happens_it_never_decides_twice(seed: int) -> None:
+def test_never_decides_twice_under_random_faults(seed: int) -> None:
     run(seed)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("block", range(4))
-def test_whatever_happens_at_length(block: int) -> None:
+def test_never_decides_twice_under_many_random_faults(block: int) -> None:
     for seed in range(10_000 + 25 * block, 10_025 + 25 * block):
         print(f"seed {seed}")
         run(seed)
@@ -344,6 +350,6 @@ def test_random_faults_find_this_bug(bug: str, limit: int) -> None:
     assert_bug_is_found(bug, limit, lambda seed: run(seed, protocol))
 
 
-def test_every_bug_is_looked_for() -> None:
+def test_every_bug_is_covered_by_a_test() -> None:
     own = [name for name, place in bugs_of("paxos").paths.items() if place.startswith("rashomon.node.bugs.paxos:")]
     assert sorted(own) == sorted([*FOUND, *PLAYED])

@@ -63,7 +63,7 @@ def test_all_deliveries_of_a_request_get_its_result(replica: Replica) -> None:
     assert other not in replica.io.replies and list(replica.pending) == [("b", 1)]
 
 
-def test_a_request_fails_if_another_one_is_committed_at_its_index(replica: Replica) -> None:
+def test_a_request_fails_if_another_request_is_committed_at_its_index(replica: Replica) -> None:
     beaten, later = replica.add("a", 1, 7), replica.add("b", 1, 8)
     replica.pending.reply_to_committed(7, REASON)
     assert replica.io.replies == {beaten: Outcome.fail(REASON, leader="n2")}
@@ -72,7 +72,7 @@ def test_a_request_fails_if_another_one_is_committed_at_its_index(replica: Repli
     assert replica.io.replies[later] == Outcome.ok(None)
 
 
-def test_a_request_that_was_put_at_a_later_index_waits_for_that(replica: Replica) -> None:
+def test_a_request_moved_to_a_later_index_waits_for_that_index(replica: Replica) -> None:
     token = replica.add("a", 1, 7)
     replica.pending.record_index(9, [("a", 1)])
     replica.pending.reply_to_committed(7, REASON)
@@ -81,7 +81,7 @@ def test_a_request_that_was_put_at_a_later_index_waits_for_that(replica: Replica
     assert replica.io.replies[token].type == "fail"
 
 
-def test_a_snapshot_answers_all_requests_that_it_covers(replica: Replica) -> None:
+def test_a_snapshot_completes_all_requests_that_it_covers(replica: Replica) -> None:
     done, lost, open_ = replica.add("a", 1, 3), replica.add("b", 1, 4), replica.add("c", 1, 5)
     replica.clients.restore({"a": [1, "x"]})
     replica.pending.reply_to_committed_up_to(4, REASON)

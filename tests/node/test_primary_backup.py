@@ -50,16 +50,16 @@ def network(
     return net
 
 
-def rules(net: FakeNetwork, primary: str, members: set[str]) -> bool:
-    ruler = net[primary]
-    whole = ruler.role == "primary" and set(ruler.view.members) == members
-    return whole and ruler._acknowledged() == ruler.applied
+def is_primary_of(net: FakeNetwork, primary: str, members: set[str]) -> bool:
+    primary_replica = net[primary]
+    whole = primary_replica.role == "primary" and set(primary_replica.view.members) == members
+    return whole and primary_replica._acknowledged() == primary_replica.applied
 
 
 def settled(net: FakeNetwork, primary: str, *others: str) -> None:
     """Wait until the primary's set is whole: all replicas that are up, or those named."""
     members = {primary, *others} if others else {name for name, host in net.hosts.items() if host.state != "down"}
-    assert net.run_until(lambda: rules(net, primary, members), 10.0), net.log()
+    assert net.run_until(lambda: is_primary_of(net, primary, members), 10.0), net.log()
 
 
 class NotRecovered(AssertionError):
@@ -69,11 +69,11 @@ class NotRecovered(AssertionError):
 def recovered(net: FakeNetwork) -> None:
     """Wait, after everything was healed, until one primary rules all and all are equal."""
 
-    def one_rules() -> bool:
+    def has_single_primary() -> bool:
         leaders = net.leaders()
-        return len(leaders) == 1 and rules(net, leaders[0], set(net.replicas)) and len(digests(net)) == 1
+        return len(leaders) == 1 and is_primary_of(net, leaders[0], set(net.replicas)) and len(digests(net)) == 1
 
-    if not net.run_until(one_rules, 10.0):
+    if not net.run_until(has_single_primary, 10.0):
         raise NotRecovered(net.log())
 
 
@@ -84,7 +84,7 @@ def digests(net: FakeNetwork) -> set[str]:
 # ---- without faults
 
 
-def test_it_is_registered_and_has_a_leader_role() -> None:
+def test_the_protocol_is_registered_and_has_a_leader_role() -> None:
     assert PROTOCOLS["primary-backup"] is PrimaryBackup
     assert PrimaryBackup.leader_role == "primary"
 
@@ -108,7 +108,7 @@ def test_an_acknowledged_write_is_on_the_disk_of_every_replica() -> None:
     assert net.call("n1", "c", 4, "read", "x").result == 6
 
 
-def test_a_backup_says_that_it_is_not_the_primary_and_who_is() -> None:
+def test_a_backup_rejects_requests_and_names_the_primary() -> None:
     outcome = network().call("n3", "c", 1, "write", "x", 5)
     assert (outcome.type, outcome.error, outcome.leader) == ("fail", snapshot("not the primary"), "n1")
 
@@ -122,7 +122,7 @@ def test_a_backup_is_sent_the_effect_and_not_the_operation() -> None:
     assert entries and all(entry == ["c", 1, True, ["x", 3]] for entry in entries)
 
 
-def test_a_backup_may_be_sent_the_operation_instead_and_carries_it_out_itself() -> None:
+def test_a_backup_may_be_sent_the_operation_instead_and_executes_it() -> None:
     net = network(ship="operations")
     seen: list[Message] = []
     net.message_observers.append(lambda source, target, message: seen.append(message))
@@ -137,14 +137,14 @@ def test_a_backup_may_be_sent_the_operation_instead_and_carries_it_out_itself() 
     assert value_at(net, "n1") == 3 and len(digests(net)) == 1
 
 
-def test_without_acknowledgement_of_all_nobody_is_answered() -> None:
+def test_no_client_gets_a_response_until_all_backups_acknowledge() -> None:
     net = network()
     net.cut("n1", "n3")
-    answer = net.ask("n1", "c", 1, "write", "x", 5)
+    response = net.ask("n1", "c", 1, "write", "x", 5)
     net.run(0.3)
-    assert answer.outcome is None and value_at(net, "n2") == 5
+    assert response.outcome is None and value_at(net, "n2") == 5
     net.heal()
-    assert net.run_until(lambda: answer.outcome is not None, 1.0)
+    assert net.run_until(lambda: response.outcome is not None, 1.0)
 
 
 def test_a_read_does_not_show_a_write_that_can_still_be_lost() -> None:
@@ -160,7 +160,7 @@ def test_a_read_does_not_show_a_write_that_can_still_be_lost() -> None:
     assert net.call("n2", "d", 2, "read", "x").result is None
 
 
-def test_lost_repeated_and_late_messages_are_made_good() -> None:
+def test_lost_duplicated_and_delayed_messages_are_tolerated() -> None:
     net = network(3, packet_faults=PacketFaults(max_delay_seconds=0.05, loss=0.1, duplication=0.3, late=0.1))
     clients = Clients(net, 4, keys=("x", "y"))
     net.run(10.0)
@@ -174,7 +174,7 @@ def test_lost_repeated_and_late_messages_are_made_good() -> None:
 # ---- the lectures' cases
 
 
-def test_did_it_happen_no_the_effect_never_left_the_primary() -> None:
+def test_an_effect_that_never_left_the_primary_did_not_happen() -> None:
     net = network()
     net.partition(["n1"], ["n2", "n3"])
     first = net.ask("n1", "c", 1, "cas", "x", [None, 5])
@@ -187,7 +187,7 @@ def test_did_it_happen_no_the_effect_never_left_the_primary() -> None:
     assert net.call("n2", "c", 1, "cas", "x", [None, 5]).result is True
 
 
-def test_happened_twice_no_the_next_primary_remembers_the_result() -> None:
+def test_the_next_primary_remembers_the_result_and_does_not_execute_a_retry() -> None:
     net = network()
     net.message_observers.append(
         lambda source, target, message: net.cut("n2", "n1") if message["type"] == "update" else None
@@ -205,7 +205,7 @@ def test_happened_twice_no_the_next_primary_remembers_the_result() -> None:
     assert net["n2"].applied == applied
 
 
-def test_an_answer_that_was_lost_with_the_primary_is_given_once_more() -> None:
+def test_a_response_that_was_lost_with_the_primary_is_sent_again() -> None:
     net = network()
     assert net.call("n1", "c", 1, "cas", "x", [None, 5]).result is True
     net.call("n1", "d", 1, "write", "x", 6)
@@ -216,7 +216,7 @@ def test_an_answer_that_was_lost_with_the_primary_is_given_once_more() -> None:
 
 
 @pytest.mark.parametrize("ship", ["state", "operations"])
-def test_what_only_one_of_the_backups_has_is_kept_or_lost_by_all(ship: str) -> None:
+def test_an_update_on_only_one_backup_is_kept_or_lost_by_all(ship: str) -> None:
     for knows, successor_has_it in (("n2", True), ("n3", False)):
         net = network(ship=ship)
         net.cut("n1", "n3" if knows == "n2" else "n2")
@@ -231,7 +231,7 @@ def test_what_only_one_of_the_backups_has_is_kept_or_lost_by_all(ship: str) -> N
         assert value_at(net, "n2") == value_at(net, "n3") == 5
 
 
-def test_a_request_older_than_the_last_one_of_its_client_is_not_executed() -> None:
+def test_a_request_older_than_the_last_request_of_its_client_is_not_executed() -> None:
     net = network()
     assert net.call("n1", "c", 1, "write", "x", 1).type == "ok"
     assert net.call("n1", "c", 2, "write", "x", 2).type == "ok"
@@ -239,7 +239,7 @@ def test_a_request_older_than_the_last_one_of_its_client_is_not_executed() -> No
     assert value_at(net, "n1") == 2
 
 
-def test_a_late_copy_of_a_compare_and_set_that_failed_does_nothing() -> None:
+def test_a_late_duplicate_of_a_failed_compare_and_set_does_nothing() -> None:
     net = network()
     assert net.call("n1", "c", 1, "cas", "x", [1, 2]).result is False
     net.call("n1", "d", 1, "write", "x", 1)
@@ -249,13 +249,13 @@ def test_a_late_copy_of_a_compare_and_set_that_failed_does_nothing() -> None:
     assert value_at(net, "n2") == 1
 
 
-def test_a_silent_backup_is_left_out_and_comes_back_with_the_state() -> None:
+def test_a_silent_backup_is_excluded_and_rejoins_with_a_state_transfer() -> None:
     net = network()
     net.kill("n3")
-    answer = net.ask("n1", "c", 1, "write", "x", 5)
+    response = net.ask("n1", "c", 1, "write", "x", 5)
     settled(net, "n1", "n2")
-    assert net.run_until(lambda: answer.outcome is not None, 1.0)
-    assert answer.outcome is not None and answer.outcome.type == "ok"
+    assert net.run_until(lambda: response.outcome is not None, 1.0)
+    assert response.outcome is not None and response.outcome.type == "ok"
     net.restart("n3")
     settled(net, "n1")
     assert value_at(net, "n3") == 5 and net["n3"].role == "backup"
@@ -274,7 +274,7 @@ def test_the_old_primary_with_the_lowest_number_comes_back_as_a_backup() -> None
     assert net.call("n1", "c", 2, "read", "x").result == 7
 
 
-def test_a_primary_that_restarts_before_anybody_missed_it_is_replaced() -> None:
+def test_a_primary_that_restarts_before_it_is_suspected_is_replaced() -> None:
     net = network()
     net.call("n1", "c", 1, "write", "x", 7)
     net.kill("n1")
@@ -284,7 +284,7 @@ def test_a_primary_that_restarts_before_anybody_missed_it_is_replaced() -> None:
 
 
 @pytest.mark.parametrize("target", ["n1", "n3"])
-def test_the_death_of_a_replica_delays_everything_until_the_failure_detector_knows(target: str) -> None:
+def test_a_dead_replica_blocks_progress_until_it_is_suspected(target: str) -> None:
     net = network(failure_timeout_seconds=1.0, heartbeat_seconds=0.1)
     net.kill(target)
     died = net.now
@@ -294,7 +294,7 @@ def test_the_death_of_a_replica_delays_everything_until_the_failure_detector_kno
     assert 0.9 <= net.now - died <= 1.3
 
 
-def test_after_a_crash_of_all_there_is_no_primary_until_the_last_one_is_back() -> None:
+def test_after_all_replicas_crash_there_is_no_primary_until_the_last_is_back() -> None:
     net = network()
     net.kill("n1")
     settled(net, "n2")
@@ -328,7 +328,7 @@ def mail(net: FakeNetwork, replica: str) -> Any:
     return net[replica].machine.execute({"f": "list", "key": "ann", "value": None}).result
 
 
-def test_a_lazy_function_is_answered_at_once_and_shipped_later() -> None:
+def test_a_lazy_function_is_acknowledged_at_once_and_replicated_later() -> None:
     net = network(machine=Mailbox)
     assert net.call("n1", "c", 1, "send", "ann", "m1").type == "ok"
     net.partition(["n1"], ["n2", "n3"])
@@ -353,7 +353,7 @@ def test_a_mark_can_be_lost_with_the_primary_and_a_mail_cannot() -> None:
     assert not net.invariants.violations, net.invariants.violations
 
 
-def test_a_mark_of_a_mail_that_can_still_be_lost_is_not_answered() -> None:
+def test_a_mark_on_a_mail_that_can_still_be_lost_is_not_acknowledged() -> None:
     net = network(machine=Mailbox)
     net.partition(["n1"], ["n2", "n3"])
     send = net.ask("n1", "c", 1, "send", "ann", "m1")
@@ -394,7 +394,7 @@ def test_under_crashes_mail_is_never_lost_and_marks_may_be() -> None:
 # ---- where it fails
 
 
-def test_a_hot_standby_answers_reads_and_nothing_else() -> None:
+def test_a_hot_standby_serves_reads_and_nothing_else() -> None:
     net = network(reads="any")
     assert net.call("n1", "c", 1, "write", "x", 5).type == "ok"
     assert [net.call(name, "d", 1, "read").result for name in net.replicas] == [5, 5, 5]
@@ -405,7 +405,7 @@ def test_a_hot_standby_answers_reads_and_nothing_else() -> None:
     assert net.call("n3", "d", 2, "read").type == "fail", "who is outside answers nobody"
 
 
-def test_reads_of_hot_standbys_see_the_new_value_and_then_the_old_one() -> None:
+def test_reads_on_hot_standbys_can_see_the_new_value_and_then_a_stale_value() -> None:
     net = network(reads="any")
     assert net.call("n1", "c", 1, "write", "x", "old").type == "ok"
     net.cut("n1", "n3")
@@ -449,28 +449,28 @@ def test_when_two_primaries_meet_the_higher_view_stays_and_the_other_is_overwrit
     assert value_at(net, "n5", "z") == {"n1": "left", "n2": "right"}[winner]
 
 
-def test_an_operation_that_was_open_when_a_primary_gave_up_is_unknown() -> None:
+def test_an_operation_that_was_pending_when_a_primary_stepped_down_is_unknown() -> None:
     net = network(3)
     net.pause("n1")
-    answer = net.ask("n1", "c", 1, "write", "x", 5)
+    response = net.ask("n1", "c", 1, "write", "x", 5)
     net.run(2.0)
     assert net.leaders()[-1] == "n2"
     net.resume("n1")
-    assert net.run_until(lambda: answer.outcome is not None, 5.0)
-    assert answer.outcome is not None and answer.outcome.type == "info"
+    assert net.run_until(lambda: response.outcome is not None, 5.0)
+    assert response.outcome is not None and response.outcome.type == "info"
     settled(net, "n2")
 
 
 def lost_writes(seed: int, replication: str) -> list[str]:
     """The keys, each written once at a hundred writes a second, whose acknowledged value died with the primary."""
     net = network(3, seed, replication=replication)
-    answers = {}
+    responses = {}
     for number in range(random.Random(f"writes/{seed}").randint(50, 150)):
-        answers[f"k{number}"] = net.ask("n1", f"c{number}", 1, "write", f"k{number}", number)
+        responses[f"k{number}"] = net.ask("n1", f"c{number}", 1, "write", f"k{number}", number)
         net.run(0.01)
     net.kill("n1")
     settled(net, "n2")
-    acknowledged = [key for key, answer in answers.items() if answer.outcome and answer.outcome.type == "ok"]
+    acknowledged = [key for key, response in responses.items() if response.outcome and response.outcome.type == "ok"]
     return [key for key in acknowledged if value_at(net, "n2", key) is None]
 
 
@@ -482,7 +482,7 @@ def test_asynchronous_replication_loses_acknowledged_writes_and_synchronous_does
     assert not any(lost_writes(seed, "sync") for seed in seeds)
 
 
-def test_a_backup_that_is_sent_little_is_not_left_out() -> None:
+def test_a_backup_that_receives_little_traffic_is_not_excluded() -> None:
     net = network(3, replication="async", replication_interval_seconds=2.0)
     for number in range(30):
         net.call("n1", f"c{number}", 1, "write", "x", number)
@@ -503,7 +503,7 @@ def test_a_long_backlog_arrives_however_often_it_is_lost() -> None:
     assert net["n1"].view.number == 1
 
 
-def test_asynchronous_replication_ships_in_the_background() -> None:
+def test_asynchronous_replication_sends_updates_in_the_background() -> None:
     net = network(3, replication="async")
     net.partition(["n1"], ["n2", "n3"])
     assert net.call("n1", "c", 1, "write", "x", 5).type == "ok"
@@ -551,17 +551,17 @@ def check_crashes(seed: int, replicas: int, protocol: type[PrimaryBackup] = Prim
 
 
 @pytest.mark.slow
-def test_under_crashes_it_is_linearizable() -> None:
+def test_linearizable_under_crashes() -> None:
     assert sum(check_crashes(seed, 3 + 2 * (seed % 2)) for seed in range(10)) > 250
 
 
-def test_under_crashes_it_is_linearizable_also_when_it_ships_operations() -> None:
+def test_linearizable_under_crashes_when_replicating_operations() -> None:
     assert sum(check_crashes(seed, 3, ship="operations") for seed in range(4)) > 80
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("block", range(8))
-def test_under_crashes_it_is_linearizable_at_length(block: int) -> None:
+def test_linearizable_under_many_crashes(block: int) -> None:
     for seed in range(1_000 + 50 * block, 1_050 + 50 * block):
         check_crashes(seed, 2 + seed % 4, ship=("state", "operations")[seed % 2])
 
@@ -587,7 +587,7 @@ class TrustsItsDisk(PrimaryBackup):
         super()._lead_if_all_crashed()
 
 
-class WaitsForNobody(PrimaryBackup):
+class DoesNotWaitForBackups(PrimaryBackup):
     def _acknowledged(self) -> int:
         return self.applied
 
@@ -598,7 +598,7 @@ class WaitsForNobody(PrimaryBackup):
         (Forgetful, 20),
         pytest.param(ReadsTooEarly, 100, marks=pytest.mark.slow),
         (TrustsItsDisk, 20),
-        (WaitsForNobody, 20),
+        (DoesNotWaitForBackups, 20),
     ],
 )
 def test_crashes_find_this_bug(protocol: type[PrimaryBackup], limit: int) -> None:
@@ -614,7 +614,7 @@ def test_crashes_find_this_bug(protocol: type[PrimaryBackup], limit: int) -> Non
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_after_any_fault_it_answers_again_within_bounded_time(seed: int) -> None:
+def test_service_resumes_within_bounded_time_after_any_fault(seed: int) -> None:
     print(f"seed {seed}")
     net = network(5, seed, ROUGH)
     clients = Clients(net, 4)
@@ -639,7 +639,7 @@ def test_after_any_fault_it_answers_again_within_bounded_time(seed: int) -> None
     recovered(net)
 
 
-def test_the_journal_is_compacted_and_still_holds_everything() -> None:
+def test_the_journal_is_compacted_and_no_data_is_lost() -> None:
     net = network(3, compact_every=20)
     for sequence in range(1, 101):
         assert net.call("n1", "c", sequence, "write", f"k{sequence % 7}", sequence).type == "ok"
@@ -654,14 +654,14 @@ def test_the_journal_is_compacted_and_still_holds_everything() -> None:
     assert net["n1"].applied == 100
 
 
-def test_a_timeout_shorter_than_the_heartbeat_interval_is_refused_in_one_sentence() -> None:
+def test_a_timeout_shorter_than_the_heartbeat_interval_is_rejected_in_one_sentence() -> None:
     with pytest.raises(
         ValueError, check=message_contains(snapshot("failure_timeout_seconds must be larger than heartbeat_seconds"))
     ):
         PrimaryBackup.Options(heartbeat_seconds=1.0)
 
 
-def test_a_replica_that_lost_the_primacy_never_sends_a_client_to_itself() -> None:
+def test_a_former_primary_never_redirects_a_client_to_itself() -> None:
     net = network()
     net.kill("n1")
     net.restart("n1")
@@ -684,7 +684,7 @@ CASES = load_campaign(
     Overrides(cluster="simulated", duration_seconds=12.0),
 )
 
-TOLD = {
+ANOMALY_BY_CASE_NAME = {
     "no-idempotence": "counter too high",
     "replication=async), register, kill": "lost write",
     "replication=async), mailbox, kill": "lost mail",
@@ -696,19 +696,19 @@ TOLD = {
 
 @pytest.mark.long
 @pytest.mark.parametrize("spec", CASES, ids=lambda spec: spec.case)
-def test_the_campaign_shows_what_it_says(spec: RunSpec) -> None:
+def test_the_campaign_has_its_expected_results(spec: RunSpec) -> None:
     findings, undecided = check_run(spec, simulate(spec, statuses=False))
     assert not undecided
     assert bool(findings) == (spec.expect == "violation")
     anomalies = {finding.kind.anomaly for finding in findings}
-    for part, anomaly in TOLD.items():
+    for part, anomaly in ANOMALY_BY_CASE_NAME.items():
         assert part not in spec.case or anomaly in anomalies
 
 
 # ---- messages from before a crash
 
 
-class Late:
+class DelayedMessage:
     """Holds back the first message of a kind from one replica to another."""
 
     def __init__(self, net: FakeNetwork, source: str, target: str, kind: str) -> None:
@@ -727,13 +727,13 @@ class Late:
 
 
 @pytest.mark.parametrize("protocol", [PrimaryBackup, LogShipping])
-def test_a_state_from_before_a_crash_makes_nobody_a_member(protocol: type[PrimaryBackup]) -> None:
+def test_a_state_transfer_from_before_a_crash_does_not_restore_membership(protocol: type[PrimaryBackup]) -> None:
     net = FakeNetwork(protocol, 3, 1)
     settled(net, "n1")
     assert net.call("n1", "c", 1, "write", "x", "old").type == "ok"
     net.kill("n3")
     settled(net, "n1")
-    state = Late(net, "n1", "n3", "state")
+    state = DelayedMessage(net, "n1", "n3", "state")
     net.restart("n3")
     assert net.run_until(lambda: bool(state.kept), 2.0)
     net.kill("n3")
@@ -752,12 +752,12 @@ def test_a_state_from_before_a_crash_makes_nobody_a_member(protocol: type[Primar
 
 
 @pytest.mark.parametrize("protocol", [PrimaryBackup, LogShipping])
-def test_a_heartbeat_from_before_a_crash_says_nothing_of_today(protocol: type[PrimaryBackup]) -> None:
+def test_a_heartbeat_from_before_a_crash_is_ignored(protocol: type[PrimaryBackup]) -> None:
     net = FakeNetwork(protocol, 2, 1)
     settled(net, "n1")
     net.kill("n1", "n2")
     net.run(1.0)
-    heartbeat = Late(net, "n1", "n2", "heartbeat")
+    heartbeat = DelayedMessage(net, "n1", "n2", "heartbeat")
     net.restart("n1", "n2")
     settled(net, "n1")
     net.kill("n2")

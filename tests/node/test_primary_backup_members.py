@@ -39,12 +39,12 @@ def test_a_spare_replica_has_nothing_until_it_joins():
     assert value_at(net, "n4") == 5
 
 
-def test_a_spare_with_the_lowest_number_does_not_begin():
+def test_a_spare_with_the_lowest_number_does_not_start_as_primary():
     net = network({"spare": 1, "server": 2})
     assert net.leaders() == ["n2"]
 
 
-def test_who_has_left_never_comes_back_by_itself():
+def test_a_replica_that_has_left_never_rejoins_by_itself():
     net = network()
     assert net.change_for_good("leave", "n3")
     net.kill("n3")
@@ -103,7 +103,7 @@ def test_a_primary_does_not_leave_before_another_member_knows_it(protocol):
     assert net.call("n2", "c", 2, "read", "x").result == 5
 
 
-def test_what_cannot_be_done_is_refused():
+def test_impossible_changes_are_rejected():
     net = network({"server": 1, "spare": 1})
     for f, member, reason in [
         ("leave", "n1", snapshot("n1 can't leave: it is the last member")),
@@ -111,9 +111,9 @@ def test_what_cannot_be_done_is_refused():
     ]:
         net.kill("n2")
         net.run(2.0)
-        answer = net.change("n1", f, member)
+        response = net.change("n1", f, member)
         net.run(0.1)
-        assert (answer.outcome.type, answer.outcome.error) == ("fail", reason)
+        assert (response.outcome.type, response.outcome.error) == ("fail", reason)
 
 
 def test_one_change_at_a_time():
@@ -131,13 +131,13 @@ def test_one_change_at_a_time():
 def test_a_change_that_takes_too_long_is_unknown():
     net = network()
     net.cut("n1", "n4")
-    answer = net.change("n1", "join", "n4")
-    assert net.run_until(lambda: answer.outcome is not None, 20.0)
-    assert answer.outcome.type == "info"
+    response = net.change("n1", "join", "n4")
+    assert net.run_until(lambda: response.outcome is not None, 20.0)
+    assert response.outcome.type == "info"
 
 
 @pytest.mark.parametrize("seed", first_is_fast(range(12)))
-def test_replicas_join_and_leave_among_crashes(seed):
+def test_replicas_join_and_leave_under_crashes(seed):
     rng = random.Random(seed)
     parts = rng.choice([{"server": 3, "spare": 2}, {"spare": 2, "server": 3}, {"server": 4, "spare": 1}])
     options = {"ship": rng.choice(["state", "operations"]), "compact_every": rng.choice([10, 2000])}

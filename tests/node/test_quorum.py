@@ -47,7 +47,7 @@ def network(replicas: int = 3, seed: int = 1, protocol: type[Protocol] = Quorum,
     return net
 
 
-def test_any_name_that_json_has_may_be_a_clients() -> None:
+def test_any_json_string_can_be_a_client_name() -> None:
     assert network().call("n1", "\ud800", 1, "write", "x", 5).type == "ok"
 
 
@@ -57,13 +57,13 @@ def client_of(net: FakeNetwork, replica: str) -> str:
     return next(name for name in names if net[net.replicas[-1]]._numbered_by((name, 1)) == replica)
 
 
-def test_it_is_registered_and_has_no_leader() -> None:
+def test_the_protocol_is_registered_and_has_no_leader() -> None:
     assert PROTOCOLS["quorum"] is Quorum
     assert Quorum.leader_role is None
 
 
 @pytest.mark.parametrize("replicas", [1, 2, 3, 5])
-def test_what_is_written_anywhere_is_read_everywhere(replicas: int) -> None:
+def test_a_write_on_any_replica_is_read_on_every_replica(replicas: int) -> None:
     net = network(replicas)
     assert read(net, "n1") is None
     for sequence, name in enumerate(net.replicas, 1):
@@ -71,11 +71,11 @@ def test_what_is_written_anywhere_is_read_everywhere(replicas: int) -> None:
         assert [read(net, other) for other in net.replicas] == [sequence] * replicas
 
 
-def test_what_would_need_agreement_is_refused_for_certain() -> None:
+def test_operations_that_need_consensus_fail_definitely() -> None:
     assert network().call("n1", "c", 1, "cas", "x", [None, 1]).type == "fail"
 
 
-def test_a_quiet_read_is_one_round_and_a_write_two() -> None:
+def test_an_uncontended_read_takes_one_round_and_a_write_takes_two() -> None:
     net = network(5)
     net.call("n1", client_of(net, "n1"), 1, "write", "x", 5)
     net.run(0.1)
@@ -86,7 +86,7 @@ def test_a_quiet_read_is_one_round_and_a_write_two() -> None:
     assert dict(net.sent) == {"ask": 4, "copy": 4}
 
 
-def test_it_goes_on_without_a_minority_and_stops_without_a_majority() -> None:
+def test_tolerates_losing_a_minority_and_stops_without_a_majority() -> None:
     net = network(5)
     net.call("n1", client_of(net, "n4"), 1, "write", "x", 5)
     net.kill("n1", "n2")
@@ -108,14 +108,14 @@ def two_reads(protocol: type[Protocol]) -> tuple[Any, Any, list[str]]:
     net.call("n2", client_of(net, "n2"), 1, "write", "x", "old")
     net.run(0.1)
 
-    def isolate_with_one(source: str, target: str, message: Any) -> None:
+    def isolate_with_one_peer(source: str, target: str, message: Any) -> None:
         if source == "n1" and message["type"] == "store":
             net.partition({"n1"}, {"n2", "n3", "n4", "n5"})
 
-    net.message_observers.append(isolate_with_one)
+    net.message_observers.append(isolate_with_one_peer)
     net.ask("n1", client_of(net, "n1"), 1, "write", "x", "new")
     net.run(0.1)
-    net.message_observers.remove(isolate_with_one)
+    net.message_observers.remove(isolate_with_one_peer)
     net.heal()
     net.partition({"n1", "n2", "n3"}, {"n4", "n5"})
     first = net.call("n2", "a reader", 1, "read").result
@@ -129,13 +129,13 @@ def test_a_read_that_meets_an_unfinished_write_finishes_it() -> None:
     assert two_reads(Quorum) == ("new", "new", [])
 
 
-def test_without_write_back_the_new_value_is_read_before_the_old_one() -> None:
+def test_without_write_back_a_stale_read_follows_a_fresh_read() -> None:
     first, second, violated = two_reads(with_bugs("quorum", ["no-write-back"]))
     assert (first, second) == ("new", "old")
     assert snapshot("what is answered is on the disks of a write quorum") in wording(violated)
 
 
-def test_a_write_that_is_sent_again_elsewhere_is_done_once() -> None:
+def test_a_write_that_is_sent_again_elsewhere_is_executed_once() -> None:
     net = network()
     client = client_of(net, "n2")
     copies = [net.ask(name, client, 1, "write", "x", "a") for name in ("n1", "n2", "n3", "n1")]
@@ -149,7 +149,7 @@ def test_a_write_that_is_sent_again_elsewhere_is_done_once() -> None:
     assert read(net, "n1") == "b", "what it numbered is on its disk"
 
 
-def test_a_write_waits_for_the_replica_that_numbers_it_and_its_client_is_told() -> None:
+def test_a_write_waits_for_the_replica_that_numbers_it_and_its_client_is_informed() -> None:
     net = network(3, answer_seconds=1.0)
     client = client_of(net, "n2")
     net.kill("n2")
@@ -160,7 +160,7 @@ def test_a_write_waits_for_the_replica_that_numbers_it_and_its_client_is_told() 
     assert wait_for_answer(net, again).type == "ok"
 
 
-def test_small_quorums_read_what_is_old() -> None:
+def test_small_quorums_cause_stale_reads() -> None:
     net = network(3, read_quorum=1, write_quorum=1)
     net.partition({"n1"}, {"n2", "n3"})
     assert net.call("n1", client_of(net, "n1"), 1, "write", "x", 5).type == "ok"
@@ -182,13 +182,13 @@ def test_the_journal_is_bounded_by_keys_and_clients() -> None:
 
 
 @pytest.mark.parametrize("seed", first_is_fast(range(8)))
-def test_whatever_happens_it_stays_linearizable(seed: int) -> None:
+def test_linearizable_under_random_faults(seed: int) -> None:
     run(seed)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("block", range(4))
-def test_whatever_happens_at_length(block: int) -> None:
+def test_linearizable_under_many_random_faults(block: int) -> None:
     for seed in range(10_000 + 50 * block, 10_050 + 50 * block):
         print(f"seed {seed}")
         run(seed)
@@ -221,6 +221,6 @@ def test_small_quorums_are_caught_as_well() -> None:
             run(seed, read_quorum=1, write_quorum=1)
 
 
-def test_every_bug_is_looked_for() -> None:
+def test_every_bug_is_covered_by_a_test() -> None:
     own = [name for name, place in bugs_of("quorum").paths.items() if place.startswith("rashomon.node.bugs.quorum:")]
     assert sorted(own) == sorted([*FOUND, *PLAYED])

@@ -41,12 +41,12 @@ def network(replicas: int = 3, seed: int = 1, leader: str = "n1", **options: Any
     net = FakeNetwork(Raft, replicas, seed, options)
     RaftInvariants(net)
     net.run(0.01)
-    stand(net, leader)
-    led(net, leader)
+    start_election(net, leader)
+    wait_for_leader(net, leader)
     return net
 
 
-def stand(net: FakeNetwork, replica: str) -> None:
+def start_election(net: FakeNetwork, replica: str) -> None:
     """Have a replica ask for votes now, as if neither it nor anybody else had heard of a leader for long."""
     for host in net.hosts.values():
         if isinstance(host.protocol, Raft):
@@ -54,7 +54,7 @@ def stand(net: FakeNetwork, replica: str) -> None:
     net.run_handler(replica, lambda: net[replica]._start_pre_vote())
 
 
-def led(net: FakeNetwork, leader: str, limit: float = 5.0) -> None:
+def wait_for_leader(net: FakeNetwork, leader: str, limit: float = 5.0) -> None:
     """Wait until one replica leads and has committed its no-op."""
     assert net.run_until(lambda: net.leaders() == [leader] and serves(net, leader), limit), net.log()
 
@@ -71,12 +71,12 @@ def new_leader(net: FakeNetwork, limit: float = 5.0) -> str:
 # ---- without faults
 
 
-def test_it_is_registered_and_has_a_leader_role() -> None:
+def test_the_protocol_is_registered_and_has_a_leader_role() -> None:
     assert PROTOCOLS["raft"] is Raft
     assert Raft.leader_role == "leader"
 
 
-def test_options_that_elect_all_the_time_are_refused() -> None:
+def test_options_that_cause_constant_elections_are_rejected() -> None:
     with pytest.raises(ValueError, check=message_contains(snapshot("election_seconds must be larger"))):
         Raft.Options(heartbeat_seconds=1.0)
 
@@ -97,7 +97,7 @@ def test_there_is_a_leader_and_operations_are_executed_everywhere(replicas: int)
     assert net.leaders() == [leader] and net[leader].term == term, "a leader that works is left alone"
 
 
-def test_a_follower_refuses_for_certain_and_says_who_leads() -> None:
+def test_a_follower_fails_definitely_and_names_the_leader() -> None:
     net = network()
     for f in ("write", "read"):
         outcome = net.call("n3", "c", 1, f, "x", 5 if f == "write" else None)
@@ -132,7 +132,7 @@ def test_messages_leave_after_the_disk_write() -> None:
     assert clients.count("ok") > 30 and checked > 100
 
 
-def test_a_write_takes_one_message_and_one_answer_for_each_follower() -> None:
+def test_a_write_takes_one_message_and_one_response_for_each_follower() -> None:
     net = network(5, heartbeat_seconds=0.5, election_seconds=1.0)
     net.run(0.2)
     net.sent.clear()
@@ -142,28 +142,28 @@ def test_a_write_takes_one_message_and_one_answer_for_each_follower() -> None:
     assert (net.sent["append"], net.sent["appended"]) == (40, 40)
 
 
-def test_requests_that_come_together_share_messages() -> None:
+def test_concurrent_requests_share_messages() -> None:
     net = network(5)
     net.sent.clear()
-    answers = [net.ask("n1", f"c{number}", 1, "write", f"k{number}", number) for number in range(200)]
-    assert all(wait_for_answer(net, answer).type == "ok" for answer in answers)
+    responses = [net.ask("n1", f"c{number}", 1, "write", f"k{number}", number) for number in range(200)]
+    assert all(wait_for_answer(net, response).type == "ok" for response in responses)
     assert net.sent["append"] < 300, "not four messages a request"
 
 
-def test_reads_that_come_together_share_a_round_and_write_nothing() -> None:
+def test_concurrent_reads_share_a_round_and_write_nothing() -> None:
     net = network(5)
     net.call("n1", "w", 1, "write", "x", 5)
     last = net["n1"].log.last_index
     net.sent.clear()
-    answers = [net.ask("n1", f"c{number}", 1, "read", "x") for number in range(100)]
-    assert all(wait_for_answer(net, answer).result == 5 for answer in answers)
+    responses = [net.ask("n1", f"c{number}", 1, "read", "x") for number in range(100)]
+    assert all(wait_for_answer(net, response).result == 5 for response in responses)
     assert net.sent["heartbeat"] < 60 and net["n1"].log.last_index == last
 
 
 # ---- elections
 
 
-def test_when_the_leader_dies_another_leads_and_has_everything() -> None:
+def test_when_the_leader_dies_the_new_leader_has_all_entries() -> None:
     net = network()
     net.call("n1", "c", 1, "write", "x", 5)
     net.kill("n1")
@@ -181,7 +181,7 @@ def test_a_replica_with_a_shorter_log_is_not_elected() -> None:
     net.kill("n1")
     net.restart("n3")
     net.run(0.01)
-    stand(net, "n3")
+    start_election(net, "n3")
     net.run(0.1)
     assert net["n3"].role == "candidate" and net["n3"].term == 1
     assert new_leader(net) == "n2"
@@ -207,7 +207,7 @@ def test_a_replica_that_does_not_hear_the_leader_does_not_disturb_it() -> None:
 
 
 @pytest.mark.parametrize("deaf", [True, False])
-def test_a_leader_that_is_deaf_or_mute_is_replaced(deaf: bool) -> None:
+def test_a_leader_that_cannot_receive_or_send_is_replaced(deaf: bool) -> None:
     net = network(5)
     for peer in ("n2", "n3", "n4", "n5"):
         net.cut(*((peer, "n1") if deaf else ("n1", peer)))
@@ -220,14 +220,14 @@ def test_a_leader_that_is_deaf_or_mute_is_replaced(deaf: bool) -> None:
 def test_a_restart_does_not_forget_a_vote() -> None:
     net = network()
     votes = collect_messages(net, "voted", "n3")
-    ask = {"type": "vote", "term": 50, "last_index": 99, "last_term": 49}
-    net.transmit("n2", "n3", json.dumps(ask))
+    vote_request = {"type": "vote", "term": 50, "last_index": 99, "last_term": 49}
+    net.transmit("n2", "n3", json.dumps(vote_request))
     net.run(0.02)
     net.kill("n3")
     net.restart("n3")
     net.run(0.01)
-    net.transmit("n1", "n3", json.dumps(ask))
-    net.transmit("n2", "n3", json.dumps(ask))
+    net.transmit("n1", "n3", json.dumps(vote_request))
+    net.transmit("n2", "n3", json.dumps(vote_request))
     net.run(0.02)
     assert sorted(vote["granted"] for vote in votes if vote["term"] == 50) == [False, True, True]
 
@@ -242,7 +242,7 @@ def test_a_vote_that_was_not_synced_was_never_given() -> None:
     assert net["n3"].term == 1 and not votes
 
 
-def test_two_of_five_may_die_and_a_third_stops_it_safely() -> None:
+def test_five_replicas_survive_two_failures_and_stop_safely_after_three() -> None:
     net = network(5)
     clients = Clients(net, 4)
     for _ in range(2):
@@ -261,7 +261,7 @@ def test_two_of_five_may_die_and_a_third_stops_it_safely() -> None:
 # ---- the log
 
 
-def test_entries_that_were_not_committed_give_way_and_the_old_leader_says_so() -> None:
+def test_uncommitted_entries_are_overwritten_and_the_old_leader_reports_it() -> None:
     net = network(3)
     isolate(net, "n1")
     lost = net.ask("n1", "c", 1, "write", "x", "old")
@@ -276,7 +276,7 @@ def test_entries_that_were_not_committed_give_way_and_the_old_leader_says_so() -
     assert value_at(net, "n1") == "new"
 
 
-def test_a_deposed_leader_whose_entry_was_committed_by_the_next_says_ok() -> None:
+def test_a_deposed_leader_replies_ok_if_the_next_leader_committed_its_entry() -> None:
     net = network(3)
     net.cut("n2", "n1")
     net.cut("n3", "n1")
@@ -288,7 +288,7 @@ def test_a_deposed_leader_whose_entry_was_committed_by_the_next_says_ok() -> Non
     assert wait_for_answer(net, proposed).type == "ok"
 
 
-def test_a_client_is_told_in_the_end_that_the_outcome_is_unknown() -> None:
+def test_a_client_eventually_learns_that_the_outcome_is_unknown() -> None:
     net = network(5, answer_seconds=3.0)
     isolate(net, "n1", "n2")
     proposed = net.ask("n1", "c", 1, "write", "x", "stuck")
@@ -299,13 +299,13 @@ def test_a_client_is_told_in_the_end_that_the_outcome_is_unknown() -> None:
 
 
 @pytest.mark.parametrize("bugs", [[], ["cuts-what-matches"]])
-def test_a_late_message_does_not_cut_off_what_came_after(bugs: list[str]) -> None:
+def test_a_late_message_does_not_truncate_later_entries(bugs: list[str]) -> None:
     net = FakeNetwork(
         with_bugs("raft", bugs), 3, 1, {"heartbeat_seconds": 50.0, "election_seconds": 100.0, "window": 9}
     )
     net.run(0.01)
-    stand(net, "n1")
-    led(net, "n1")
+    start_election(net, "n1")
+    wait_for_leader(net, "n1")
     seen = collect_messages(net, "append", "n1")
     for number in range(5):
         net.ask("n1", f"c{number}", 1, "write", "x", number)
@@ -318,7 +318,7 @@ def test_a_late_message_does_not_cut_off_what_came_after(bugs: list[str]) -> Non
     assert (net["n3"].log.last_index == 6) == (not bugs)
 
 
-def test_logs_that_differ_meet_where_they_are_equal() -> None:
+def test_diverged_logs_find_their_common_prefix() -> None:
     net = network(5, heartbeat_seconds=1.0, election_seconds=100.0, batch=3)
     for leader, friend, following in (("n1", "n2", "n3"), ("n3", "n4", "n5"), ("n5", "n1", "n2")):
         isolate(net, leader, friend)
@@ -329,14 +329,14 @@ def test_logs_that_differ_meet_where_they_are_equal() -> None:
         net.kill(leader)
         for _ in range(3):  # who missed a term learns of it first
             if not net.leaders():
-                stand(net, following if leader != "n5" else "n4")
+                start_election(net, following if leader != "n5" else "n4")
                 net.run(0.1)
         net.restart(leader)
     net.run(3.0)
     wait_until_equal(net)
 
 
-def test_a_replica_that_lags_a_little_is_sent_the_entries_and_one_that_lags_much_a_snapshot() -> None:
+def test_a_lagging_replica_is_sent_entries_or_a_snapshot_if_it_is_far_behind() -> None:
     for lag, by_snapshot in ((15, False), (60, True)):
         net = network(3, snapshot_every=20)
         net.kill("n3")
@@ -352,7 +352,7 @@ def test_a_replica_that_lags_a_little_is_sent_the_entries_and_one_that_lags_much
         assert net.call(leader, "c", lag, "cas", "x", [lag - 1, lag]).result is True, "asked again, not done again"
 
 
-def test_the_journal_and_the_log_are_bounded_and_still_hold_everything() -> None:
+def test_the_journal_and_the_log_are_bounded_and_no_data_is_lost() -> None:
     net = network(3, snapshot_every=10)
     for sequence in range(1, 201):
         net.call("n1", "c", sequence, "write", f"k{sequence % 7}", sequence)
@@ -368,7 +368,7 @@ def test_the_journal_and_the_log_are_bounded_and_still_hold_everything() -> None
     assert net["n2"].status()["digest"] == digest
 
 
-def test_a_log_forgets_its_beginning_and_knows_its_terms() -> None:
+def test_a_log_discards_its_prefix_and_remembers_its_terms() -> None:
     log = RaftLog()
     log.replace_from(1, [[1, "a"], [1, "b"], [2, "c"], [4, "d"]])
     assert [log.term(index) for index in range(6)] == [0, 1, 1, 2, 4, None]
@@ -399,7 +399,7 @@ def test_a_request_that_is_sent_again_elsewhere_is_executed_once() -> None:
     assert net[leader].log.last_index == 3, "two no-ops and one request"
 
 
-def test_a_request_older_than_the_last_one_of_its_client_is_unknown_and_not_executed() -> None:
+def test_a_request_older_than_the_last_request_of_its_client_is_unknown_and_not_executed() -> None:
     net = network()
     net.call("n1", "c", 1, "write", "x", 1)
     net.call("n1", "c", 2, "write", "x", 2)
@@ -414,11 +414,11 @@ def deposed_reader(protocol: type[Protocol]) -> Any:
     """What a leader answers that was deposed without knowing it."""
     net = FakeNetwork(protocol, 3, 1, {"election_seconds": 100.0})
     net.run(0.01)
-    stand(net, "n1")
-    led(net, "n1")
+    start_election(net, "n1")
+    wait_for_leader(net, "n1")
     net.call("n1", "c", 1, "write", "x", "old")
     isolate(net, "n1")
-    stand(net, "n2")
+    start_election(net, "n2")
     assert net.run_until(lambda: net["n2"].leading and serves(net, "n2"), 2.0)
     net.call("n2", "d", 1, "write", "x", "new")
     read = net.ask("n1", "c", 2, "read", "x")
@@ -426,7 +426,7 @@ def deposed_reader(protocol: type[Protocol]) -> Any:
     return read.outcome and read.outcome.result
 
 
-def test_a_deposed_leader_answers_no_read() -> None:
+def test_a_deposed_leader_serves_no_read() -> None:
     assert deposed_reader(Raft) is None
     assert deposed_reader(with_bugs("raft", ["stale-reads"])) == "old"
 
@@ -436,14 +436,14 @@ def figure_eight(protocol: type[Protocol]) -> FakeNetwork:
     options = {"election_seconds": 1000.0, "heartbeat_seconds": 900.0, "retry_seconds": 500.0, "batch": 1}
     net = FakeNetwork(protocol, 5, 1, options)
     net.run(0.01)
-    stand(net, "n1")
-    led(net, "n1")
+    start_election(net, "n1")
+    wait_for_leader(net, "n1")
     net.partition({"n1", "n2"}, {"n3", "n4", "n5"})
     net.ask("n1", "c", 1, "write", "x", "counted")
     net.run(0.1)  # on the disks of n1 and n2
     counted = net["n1"].log.last_index
     net.kill("n1")
-    stand(net, "n5")
+    start_election(net, "n5")
     assert net.run_until(lambda: bool(net["n5"].leading), 1.0)
     isolate(net, "n5")
     net.ask("n5", "d", 1, "write", "x", "rival")
@@ -459,9 +459,9 @@ def figure_eight(protocol: type[Protocol]) -> FakeNetwork:
 
     net.message_observers.append(stop_after_the_old_entry)
     net.cut("n1", "n2")
-    stand(net, "n1")  # learns of the term that it missed
+    start_election(net, "n1")  # learns of the term that it missed
     net.run(0.1)
-    stand(net, "n1")
+    start_election(net, "n1")
     assert net.run_until(lambda: bool(net["n1"].leading), 1.0)
     net.ask("n1", "e", 1, "write", "y", 0)
     net.run(0.2)
@@ -472,7 +472,7 @@ def figure_eight(protocol: type[Protocol]) -> FakeNetwork:
     net.restart("n5")
     net.run(0.05)
     for _ in range(2):
-        stand(net, "n5")
+        start_election(net, "n5")
         net.run(0.2)
     assert net.leaders() == ["n5"]
     net.ask("n5", "d", 2, "write", "y", 1)
@@ -494,9 +494,9 @@ def second_vote(protocol: type[Protocol]) -> FakeNetwork:
     net.cut("n1", "n2")
     net.cut("n2", "n1")
     net.cut("n3", "n2")
-    stand(net, "n2")
+    start_election(net, "n2")
     net.run(0.01)
-    stand(net, "n1")
+    start_election(net, "n1")
     assert net.run_until(lambda: bool(net["n1"].leading), 1.0)
     net.cut("n1", "n3")
     net.kill("n3")
@@ -508,7 +508,7 @@ def second_vote(protocol: type[Protocol]) -> FakeNetwork:
     return net
 
 
-def test_a_vote_is_given_once_in_a_term_and_not_once_in_a_life() -> None:
+def test_a_vote_is_granted_once_per_term_and_not_once_per_incarnation() -> None:
     assert second_vote(Raft).leaders() == ["n1"]
     net = second_vote(with_bugs("raft", ["votes-twice"]))
     assert net.leaders() == ["n1", "n2"] and net["n1"].term == net["n2"].term
@@ -556,7 +556,7 @@ class ConstantElections(RandomFaults):
 
 
 @pytest.mark.parametrize("seed", first_is_fast(range(8)))
-def test_whatever_happens_it_stays_linearizable_and_recovers(seed: int) -> None:
+def test_linearizable_and_recovers_under_random_faults(seed: int) -> None:
     if seed < 6:
         stress(Raft, seed, 3 + 2 * (seed % 2), FAST, RaftInvariants)
     else:
@@ -565,7 +565,7 @@ def test_whatever_happens_it_stays_linearizable_and_recovers(seed: int) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("block", range(4))
-def test_whatever_happens_at_length(block: int) -> None:
+def test_linearizable_under_many_random_faults(block: int) -> None:
     for seed in range(10_000 + 20 * block, 10_020 + 20 * block):
         print(f"seed {seed}")
         stress(Raft, seed, 3 + seed % 3, FAST, RaftInvariants)
@@ -603,7 +603,7 @@ def test_random_faults_find_this_bug(bug: str, limit: int) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize(("bug", "limit"), RARE.items())
-def test_random_faults_find_this_bug_at_length(bug: str, limit: int) -> None:
+def test_many_random_faults_find_this_bug(bug: str, limit: int) -> None:
     assert caught(bug, limit, FAST, RandomFaults) is not None, f"{bug} went unnoticed in {limit} runs"
 
 
@@ -615,7 +615,7 @@ def test_random_faults_find_this_bug_in_elections(bug: str, limit: int) -> None:
     )
 
 
-def test_every_bug_is_looked_for() -> None:
+def test_every_bug_is_covered_by_a_test() -> None:
     own = [name for name, place in bugs_of("raft").paths.items() if place.startswith("rashomon.node.bugs.raft:")]
     assert sorted(own) == sorted([*FOUND_BY_FAULTS, *RARE, *RARE_BUT_IN_ELECTIONS, *PLAYED])
 

@@ -36,12 +36,12 @@ def leader(net: FakeNetwork) -> str:
     return max(net.leaders(), key=lambda name: int(net[name].term), default="n1")
 
 
-def change(net: FakeNetwork, f: Literal["join", "leave"], key: str, asked: str = "") -> Outcome:
+def change(net: FakeNetwork, f: Literal["join", "leave"], key: str, recipient: str = "") -> Outcome:
     """Ask the leader once, and wait for its answer."""
-    answer = net.change(asked or leader(net), f, key)
-    assert net.run_until(lambda: answer.outcome is not None, 15.0), "an administrator waits for ever"
-    assert answer.outcome is not None
-    return answer.outcome
+    response = net.change(recipient or leader(net), f, key)
+    assert net.run_until(lambda: response.outcome is not None, 15.0), "an administrator waits for ever"
+    assert response.outcome is not None
+    return response.outcome
 
 
 def members(net: FakeNetwork) -> list[str]:
@@ -75,7 +75,7 @@ def test_a_spare_replica_joins_and_then_counts() -> None:
     assert keeps_all_invariants(net)
 
 
-def test_a_newcomer_gets_a_snapshot_and_everybody_remembers_the_members() -> None:
+def test_a_new_member_gets_a_snapshot_and_all_replicas_remember_the_members() -> None:
     net = network(snapshot_every=10)
     for sequence in range(1, 50):
         net.call(leader(net), "c", sequence, "write", "x", sequence)
@@ -94,15 +94,15 @@ def test_a_replica_counts_only_when_it_has_caught_up() -> None:
     net.call(leader(net), "c", 1, "write", "x", 1)
     for source in net.replicas:
         net.cut(source, "n4")
-    answer = net.change(leader(net), "join", "n4")
+    response = net.change(leader(net), "join", "n4")
     net.run(0.3)
-    assert answer.outcome is None and members(net) == ["n1", "n2", "n3"]
+    assert response.outcome is None and members(net) == ["n1", "n2", "n3"]
     assert net.call(leader(net), "c", 2, "write", "x", 2).type == "ok", "nobody waits for it"
-    assert net.run_until(lambda: answer.outcome is not None, 5.0)
-    assert answer.outcome == Outcome("fail", None, "n4 does not answer", leader(net))
+    assert net.run_until(lambda: response.outcome is not None, 5.0)
+    assert response.outcome == Outcome("fail", None, "n4 does not answer", leader(net))
 
 
-def test_a_newcomer_votes_though_its_log_does_not_know_yet_that_it_has_joined() -> None:
+def test_a_new_member_votes_before_its_log_records_that_it_has_joined() -> None:
     """The entry that makes n2 a member is on the disk of n1 alone, which can't be elected without n2."""
     net = network(parts={"server": 1, "spare": 1})
     net.message_observers.append(lambda source, target, message: cut_at_members(net, message))
@@ -125,17 +125,17 @@ def cut_at_members(net: FakeNetwork, message: Message) -> None:
 # ---- leaving
 
 
-def test_a_leader_that_leaves_goes_on_until_that_is_committed_and_then_stops() -> None:
+def test_a_leaving_leader_continues_until_the_change_is_committed_and_then_stops() -> None:
     net = network()
     first = leader(net)
     others = followers(net)
     for other in others:
         net.cut(other, first)
-    answer = net.change(first, "leave", first)
+    response = net.change(first, "leave", first)
     net.run(0.2)
-    assert net.leaders() == [first] and answer.outcome is None
+    assert net.leaders() == [first] and response.outcome is None
     net.heal()
-    assert net.run_until(lambda: answer.outcome is not None, 1.0) and answer.outcome == Outcome.ok(None)
+    assert net.run_until(lambda: response.outcome is not None, 1.0) and response.outcome == Outcome.ok(None)
     assert net.run_until(lambda: bool(net.leaders()) and net.leaders() != [first], 5.0)
     assert members(net) == others and net.call(leader(net), "c", 1, "write", "x", 1).type == "ok"
     term = net[first].term
@@ -147,14 +147,14 @@ def test_a_leader_that_leaves_goes_on_until_that_is_committed_and_then_stops() -
 def disturbed(protocol: type[Protocol]) -> tuple[FakeNetwork, int]:
     """Let a replica leave that is cut off and never hears of it, then let it speak again. Returns how many terms began."""
     net = network(protocol=protocol)
-    gone = followers(net)[0]
-    net.partition([gone], [name for name in net.replicas if name != gone])
-    assert change(net, "leave", gone).type == "ok"
+    removed = followers(net)[0]
+    net.partition([removed], [name for name in net.replicas if name != removed])
+    assert change(net, "leave", removed).type == "ok"
     net.run(5.0)
     first, term = leader(net), net[leader(net)].term
     net.heal()
     net.run(10.0)
-    assert gone in net[gone].status()["members"], "it still believes that it is one"
+    assert removed in net[removed].status()["members"], "it still believes that it is one"
     return net, net[first].term - term
 
 
@@ -163,29 +163,29 @@ def test_a_leader_that_has_left_cannot_join_while_it_still_leads() -> None:
     first = leader(net)
     assert change(net, "leave", first).type == "ok"
     assert net[first].leading, "the others don't know yet that this is committed"
-    refused = change(net, "join", first, asked=first)
-    assert refused.type == "fail" and "has left" in str(refused.error)
+    rejection = change(net, "join", first, recipient=first)
+    assert rejection.type == "fail" and "has left" in str(rejection.error)
     assert net.run_until(lambda: bool(net.leaders()) and first not in net.leaders(), 5.0)
     net.run(1.0)
     assert change(net, "join", first).type == "ok"
     assert keeps_all_invariants(net)
 
 
-def test_a_replica_that_does_not_know_that_it_has_left_disturbs_nobody() -> None:
+def test_a_replica_that_does_not_know_that_it_has_left_causes_no_disruption() -> None:
     net, terms = disturbed(Raft)
     assert terms == 0 and net.sent["prevote"] > 10 and keeps_all_invariants(net)
 
 
-def test_a_replica_that_returns_gets_what_it_missed() -> None:
+def test_a_returning_replica_gets_the_entries_that_it_missed() -> None:
     net = network()
-    gone = followers(net)[0]
-    assert change(net, "leave", gone).type == "ok"
+    removed = followers(net)[0]
+    assert change(net, "leave", removed).type == "ok"
     net.run(1.0)
     for sequence in range(1, 10):
         net.call(leader(net), "c", sequence, "write", "x", sequence)
-    assert net[gone].applied < net[leader(net)].applied, "it gets nothing any more"
-    assert change(net, "join", gone).type == "ok"
-    assert net.run_until(lambda: all_caught_up(net), 1.0) and net[gone].status()["members"] == ["n1", "n2", "n3"]
+    assert net[removed].applied < net[leader(net)].applied, "it gets nothing any more"
+    assert change(net, "join", removed).type == "ok"
+    assert net.run_until(lambda: all_caught_up(net), 1.0) and net[removed].status()["members"] == ["n1", "n2", "n3"]
 
 
 # ---- without a disk
@@ -203,8 +203,8 @@ def test_a_replica_without_its_disk_waits_until_it_has_joined_again() -> None:
     assert net[lost].status()["members"] == []
     net.restart(first)
     assert net.run_until(lambda: bool(net.leaders()) and net[leader(net)].applied >= net[leader(net)].noop_index, 5.0)
-    refused = change(net, "join", lost)
-    assert refused.error == f"{lost} has lost its disk: it must leave before it can join"
+    rejection = change(net, "join", lost)
+    assert rejection.error == f"{lost} has lost its disk: it must leave before it can join"
     assert change(net, "leave", lost).type == change(net, "join", lost).type == "ok"
     net.kill(leader(net))
     assert net.run_until(lambda: bool(net.leaders()), 5.0), "now it counts"
@@ -214,7 +214,7 @@ def test_a_replica_without_its_disk_waits_until_it_has_joined_again() -> None:
     assert net[lost].disk != 0 and lost in net[lost].status()["members"], "its disk keeps its number"
 
 
-def test_a_late_answer_of_the_lost_replica_does_not_count_for_the_new_one() -> None:
+def test_a_late_response_of_the_lost_replica_does_not_count_for_the_new_one() -> None:
     net = network()
     lost = followers(net)[0]
     net.call(leader(net), "c", 1, "write", "x", 1)
@@ -225,26 +225,26 @@ def test_a_late_answer_of_the_lost_replica_does_not_count_for_the_new_one() -> N
     net.wipe(lost)
     net.restart(lost)
     first = net.hosts[leader(net)]
-    answer = net.change(first.id, "join", lost)
+    response = net.change(first.id, "join", lost)
     assert net.run_until(lambda: net[first.id].change is not None, 1.0)
     for message in late:
         net.run_handler(first.id, partial(net[first.id].on_message, lost, message))
-    assert net.run_until(lambda: answer.outcome is not None, 1.0) and answer.outcome == Outcome.ok(None)
+    assert net.run_until(lambda: response.outcome is not None, 1.0) and response.outcome == Outcome.ok(None)
     assert net[first.id].members.disks[lost] == net[lost].disk != 0
 
 
 # ---- what is refused
 
 
-def test_a_change_that_cannot_be_is_refused_in_a_sentence() -> None:
+def test_an_impossible_change_is_rejected_with_an_explanation() -> None:
     net = network()
     first, (second, third) = leader(net), followers(net)
-    refused = {
+    rejection = {
         change(net, "join", "n9").error,
         change(net, "grow", "n4").error,  # type: ignore[arg-type]
         change(net, "join", "n4", second).error,
     }
-    assert refused == {"there is no replica 'n9'", "a replica can join or leave, not 'grow'", "not the leader"}
+    assert rejection == {"there is no replica 'n9'", "a replica can join or leave, not 'grow'", "not the leader"}
     assert change(net, "join", "n4", second).leader == first
     net.cut(third, first)
     net.run(0.7)
@@ -260,12 +260,14 @@ def test_one_change_at_a_time() -> None:
     first, (second, third) = leader(net), followers(net)
     net.cut(second, first)
     net.cut(third, first)
-    answers = [net.change(first, "leave", second) for _ in range(2)]
+    responses = [net.change(first, "leave", second) for _ in range(2)]
     net.run(0.05)
     assert change(net, "join", "n4").error == f"one change at a time, and {second} leaves is not committed yet"
     net.heal()
     net.run(0.5)
-    assert [answer.outcome and answer.outcome.type for answer in answers] == ["ok", "ok"], "asked twice, done once"
+    assert [response.outcome and response.outcome.type for response in responses] == ["ok", "ok"], (
+        "asked twice, done once"
+    )
 
 
 def test_a_new_leader_changes_nothing_before_its_first_commit() -> None:
@@ -279,7 +281,7 @@ def test_a_new_leader_changes_nothing_before_its_first_commit() -> None:
     assert snapshot("has not committed an entry of its own term") in wording(str(change(net, "join", "n4").error))
 
 
-def test_a_change_nobody_decides_is_answered_in_the_end() -> None:
+def test_an_undecided_change_eventually_gets_a_response() -> None:
     net = network(answer_seconds=2.0)
     first = leader(net)
     for other in followers(net):
@@ -306,7 +308,7 @@ class ChangingMembers(RandomFaults):
         else:
             super().step()
 
-    def ask(self, f: Literal["join", "leave"], key: str) -> None:
+    def request_change(self, f: Literal["join", "leave"], key: str) -> None:
         def on_outcome(outcome: Outcome) -> None:
             self.open -= 1
             self.outcomes[outcome.type] += 1
@@ -314,14 +316,14 @@ class ChangingMembers(RandomFaults):
                 self.lost = None
 
         self.open += 1
-        asked = self.random.choice([*self.net.leaders()] * 5 + [*self.net.replicas])
-        self.net.change(asked, f, key).on_outcome = on_outcome
+        recipient = self.random.choice([*self.net.leaders()] * 5 + [*self.net.replicas])
+        self.net.change(recipient, f, key).on_outcome = on_outcome
 
     def change(self) -> None:
         if self.lost:
-            self.ask("leave", self.lost)
+            self.request_change("leave", self.lost)
         else:
-            self.ask(self.random.choice(["join", "join", "leave"]), self.random.choice(self.net.replicas))
+            self.request_change(self.random.choice(["join", "join", "leave"]), self.random.choice(self.net.replicas))
 
     def change_after_election(self) -> None:
         """Restart the leaders, and ask the next one for a change the moment it has won."""
@@ -383,7 +385,7 @@ def test_random_faults_find_this_bug(bug: str) -> None:
     assert_bug_is_found(bug, BUGS[bug], lambda seed: run(seed, with_bugs("raft", [bug])))
 
 
-def test_every_bug_is_looked_for() -> None:
+def test_every_bug_is_covered_by_a_test() -> None:
     own = [
         name for name, place in bugs_of("raft").paths.items() if place.startswith("rashomon.node.bugs.raft_members:")
     ]
@@ -392,20 +394,20 @@ def test_every_bug_is_looked_for() -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("protocol", [Raft, LeasedPrimary])
-def test_members_change_among_random_faults_at_length(protocol: type[Protocol]) -> None:
+def test_members_change_under_many_random_faults(protocol: type[Protocol]) -> None:
     for seed in range(1_000, 1_040):
         print(f"seed {seed}")
         run(seed, protocol)
 
 
 @pytest.mark.parametrize("seed", first_is_fast(range(8)))
-def test_members_change_among_random_faults(seed: int) -> None:
+def test_members_change_under_random_faults(seed: int) -> None:
     print(f"seed {seed}")
     run(seed)
 
 
 @pytest.mark.parametrize("protocol", [Raft, LeasedPrimary])
-def test_a_leader_that_joined_later_stands_after_a_restart_if_only_it_knows_that_it_leaves(
+def test_a_later_member_that_alone_knows_it_is_leaving_becomes_a_candidate_after_a_restart(
     protocol: type[Protocol],
 ) -> None:
     net = network({"server": 1, "spare": 1}, protocol)

@@ -27,19 +27,19 @@ VALUES = [None, "ann", 1, [1, 2], ["ann", "vase"], ["ann", "vase", 10]]
 
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(3))
-def test_no_request_of_a_client_ends_a_replica(tmp_path: Path, part: int) -> None:
+def test_no_client_request_crashes_a_replica(tmp_path: Path, part: int) -> None:
     """With every protocol and every state machine that it can replicate, or could be provisioned with."""
     rng = random.Random(f"{SEED}/{part}")
     print(f"RASHOMON_SEED={SEED}")
     systems = SYSTEMS[part::3]
     for number, (protocol, machine) in enumerate(systems):
         apps = ReplicaApps(tmp_path / str(number))
-        apps.folder.mkdir()
-        answer = apps.provision(protocol=protocol, machine=machine)
+        apps.directory.mkdir()
+        response = apps.provision(protocol=protocol, machine=machine)
         if PROTOCOLS[protocol].unsupported_reason(MACHINES[machine]):
-            assert answer.status_code == 400
+            assert response.status_code == 400
             continue
-        assert answer.status_code == 204
+        assert response.status_code == 204
         for sequence in range(max(3, INPUTS // len(SYSTEMS))):
             send_operation(rng, apps, MACHINES[machine].functions, sequence)
             assert apps.crashes == [], (protocol, machine)
@@ -55,12 +55,12 @@ def send_operation(rng: random.Random, apps: ReplicaApps, functions: dict[str, s
         body = mutate(rng, body)
         if isinstance(body, dict) and isinstance(body.get("timeout_seconds"), int | float):
             body["timeout_seconds"] = min(body["timeout_seconds"], 0.2)
-    answer = apps.public.post("/op", data=json.dumps(body))
-    assert answer.status_code in (200, 400, 409, 503), body
-    assert answer.get_json()["type"] in ("ok", "fail", "info"), body
+    response = apps.public.post("/op", data=json.dumps(body))
+    assert response.status_code in (200, 400, 409, 503), body
+    assert response.get_json()["type"] in ("ok", "fail", "info"), body
 
 
-def test_no_order_of_the_harness_breaks_a_replica(tmp_path: Path) -> None:
+def test_no_control_request_breaks_a_replica(tmp_path: Path) -> None:
     rng = random.Random(SEED)
     print(f"RASHOMON_SEED={SEED}")
     apps = ReplicaApps(tmp_path)
@@ -72,10 +72,10 @@ def test_no_order_of_the_harness_breaks_a_replica(tmp_path: Path) -> None:
     for _ in range(INPUTS // 3):
         path, body = rng.choice(orders)
         body = mutate(rng, body)
-        answer = apps.control.post(f"/control/{path}", data=json.dumps(body), headers=TOKEN)
-        assert answer.status_code in (200, 204, 400), (path, body, answer.text)
-        if answer.status_code == 400:
-            assert "\n" not in answer.get_json()["error"], (path, body)
+        response = apps.control.post(f"/control/{path}", data=json.dumps(body), headers=TOKEN)
+        assert response.status_code in (200, 204, 400), (path, body, response.text)
+        if response.status_code == 400:
+            assert "\n" not in response.get_json()["error"], (path, body)
         assert apps.control.get("/status").status_code == 200, (path, body)
         assert apps.crashes == [], (path, body)
     apps.replica.stop()
@@ -107,10 +107,10 @@ def test_no_request_breaks_the_proxy_server() -> None:
             method, path, body = rng.choice(requests)
             if body is not None and rng.random() < 0.8:
                 body = mutate(rng, body)
-            status, answer = api.call(method, path, body)
-            assert status < 500 or "listen" in answer["error"], (method, path, body, answer)
+            status, response = api.call(method, path, body)
+            assert status < 500 or "listen" in response["error"], (method, path, body, response)
             if status >= 400:
-                assert answer["status"] == status and answer["error"], (method, path, body)
+                assert response["status"] == status and response["error"], (method, path, body)
             assert api.call("GET", "/proxies")[0] == api.call("GET", "/rashomon/traffic")[0] == 200
         assert process.stop() == "", "no traceback"
 

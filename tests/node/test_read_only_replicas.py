@@ -42,13 +42,13 @@ def read(net: FakeNetwork, replica: str, client: str = "reader", key: str = "x")
 # ---- the origin
 
 
-def test_it_is_registered_and_the_lowest_number_is_the_origin() -> None:
+def test_the_protocol_is_registered_and_the_lowest_number_is_the_origin() -> None:
     assert PROTOCOLS["read-only-replicas"] is ReadOnlyReplicas
     assert network().leaders() == ["n1"]
 
 
 @pytest.mark.parametrize("replicas", [1, 2, 3, 5])
-def test_a_change_goes_to_the_origin_wherever_it_is_asked_for_and_reaches_all(replicas: int) -> None:
+def test_a_write_on_any_replica_goes_through_the_origin_and_reaches_all(replicas: int) -> None:
     net = network(replicas)
     for value, name in enumerate(net.replicas):
         write(net, value, at=name)
@@ -58,7 +58,7 @@ def test_a_change_goes_to_the_origin_wherever_it_is_asked_for_and_reaches_all(re
     assert not net.invariants.violations
 
 
-def test_a_change_that_is_sent_again_elsewhere_is_done_once() -> None:
+def test_a_change_that_is_sent_again_elsewhere_is_executed_once() -> None:
     net = network()
     copies = [net.ask(name, "c", 1, "cas", "x", [None, 1]) for name in ("n1", "n2", "n3", "n2")]
     assert [wait_for_answer(net, copy).result for copy in copies] == [True] * 4
@@ -84,7 +84,7 @@ def test_while_the_origin_is_down_nothing_changes_and_copies_can_be_read() -> No
 # ---- push
 
 
-def test_a_copy_shows_the_past_until_it_is_pushed_to() -> None:
+def test_a_copy_is_stale_until_it_receives_a_push() -> None:
     net = network(balancer="none", push_seconds=0.5)
     write(net, 1)
     net.run(1.0)
@@ -95,7 +95,7 @@ def test_a_copy_shows_the_past_until_it_is_pushed_to() -> None:
     assert read(net, "n2") == 2
 
 
-def test_a_copy_that_was_cut_off_is_sent_what_it_missed() -> None:
+def test_a_copy_that_was_cut_off_is_sent_the_updates_that_it_missed() -> None:
     net = network(balancer="none")
     net.partition({"n1", "n2"}, {"n3"})
     for value in range(10):
@@ -117,7 +117,7 @@ def test_lost_and_late_updates_are_sent_again_and_taken_in_order() -> None:
     assert len({net[name].status()["digest"] for name in net.replicas}) == 1 and not net.invariants.violations
 
 
-def test_a_copy_keeps_what_it_has_on_disk_and_a_new_one_is_given_the_state() -> None:
+def test_a_copy_keeps_its_disk_state_and_a_new_copy_gets_a_state_transfer() -> None:
     net = network(balancer="none", compact_every=10)
     for value in range(40):
         write(net, value, key=f"k{value % 3}")
@@ -137,7 +137,7 @@ def test_a_copy_keeps_what_it_has_on_disk_and_a_new_one_is_given_the_state() -> 
 # ---- pull
 
 
-def test_a_fetched_answer_is_used_for_its_time_to_live_and_no_longer() -> None:
+def test_a_fetched_response_is_used_for_its_time_to_live_and_no_longer() -> None:
     net = network(balancer="none", spread="pull", ttl_seconds=1.0)
     write(net, 1)
     assert read(net, "n2") == 1
@@ -147,17 +147,17 @@ def test_a_fetched_answer_is_used_for_its_time_to_live_and_no_longer() -> None:
     assert read(net, "n2") == 2
 
 
-def test_many_who_ask_at_once_are_one_fetch() -> None:
+def test_concurrent_reads_share_one_fetch() -> None:
     net = network(balancer="none", spread="pull")
     write(net, 1)
     net.sent.clear()
-    answers = [net.ask("n2", f"c{number}", 1, "read", "x") for number in range(5)]
-    assert [wait_for_answer(net, answer).result for answer in answers] == [1] * 5
+    responses = [net.ask("n2", f"c{number}", 1, "read", "x") for number in range(5)]
+    assert [wait_for_answer(net, response).result for response in responses] == [1] * 5
     assert net.sent["fetch"] == 1
 
 
 @pytest.mark.parametrize("serve_stale", [False, True])
-def test_a_copy_that_cannot_reach_the_origin_refuses_or_serves_what_it_has(serve_stale: bool) -> None:
+def test_a_copy_that_cannot_reach_the_origin_rejects_reads_or_serves_stale_data(serve_stale: bool) -> None:
     net = network(balancer="none", spread="pull", ttl_seconds=0.2, answer_seconds=1.0, serve_stale=serve_stale)
     write(net, 1)
     assert read(net, "n2") == 1
@@ -170,7 +170,7 @@ def test_a_copy_that_cannot_reach_the_origin_refuses_or_serves_what_it_has(serve
 # ---- balancers
 
 
-def test_hardware_sends_each_read_to_the_next_copy() -> None:
+def test_a_hardware_balancer_sends_each_read_to_the_next_copy() -> None:
     net = network(4)
     write(net, 1)
     net.run(0.5)
@@ -181,7 +181,7 @@ def test_hardware_sends_each_read_to_the_next_copy() -> None:
     assert net["n1"].turn >= 9
 
 
-def test_hardware_turns_to_another_copy_when_one_is_silent() -> None:
+def test_a_hardware_balancer_skips_a_silent_copy() -> None:
     net = network(3, retry_seconds=0.2)
     write(net, 1)
     net.run(0.5)
@@ -191,7 +191,7 @@ def test_hardware_turns_to_another_copy_when_one_is_silent() -> None:
     assert net.now - began < 1.0, "at most one delay for each read that met the dead copy"
 
 
-def test_a_client_of_dns_stays_with_its_copy_dead_or_alive_until_its_address_is_too_old() -> None:
+def test_a_dns_client_stays_with_its_copy_until_the_address_expires() -> None:
     net = network(3, balancer="dns", dns_seconds=4.0)
     write(net, 1)
     net.run(0.5)
@@ -206,7 +206,7 @@ def test_a_client_of_dns_stays_with_its_copy_dead_or_alive_until_its_address_is_
     assert net["n1"].addresses["c"].replica != home
 
 
-def test_without_copies_the_origin_answers() -> None:
+def test_without_copies_the_origin_responds() -> None:
     net = network(3)
     write(net, 1)
     net.kill("n2", "n3")
@@ -228,7 +228,7 @@ def run(seed: int = 1, **changes: Any) -> tuple[RunSpec, SimulationResult]:
     return spec, simulate(spec, statuses=False)
 
 
-def judged(checker: str, spec: RunSpec, simulated: SimulationResult) -> CheckResult:
+def run_checker(checker: str, spec: RunSpec, simulated: SimulationResult) -> CheckResult:
     result: CheckResult = CHECKERS[checker]().check(simulated.events, check_options(spec, LIMITS))
     return result
 
@@ -244,15 +244,15 @@ SPREADS: list[dict[str, Any]] = [
 @pytest.mark.parametrize("options", SPREADS, ids=lambda options: " ".join(map(str, options.values())))
 def test_reads_are_stale_and_not_linearizable_and_no_invariant_is_violated(options: dict[str, Any]) -> None:
     spec, simulated = run(options=options)
-    assert judged("linearizable", spec, simulated).verdict == "violation"
-    stale = judged("staleness", spec, simulated)
+    assert run_checker("linearizable", spec, simulated).verdict == "violation"
+    stale = run_checker("staleness", spec, simulated)
     assert stale.verdict == "valid" and stale.statistics["stale"] > 20
     assert not simulated.invariant_violations and simulated.stalled is None
 
 
-def test_one_balancer_lets_time_go_back_and_the_other_less_so() -> None:
+def test_balancers_differ_in_how_often_reads_go_back_in_time() -> None:
     back = {
-        balancer: judged("staleness", *run(options={"balancer": balancer, "push_seconds": 0.2})).statistics[
+        balancer: run_checker("staleness", *run(options={"balancer": balancer, "push_seconds": 0.2})).statistics[
             "back_in_time"
         ]
         for balancer in ("hardware", "dns")
@@ -260,9 +260,9 @@ def test_one_balancer_lets_time_go_back_and_the_other_less_so() -> None:
     assert back["dns"] <= back["hardware"]
 
 
-def test_with_push_a_calm_cluster_is_behind_by_one_period_and_the_way() -> None:
+def test_with_push_and_no_faults_the_lag_is_one_period_plus_the_network_delay() -> None:
     spec, simulated = run(options={"push_seconds": 0.3}, checks={"staleness_limit_ms": 320})
-    stale = judged("staleness", spec, simulated)
+    stale = run_checker("staleness", spec, simulated)
     assert stale.verdict == "valid" and 100 < stale.statistics["most_ms"] <= 320
 
 
@@ -287,21 +287,21 @@ def bounded(seed: int) -> int:
     spec, simulated = run(
         seed, options=options, nemesis=ROUGH, simulation=lossy, checks=limit, replicas=3 + seed % 2, clients=HURRIED
     )
-    stale = judged("staleness", spec, simulated)
+    stale = run_checker("staleness", spec, simulated)
     assert stale.verdict == "valid" and not simulated.invariant_violations, f"seed {seed}: {stale.sentence}"
     return int(stale.statistics["stale"])
 
 
-def test_time_to_live_bounds_staleness_whatever_happens() -> None:
+def test_time_to_live_bounds_staleness_under_random_faults() -> None:
     assert sum(bounded(seed) for seed in range(3)) > 20
 
 
 @pytest.mark.long
-def test_time_to_live_bounds_staleness_at_length() -> None:
+def test_time_to_live_bounds_staleness_under_many_random_faults() -> None:
     assert sum(bounded(seed) for seed in range(100, 130)) > 200
 
 
-def test_who_asks_when_an_answer_was_long_on_its_way_waits_for_a_newer_one() -> None:
+def test_a_read_waits_for_a_newer_fetch_if_the_response_was_long_in_flight() -> None:
     net = network(3, balancer="none", spread="pull", ttl_seconds=0.5, retry_seconds=5.0)
     write(net, "old")
     net.packet_faults = PacketFaults(min_delay_seconds=0.4, max_delay_seconds=0.4)
@@ -324,7 +324,7 @@ def found(bug: str) -> str | None:
     spec, simulated = run(bugs=[bug], together=1, options=options, simulation=lossy, checks=limit)
     if simulated.invariant_violations:
         return simulated.invariant_violations[0].invariant
-    stale = judged("staleness", spec, simulated)
+    stale = run_checker("staleness", spec, simulated)
     return stale.findings[0].anomaly if stale.findings else None
 
 
@@ -341,7 +341,7 @@ def test_a_bug_is_found(bug: str) -> None:
     assert found(bug) == FOUND[bug]
 
 
-def test_every_bug_is_looked_for() -> None:
+def test_every_bug_is_covered_by_a_test() -> None:
     own = [name for name, place in bugs_of("read-only-replicas").paths.items() if ".host:" not in place]
     assert sorted(FOUND) == sorted(own)
     assert all(issubclass(with_bugs("read-only-replicas", [bug]), ReadOnlyReplicas) for bug in FOUND)

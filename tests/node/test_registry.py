@@ -64,7 +64,7 @@ def test_a_built_in_name_cannot_be_replaced() -> None:
 
 
 @pytest.mark.usefixtures("installed")
-def test_an_entry_point_that_cannot_be_imported_is_one_sentence() -> None:
+def test_an_entry_point_that_cannot_be_imported_is_reported_in_one_sentence() -> None:
     with pytest.raises(
         UnknownName,
         check=message_contains(snapshot(r"cannot import checker 'tickets:Gone': module 'tickets' has no attribute")),
@@ -73,7 +73,7 @@ def test_an_entry_point_that_cannot_be_imported_is_one_sentence() -> None:
 
 
 @pytest.mark.usefixtures("installed")
-def test_a_name_that_is_nearly_right_is_answered_with_the_right_one() -> None:
+def test_a_misspelled_name_gets_a_suggestion() -> None:
     with pytest.raises(
         UnknownName, check=message_contains(snapshot("unknown workload 'tickts': did you mean 'tickets'"))
     ):
@@ -95,7 +95,7 @@ def test_any_class_can_be_named_by_its_module() -> None:
         CHECKERS["nowhere:Checker"]
 
 
-def test_a_module_with_a_mistake_is_one_sentence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_module_with_an_error_is_reported_in_one_sentence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "with_a_mistake.py").write_text("def (\n")
     monkeypatch.syspath_prepend(tmp_path)
     with pytest.raises(

@@ -38,7 +38,7 @@ def perform(fixture: RuntimeFixture, key: str = "x", value: Any = 1, timeout_sec
     return json.loads(fixture.runtime.perform("c1", 1, write(key, value), timeout_seconds))
 
 
-def answer(fixture: RuntimeFixture, outcome: Outcome) -> None:
+def reply_with(fixture: RuntimeFixture, outcome: Outcome) -> None:
     """Answer every request with this outcome."""
 
     def on_each(event: Any) -> None:
@@ -53,7 +53,7 @@ def answer(fixture: RuntimeFixture, outcome: Outcome) -> None:
 
 def test_a_request_is_handled_and_its_reply_reaches_the_client(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path) as fixture:
-        answer(fixture, Outcome.ok({"seen": True}))
+        reply_with(fixture, Outcome.ok({"seen": True}))
         assert perform(fixture) == {"type": "ok", "result": {"seen": True}}
         request = fixture.protocol.seen[0]
         assert (request.client, request.sequence, request.operation) == ("c1", 1, write("x", 1))
@@ -62,7 +62,7 @@ def test_a_request_is_handled_and_its_reply_reaches_the_client(tmp_path: Path) -
 @pytest.mark.parametrize("outcome", [Outcome.fail("not me", "n2"), Outcome.info("who knows")])
 def test_a_reply_carries_error_and_hint(tmp_path: Path, outcome: Outcome) -> None:
     with RuntimeFixture(tmp_path) as fixture:
-        answer(fixture, outcome)
+        reply_with(fixture, outcome)
         assert perform(fixture) == {"type": outcome.type, "error": outcome.error, "leader": outcome.leader}
 
 
@@ -80,7 +80,7 @@ def test_the_protocol_knows_itself_and_its_peers_by_number(tmp_path: Path) -> No
     fixture.runtime.stop()
 
 
-def test_what_is_sent_is_a_copy(tmp_path: Path) -> None:
+def test_sent_messages_are_copied(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path) as fixture:
         message = {"list": [1]}
 
@@ -161,7 +161,7 @@ def test_neither_replies_nor_messages_leave_before_the_sync(tmp_path: Path) -> N
         assert fixture.links["n2"].sent == [b'{"before":"append"}']
 
 
-def test_output_of_a_later_handler_waits_for_what_an_earlier_one_appended(tmp_path: Path) -> None:
+def test_output_of_a_later_handler_waits_for_earlier_appends(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path) as fixture:
         fixture.journal.gate.clear()
         fixture.journal.entered.clear()
@@ -190,12 +190,12 @@ def test_many_handlers_share_one_sync(tmp_path: Path) -> None:
 
 def test_handlers_that_append_nothing_need_no_sync(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path) as fixture:
-        answer(fixture, Outcome.ok(None))
+        reply_with(fixture, Outcome.ok(None))
         perform(fixture)
         assert fixture.journal.syncs == 0
 
 
-def test_a_sync_that_fails_ends_the_replica_and_nothing_gets_out(tmp_path: Path) -> None:
+def test_a_failed_sync_ends_the_replica_and_no_output_leaves(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path) as fixture:
         fixture.journal.failure = JournalFailed("the disk is full")
 
@@ -214,7 +214,7 @@ def test_a_sync_that_fails_ends_the_replica_and_nothing_gets_out(tmp_path: Path)
 
 
 @pytest.mark.parametrize("late", [False, True])
-def test_a_handler_that_raises_ends_the_replica_and_nothing_of_its_turn_gets_out(tmp_path: Path, late: bool) -> None:
+def test_a_handler_that_raises_ends_the_replica_and_no_output_of_its_turn_leaves(tmp_path: Path, late: bool) -> None:
     with RuntimeFixture(tmp_path) as fixture:
 
         def on_each(event: Any) -> None:
@@ -237,7 +237,7 @@ def test_a_handler_that_raises_ends_the_replica_and_nothing_of_its_turn_gets_out
 
 
 @pytest.mark.parametrize("message", [{"x": {1}}, {"x": float("inf")}])
-def test_sending_what_is_not_json_ends_the_replica(tmp_path: Path, message: dict[str, Any]) -> None:
+def test_sending_a_message_that_is_not_json_ends_the_replica(tmp_path: Path, message: dict[str, Any]) -> None:
     with RuntimeFixture(tmp_path) as fixture:
         fixture.protocol.on_each = lambda event: fixture.protocol.io.send("n2", message)
         fixture.runtime.deliver("n2", [{}])
@@ -245,7 +245,7 @@ def test_sending_what_is_not_json_ends_the_replica(tmp_path: Path, message: dict
 
 
 @pytest.mark.parametrize("peer", ["n1", "n4"])
-def test_sending_to_oneself_or_to_a_stranger_is_an_error(tmp_path: Path, peer: str) -> None:
+def test_sending_to_self_or_to_an_unknown_replica_is_an_error(tmp_path: Path, peer: str) -> None:
     with RuntimeFixture(tmp_path) as fixture:
         fixture.protocol.on_each = lambda event: fixture.protocol.io.send(peer, {})
         fixture.runtime.deliver("n2", [{}])
@@ -284,7 +284,7 @@ def test_compaction_replaces_the_journal_before_anything_leaves(tmp_path: Path) 
 # Replies that nobody waits for, and clients who wait for nothing
 
 
-def test_a_request_that_is_never_answered_becomes_info(tmp_path: Path) -> None:
+def test_a_request_without_a_reply_becomes_info(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path, NeverAnswers) as fixture:
         assert perform(fixture, timeout_seconds=0.05) == {
             "type": "info",
@@ -310,7 +310,7 @@ def test_a_reply_that_comes_too_late_or_twice_is_dropped_quietly(tmp_path: Path)
         assert fixture.crashes == []
 
 
-def test_a_runtime_that_stops_tells_its_clients_that_it_does_not_know(tmp_path: Path) -> None:
+def test_a_stopping_runtime_reports_unknown_outcomes_to_its_clients(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path) as fixture:
         client = in_thread(perform, fixture)
         wait_for(lambda: fixture.protocol.seen)
@@ -336,7 +336,7 @@ def test_a_mailbox_takes_all_or_nothing() -> None:
     assert mailbox.take(9, 0) == []
 
 
-def test_a_full_mailbox_refuses_messages_and_requests(tmp_path: Path) -> None:
+def test_a_full_mailbox_rejects_messages_and_requests(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path, mailbox_limit=2) as fixture:
         leave = threading.Event()
         fixture.protocol.on_each = lambda event: leave.wait(20)
@@ -353,7 +353,7 @@ def test_a_full_mailbox_refuses_messages_and_requests(tmp_path: Path) -> None:
         assert [event[1]["n"] for event in fixture.protocol.seen] == [0, 1, 2]
 
 
-def test_the_number_of_open_requests_is_bounded(tmp_path: Path) -> None:
+def test_the_number_of_pending_requests_is_bounded(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path, open_requests_limit=2) as fixture:
         clients = [in_thread(perform, fixture), in_thread(perform, fixture)]
         wait_for(lambda: len(fixture.protocol.seen) == 2)
@@ -370,7 +370,7 @@ def test_the_number_of_open_requests_is_bounded(tmp_path: Path) -> None:
 # Timers on a skewed clock
 
 
-def test_timers_go_by_the_skewed_clock(tmp_path: Path) -> None:
+def test_timers_use_the_skewed_clock(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path) as fixture:
         fixture.protocol.on_each = lambda event: (
             isinstance(event, tuple) and fixture.protocol.io.set_timer("hour", 3600)
@@ -383,7 +383,7 @@ def test_timers_go_by_the_skewed_clock(tmp_path: Path) -> None:
         assert fixture.protocol.seen.count("hour") == 1
 
 
-def test_a_cancelled_timer_is_never_delivered(tmp_path: Path) -> None:
+def test_a_canceled_timer_is_never_delivered(tmp_path: Path) -> None:
     with RuntimeFixture(tmp_path) as fixture:
 
         def on_each(event: Any) -> None:
@@ -426,11 +426,11 @@ def test_a_protocol_recovers_from_the_records_of_its_journal(tmp_path: Path) -> 
     again.runtime.stop()
 
 
-def test_chance_is_the_same_for_the_same_life_and_different_for_any_other() -> None:
-    lives = [(1, "n1", 1), (1, "n1", 2), (1, "n2", 1), (2, "n1", 1)]
-    draws = [rng_for_incarnation(*life).random() for life in lives]
-    assert len(set(draws)) == len(lives)
-    assert [rng_for_incarnation(*life).random() for life in lives] == draws
+def test_randomness_is_repeatable_within_an_incarnation_and_differs_between_incarnations() -> None:
+    incarnations = [(1, "n1", 1), (1, "n1", 2), (1, "n2", 1), (2, "n1", 1)]
+    random_values = [rng_for_incarnation(*incarnation).random() for incarnation in incarnations]
+    assert len(set(random_values)) == len(incarnations)
+    assert [rng_for_incarnation(*incarnation).random() for incarnation in incarnations] == random_values
 
 
 def stored(fixture: RuntimeFixture) -> list[dict[str, Any]]:

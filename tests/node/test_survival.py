@@ -95,29 +95,29 @@ def spec_of(name: str, survivor: Survivor, f: int) -> RunSpec:
 
 def served_within(events: list[Event], survivor: Survivor, first: int, last: int) -> int:
     """How many operations were both asked for and served between these times."""
-    asked: dict[Any, int] = {}
+    invoked_at: dict[Any, int] = {}
     served = 0
     for event in events:
         if not isinstance(event["process"], int):
             continue
         if event["type"] == "invoke":
-            asked[event["process"]] = event["time"]
-        elif survivor.serves(event) and asked.get(event["process"], -1) >= first and event["time"] <= last:
+            invoked_at[event["process"]] = event["time"]
+        elif survivor.serves(event) and invoked_at.get(event["process"], -1) >= first and event["time"] <= last:
             served += 1
     return served
 
 
 def turning_points(events: list[Event]) -> list[int]:
     """The times of the deaths, of the first return, and of the end."""
-    told = [event for event in events if event["process"] == "nemesis" and event["type"] != "invoke"]
-    deaths = [event["time"] for event in told if event["f"] == "inject"]
+    completions = [event for event in events if event["process"] == "nemesis" and event["type"] != "invoke"]
+    deaths = [event["time"] for event in completions if event["f"] == "inject"]
     first_return = min(event["time"] for event in events if event.get("f") == "heal")
     return [*deaths, first_return, events[-1]["time"]]
 
 
 @pytest.mark.parametrize("f", [1, 2])
 @pytest.mark.parametrize("name", SURVIVORS)
-def test_f_failures_are_survived_and_one_more_stops_it_safely(name: str, f: int) -> None:
+def test_f_failures_are_survived_and_one_more_stops_the_cluster_safely(name: str, f: int) -> None:
     survivor = SURVIVORS[name]
     spec = spec_of(name, survivor, f)
     simulated = simulate(spec)

@@ -56,13 +56,13 @@ def kill_at(net: FakeNetwork, victim: str, source: str, type: str) -> None:
 # ---- all or nothing
 
 
-def test_it_is_registered_and_the_lowest_number_leads() -> None:
+def test_the_protocol_is_registered_and_the_lowest_number_leads() -> None:
     assert PROTOCOLS["two-phase-commit"] is TwoPhaseCommit
     assert network(5).leaders() == ["n1"]
 
 
 @pytest.mark.parametrize("replicas", [1, 2, 3, 5])
-def test_what_is_committed_is_read_everywhere(replicas: int) -> None:
+def test_a_committed_write_is_read_everywhere(replicas: int) -> None:
     net = network(replicas)
     for value in range(5):
         assert net.call("n1", "c", value, "write", "x", value).type == "ok"
@@ -78,12 +78,12 @@ def test_an_operation_takes_three_messages_for_each_other_replica() -> None:
     assert dict(net.sent) == {"prepare": 4, "vote": 4, "decide": 4}
 
 
-def test_who_does_not_lead_refuses_a_change_and_names_the_leader() -> None:
+def test_a_participant_rejects_a_write_and_names_the_leader() -> None:
     outcome = network().call("n2", "c", 1, "write", "x", 5)
     assert outcome.type == "fail" and outcome.leader == "n1"
 
 
-def test_one_dead_replica_is_enough_to_abort_and_everybody_goes_on_to_read() -> None:
+def test_one_dead_replica_causes_an_abort_and_reads_continue() -> None:
     net = network()
     assert net.call("n1", "c", 1, "write", "x", "old").type == "ok"
     net.kill("n3")
@@ -98,11 +98,11 @@ def test_one_dead_replica_is_enough_to_abort_and_everybody_goes_on_to_read() -> 
     assert [read(net, name).result for name in net.replicas] == ["newer"] * 3
 
 
-def test_who_waits_behind_an_aborted_operation_is_refused_along_with_it() -> None:
+def test_requests_queued_behind_an_aborted_operation_are_rejected_too() -> None:
     net = network()
     net.kill("n3")
-    answers = [net.ask("n1", f"c{number}", 1, "write", "x", number) for number in range(5)]
-    assert [wait_for_answer(net, answer).type for answer in answers] == ["fail"] * 5
+    responses = [net.ask("n1", f"c{number}", 1, "write", "x", number) for number in range(5)]
+    assert [wait_for_answer(net, response).type for response in responses] == ["fail"] * 5
     net.kill("n1")
     net.restart("n1", "n3")
     net.run(0.2)
@@ -111,11 +111,11 @@ def test_who_waits_behind_an_aborted_operation_is_refused_along_with_it() -> Non
     assert read(net, "n3").result is None
 
 
-def test_the_last_of_several_requests_of_a_client_that_were_aborted_stays_so() -> None:
+def test_the_last_of_several_aborted_requests_of_a_client_stays_aborted() -> None:
     net = network()
     net.kill("n3")
     both = [net.ask("n1", "c", number, "write", "x", number) for number in (1, 2)]
-    assert [wait_for_answer(net, answer).type for answer in both] == ["fail", "fail"]
+    assert [wait_for_answer(net, response).type for response in both] == ["fail", "fail"]
     net.restart("n3")
     net.run(0.5)
     again = net.call("n1", "c", 2, "write", "x", 2)
@@ -123,7 +123,7 @@ def test_the_last_of_several_requests_of_a_client_that_were_aborted_stays_so() -
     assert read(net, "n1").result is None
 
 
-def test_a_request_that_a_later_one_has_overtaken_is_not_executed() -> None:
+def test_a_request_overtaken_by_a_later_request_is_not_executed() -> None:
     """The client table would go back, and the later one could be executed twice."""
     net = FakeNetwork(TwoPhaseCommit, 3, 1, machine=MACHINES["counter"])
     net.packet_faults = PacketFaults(min_delay_seconds=0.001, max_delay_seconds=0.001)
@@ -133,7 +133,7 @@ def test_a_request_that_a_later_one_has_overtaken_is_not_executed() -> None:
     later = net.ask("n1", "c", 2, "add", "x", 1)
     net.run(0.0001)
     overtaken = net.ask("n1", "c", 1, "add", "x", 10)
-    assert [wait_for_answer(net, answer).result for answer in (first, later)] == [100, 101]
+    assert [wait_for_answer(net, response).result for response in (first, later)] == [100, 101]
     assert wait_for_answer(net, overtaken).type == "info"
     assert net.call("n1", "c", 2, "add", "x", 1).result == 101
     assert net.call("n1", "reader", 1, "read", "x").result == 101
@@ -146,7 +146,7 @@ def test_a_lost_message_is_sent_again_and_aborts_nothing() -> None:
     assert outcomes.count("ok") >= 15
 
 
-def test_a_request_that_comes_again_is_answered_and_not_done_again() -> None:
+def test_a_retried_request_gets_its_result_and_is_not_executed_again() -> None:
     net = network()
     copies = [net.ask("n1", "c", 1, "cas", "x", [None, 1]) for _ in range(3)]
     assert [wait_for_answer(net, copy).result for copy in copies] == [True] * 3
@@ -159,7 +159,7 @@ def test_a_request_that_comes_again_is_answered_and_not_done_again() -> None:
 # ---- blocking
 
 
-def test_when_the_leader_dies_after_the_votes_all_wait_and_nothing_wrong_is_said() -> None:
+def test_when_the_leader_dies_after_the_votes_all_replicas_block_safely() -> None:
     net = network()
     assert net.call("n1", "c", 1, "write", "x", "old").type == "ok"
     kill_at(net, "n1", "n2", "vote")
@@ -168,8 +168,8 @@ def test_when_the_leader_dies_after_the_votes_all_wait_and_nothing_wrong_is_said
     assert net.hosts["n1"].state == "down" and write.outcome is None
     assert [net[name].status()["details"]["in_doubt"] for name in ("n2", "n3")] == [2, 2]
     for name in ("n2", "n3"):
-        refused = read(net, name)
-        assert refused.type == "fail" and "in doubt" in str(refused.error)
+        rejection = read(net, name)
+        assert rejection.type == "fail" and "in doubt" in str(rejection.error)
         assert net.call(name, "d", 1, "write", "x", "other").type == "fail"
     net.run(30.0)
     assert read(net, "n2").type == "fail", "no time is long enough to decide alone"
@@ -180,7 +180,7 @@ def test_when_the_leader_dies_after_the_votes_all_wait_and_nothing_wrong_is_said
     assert not net.invariants.violations
 
 
-def test_who_missed_the_decision_waits_with_its_reads_until_it_is_told() -> None:
+def test_a_replica_that_missed_the_decision_delays_reads_until_it_learns_it() -> None:
     net = network(retry_seconds=0.1, vote_seconds=2.0)
 
     def cut(source: str, target: str, message: Any) -> None:
@@ -198,7 +198,7 @@ def test_who_missed_the_decision_waits_with_its_reads_until_it_is_told() -> None
     assert wait_for_answer(net, waiting).result == "new"
 
 
-def test_a_prepared_operation_survives_the_death_of_all_others_than_its_leader() -> None:
+def test_a_prepared_operation_survives_the_death_of_all_but_its_leader() -> None:
     net = network()
     net.cut("n1", "n2")
     net.cut("n1", "n3")
@@ -231,7 +231,7 @@ def test_a_dead_leader_shows_as_an_outage_and_not_as_a_violation() -> None:
 # ---- disks
 
 
-def test_the_journal_is_compacted_and_still_holds_everything() -> None:
+def test_the_journal_is_compacted_and_no_data_is_lost() -> None:
     net = network(3, compact_every=20)
     for sequence in range(1, 101):
         assert net.call("n1", "c", sequence, "write", f"k{sequence % 7}", sequence).type == "ok"
@@ -246,7 +246,7 @@ def test_the_journal_is_compacted_and_still_holds_everything() -> None:
     assert net["n1"].last_committed == 100
 
 
-def test_a_replica_that_lost_its_disk_is_given_the_state() -> None:
+def test_a_replica_that_lost_its_disk_gets_a_state_transfer() -> None:
     net = network()
     for value in range(5):
         net.call("n1", "c", value, "write", "x", value)
@@ -258,7 +258,7 @@ def test_a_replica_that_lost_its_disk_is_given_the_state() -> None:
     assert read(net, "n2").result == 4 and read(net, "n2", "y").result == 7
 
 
-def test_voting_faster_than_one_asks_again_is_refused_in_one_sentence() -> None:
+def test_a_vote_timeout_shorter_than_the_retry_interval_is_rejected_in_one_sentence() -> None:
     with pytest.raises(ValueError, check=message_contains(snapshot("vote_seconds must be larger than retry_seconds"))):
         TwoPhaseCommit.Options(retry_seconds=1.0)
 
@@ -270,7 +270,7 @@ def make_clients(net: FakeNetwork) -> Clients:
     return Clients(net, 5, keys=("x", "y"), pause_seconds=0.04, patience_seconds=0.4, duplicated=0.1)
 
 
-class Gentle(RandomFaults):
+class BriefFaults(RandomFaults):
     """Faults that are soon over: two-phase commit needs everybody to get anything done."""
 
     def step(self) -> None:
@@ -281,11 +281,13 @@ class Gentle(RandomFaults):
 
 
 def run(seed: int, protocol: type[Protocol] = TwoPhaseCommit, **options: Any) -> tuple[FakeNetwork, Clients]:
-    return stress(protocol, seed, 3 + 2 * (seed % 2), FAST | options, make_clients=make_clients, random_faults=Gentle)
+    return stress(
+        protocol, seed, 3 + 2 * (seed % 2), FAST | options, make_clients=make_clients, random_faults=BriefFaults
+    )
 
 
 @pytest.mark.slow
-def test_whatever_happens_it_stays_linearizable() -> None:
+def test_linearizable_under_random_faults() -> None:
     acknowledged = 0
     for seed in range(4):
         print(f"seed {seed}")
@@ -295,7 +297,7 @@ def test_whatever_happens_it_stays_linearizable() -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("block", range(2))
-def test_whatever_happens_at_length(block: int) -> None:
+def test_linearizable_under_many_random_faults(block: int) -> None:
     for seed in range(10_000 + 30 * block, 10_030 + 30 * block):
         print(f"seed {seed}")
         run(seed)
@@ -316,6 +318,6 @@ def test_random_faults_find_this_bug(bug: str, limit: int) -> None:
     assert_bug_is_found(bug, limit, lambda seed: run(seed, protocol))
 
 
-def test_every_bug_is_looked_for() -> None:
+def test_every_bug_is_covered_by_a_test() -> None:
     paths = bugs_of("two-phase-commit").paths
     assert sorted(FOUND) == sorted(name for name, place in paths.items() if ".two_phase_commit:" in place)

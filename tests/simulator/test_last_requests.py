@@ -80,7 +80,7 @@ def spec_with(protocol: type[Protocol], seed: int) -> RunSpec:
     )
 
 
-def test_a_message_that_only_the_next_request_brings_again_is_noticed() -> None:
+def test_a_message_that_is_resent_only_with_the_next_request_is_detected() -> None:
     spec = spec_with(SendsWithTheNextRequest, SEEDS[0])
     simulated = simulate(spec)
     assert simulated.stalled is not None
@@ -93,13 +93,13 @@ def test_a_message_that_only_the_next_request_brings_again_is_noticed() -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_protocol_that_sends_again_is_not_accused(seed: int) -> None:
+def test_a_protocol_that_retransmits_is_not_reported(seed: int) -> None:
     simulated = simulate(spec_with(SendsAgain, seed))
     assert simulated.stalled is None
     assert simulated.coverage["lost"], "nothing was lost, so nothing had to be sent again"
 
 
-def test_a_protocol_that_may_execute_repeated_requests_again_is_not_asked() -> None:
+def test_a_protocol_that_may_execute_retries_again_is_not_tested() -> None:
     for attempts in (1, 2):
         case = spec_of(cluster="simulated", clients={"attempts": attempts})
         assert {generate_run(case, seed).simulation.last_requests for seed in SEEDS} == {attempts > 1}

@@ -26,9 +26,9 @@ faults:
 """
 
 
-def run(folder: Path, fault: str, mode: str = "leader") -> tuple[SimulationResult, list[RecordedInjection]]:
-    (folder / "members.yaml").write_text(CAMPAIGN.format(fault=fault, mode=mode))
-    (spec,) = load_campaign(folder / "members.yaml")
+def run(directory: Path, fault: str, mode: str = "leader") -> tuple[SimulationResult, list[RecordedInjection]]:
+    (directory / "members.yaml").write_text(CAMPAIGN.format(fault=fault, mode=mode))
+    (spec,) = load_campaign(directory / "members.yaml")
     result = simulate(spec)
     return result, find_injections(result.events)
 
@@ -93,14 +93,16 @@ def test_only_members_are_sent_operations(tmp_path: Path) -> None:
         ("{server: 3, cache: 2}", "kill", snapshot("has no part 'cache', only server and spare")),
     ],
 )
-def test_impossible_changes_are_refused_beforehand(tmp_path: Path, replicas: str, fault: str, sentence: str) -> None:
+def test_impossible_changes_are_rejected_before_the_run(
+    tmp_path: Path, replicas: str, fault: str, sentence: str
+) -> None:
     text = CAMPAIGN.format(fault=fault, mode="leader").replace("{server: 3, spare: 2}", replicas)
     (tmp_path / "members.yaml").write_text(text)
     with pytest.raises(BadInput, check=message_contains(sentence)):
         load_campaign(tmp_path / "members.yaml")
 
 
-def test_a_protocol_with_fixed_members_is_refused(tmp_path: Path) -> None:
+def test_a_protocol_with_fixed_members_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "members.yaml").write_text("{systems: paxos, workloads: write-once, faults: leave}")
     with pytest.raises(BadInput, check=message_contains(snapshot("leave: the members of paxos can't change"))):
         load_campaign(tmp_path / "members.yaml")
@@ -110,5 +112,7 @@ def test_the_timeline_shows_who_was_a_member(tmp_path: Path) -> None:
     result, (injection,) = run(tmp_path, "join: {target: n4, at_seconds: [4], for_seconds: 5}")
     intervals = [interval for interval in read_roles(result.statuses, 12 * 10**9) if interval.replica == "n4"]
     assert [interval.role for interval in intervals] == ["no member", "follower", "no member"]
-    for interval, moment in zip(intervals[1:], (injection.began, injection.ended), strict=True):
-        assert moment is not None and abs(interval.began - moment) < 10**9, "statuses are sampled twice a second"
+    for interval, change_time in zip(intervals[1:], (injection.began, injection.ended), strict=True):
+        assert change_time is not None and abs(interval.began - change_time) < 10**9, (
+            "statuses are sampled twice a second"
+        )

@@ -89,7 +89,7 @@ def storm(count: int) -> list[FaultStream]:
 
 
 @pytest.fixture(autouse=True)
-def one_after_the_other() -> Any:
+def run_sequentially() -> Any:
     with sequentially():
         yield
 
@@ -104,16 +104,16 @@ def test_overlapping_faults_are_all_healed_and_never_called_ineffective(seed: in
     assert validate(world.events) == []
     assert world.seconds <= SECONDS + MAX_HEALING_PROOF_SECONDS + 1
     assert world.nemesis.active() == []
-    told = [event for event in world.events if event["type"] != "invoke"]
-    assert not [event for event in told if event["type"] == "fail"]
-    assert len(told) == 2 * len(world.nemesis.plan) > 20 * streams
-    wrong = [event for event in told if event["evidence"]["effective"] is False]
+    completions = [event for event in world.events if event["type"] != "invoke"]
+    assert not [event for event in completions if event["type"] == "fail"]
+    assert len(completions) == 2 * len(world.nemesis.plan) > 20 * streams
+    wrong = [event for event in completions if event["evidence"]["effective"] is False]
     assert not wrong, "an honest cluster never makes an overlap look like a fault that did not bite"
     assert world.cluster.is_healthy(), "also before it is cleared by force"
     assert world.nemesis.clear() == []
     assert world.cluster.is_healthy()
     if streams == 1:
-        proved = {event["fault"] for event in told if event["type"] == "ok" and event["f"] == "inject"}
+        proved = {event["fault"] for event in completions if event["type"] == "ok" and event["f"] == "inject"}
         assert len(proved) >= 8
 
 
@@ -127,13 +127,13 @@ def test_members_are_as_before_when_everything_is_healed(seed: int) -> None:
     world.nemesis.start()
     world.run()
     assert validate(world.events) == []
-    told = [event for event in world.events if event["type"] != "invoke"]
-    for event in told:
+    completions = [event for event in world.events if event["type"] != "invoke"]
+    for event in completions:
         if event["type"] == "fail":  # with so many faults at once, some find nobody who could join or leave
             assert event["fault"] in MEMBERSHIP_FAULTS and event["f"] == "inject", event
         else:
             assert event["evidence"]["effective"] is not False, event
-    assert {event["fault"] for event in told if event["type"] == "ok"} >= {"join", "leave", "replace"}
+    assert {event["fault"] for event in completions if event["type"] == "ok"} >= {"join", "leave", "replace"}
     assert world.cluster.is_healthy()
     assert world.cluster.members() == ("n1", "n2", "n3", "n4", "n5")
 

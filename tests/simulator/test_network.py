@@ -47,7 +47,7 @@ class Lab:
         return [message for _, message in self.arrived]
 
 
-def test_messages_take_their_time_and_keep_their_order() -> None:
+def test_messages_are_delayed_and_keep_their_order() -> None:
     lab = Lab()
     lab.send(range(100), every_ms=0.1)
     lab.run(100)
@@ -55,7 +55,7 @@ def test_messages_take_their_time_and_keep_their_order() -> None:
     assert all(1.0 <= time - number * 0.1 <= 15.0 for time, number in lab.arrived)
 
 
-def test_messages_overtake_each_other_if_they_may() -> None:
+def test_messages_are_reordered_if_that_is_enabled() -> None:
     lab = Lab(overtaking=1.0)
     lab.send(range(100))
     lab.run(10)
@@ -73,10 +73,12 @@ def test_messages_of_one_type_may_be_slower_than_all_others() -> None:
     firsts = [kind for kind, number in lab.messages if number == 0]
     assert sorted(firsts) == sorted(kinds) and firsts != kinds
     for kind in kinds:
-        assert [number for one, number in lab.messages if one == kind] == list(range(5)), "each type keeps its order"
+        assert [number for message_kind, number in lab.messages if message_kind == kind] == list(range(5)), (
+            "each type keeps its order"
+        )
 
 
-def test_old_messages_arrive_once_more_when_something_begins() -> None:
+def test_old_messages_are_redelivered_when_something_begins() -> None:
     lab = Lab(old_copies=1.0)
     lab.network.begun = True
     lab.send(range(30), every_ms=30)
@@ -92,28 +94,28 @@ def test_old_messages_arrive_once_more_when_something_begins() -> None:
 
 @pytest.mark.parametrize("old_answers", [False, True])
 @pytest.mark.parametrize("ids", [(1, 2, 3), ("0.1", "0.2", "0.3")])
-def test_an_old_answer_arrives_once_more_when_its_id_is_used_again(old_answers: bool, ids: Sequence[int | str]) -> None:
+def test_an_old_response_is_redelivered_when_its_id_is_reused(old_answers: bool, ids: Sequence[int | str]) -> None:
     lab = Lab(old_answers=old_answers)
     lab.network.begun = True
 
-    def ask(number: int | str) -> None:
+    def send_request(number: int | str) -> None:
         lab.send([{"type": "ask", "number": number}], "ask")
 
-    def answer(number: int | str) -> None:
+    def response(number: int | str) -> None:
         lab.send([{"type": "answer", "number": number, "found": True}], "answer", Link("n2", "n1"))
 
     for number in ids[:2]:
-        ask(number)
-        ask(number)  # sent twice, since nobody has answered yet
-        answer(number)
+        send_request(number)
+        send_request(number)  # sent twice, since nobody has answered yet
+        response(number)
     lab.run(1_000)
     assert len(lab.messages) == 6
-    ask(ids[0])
-    ask(ids[2])
+    send_request(ids[0])
+    send_request(ids[2])
     lab.run(1_000)
     again = sorted(lab.messages[6:], key=str)
-    old_answer = [{"type": "answer", "number": ids[0], "found": True}] if old_answers else []
-    assert again == [*old_answer, {"type": "ask", "number": ids[0]}, {"type": "ask", "number": ids[2]}]
+    old_response = [{"type": "answer", "number": ids[0], "found": True}] if old_answers else []
+    assert again == [*old_response, {"type": "ask", "number": ids[0]}, {"type": "ask", "number": ids[2]}]
 
 
 def test_an_exponential_delay_has_its_mean_and_its_tail() -> None:
@@ -126,7 +128,7 @@ def test_an_exponential_delay_has_its_mean_and_its_tail() -> None:
 
 
 @pytest.mark.parametrize("mode", [Mode.DROP, Mode.RESET, Mode.REFUSE])
-def test_a_cut_link_also_loses_messages_on_their_way(mode: Mode) -> None:
+def test_a_cut_link_also_loses_messages_in_flight(mode: Mode) -> None:
     lab = Lab()
     lab.send(["under way"])
     lab.network.apply({LINK: Condition(mode)})
@@ -139,7 +141,7 @@ def test_a_cut_link_also_loses_messages_on_their_way(mode: Mode) -> None:
     assert lab.messages == [snapshot("the other way"), "later"]
 
 
-def test_latency_is_added_to_the_requests_that_it_is_for() -> None:
+def test_latency_is_added_only_to_the_selected_requests() -> None:
     lab = Lab()
     lab.network.apply({LINK: Condition(Mode.LATENCY, "requests", latency_ms=100)})
     lab.send(["late"])
@@ -180,21 +182,21 @@ def test_packet_faults_affect_their_share_of_messages() -> None:
 
 def test_probing_delivery_measures_packet_faults_and_changes_nothing() -> None:
     lab, undisturbed = Lab(), Lab()
-    for one in (lab, undisturbed):
-        one.network.set_packet_faults({LINK: PacketFaults(lost=0.3, duplicated=0.1, late=0.2, late_ms=50)})
+    for each_lab in (lab, undisturbed):
+        each_lab.network.set_packet_faults({LINK: PacketFaults(lost=0.3, duplicated=0.1, late=0.2, late_ms=50)})
     stats = lab.network.probe_delivery(LINK, 2_000)
     assert stats.lost == pytest.approx(600, abs=90)
     assert stats.duplicated == pytest.approx(200, abs=60)
     assert stats.late == pytest.approx(240, abs=70)
     calm = lab.network.probe_delivery(Link("n2", "n1"), 100)
     assert (calm.lost, calm.duplicated, calm.late) == (0, 0, 0)
-    for one in (lab, undisturbed):
-        one.send(range(100))
-        one.run(1_000)
+    for each_lab in (lab, undisturbed):
+        each_lab.send(range(100))
+        each_lab.run(1_000)
     assert lab.arrived == undisturbed.arrived
 
 
-def fates(lab: Lab) -> list[Any]:
+def delivered_messages(lab: Lab) -> list[Any]:
     lab.run(1_000)
     return sorted(message for message in lab.messages if not str(message).startswith("extra"))
 
@@ -206,8 +208,8 @@ def test_the_delivery_of_a_message_does_not_depend_on_other_messages() -> None:
         busy.send([f"extra {number}"], kind="other")
         busy.send([f"extra back {number}"], link=Link("n2", "n1"))
         busy.send([number])
-    assert fates(plain) == fates(busy)
-    assert 10 < len(fates(plain)) < 40
+    assert delivered_messages(plain) == delivered_messages(busy)
+    assert 10 < len(delivered_messages(plain)) < 40
 
 
 def test_neither_pings_nor_conditions_change_the_delivery_of_messages() -> None:
@@ -218,7 +220,7 @@ def test_neither_pings_nor_conditions_change_the_delivery_of_messages() -> None:
         shaken.network.apply({LINK: late if number % 2 else CLEAR})
         shaken.network.ping(LINK, 1.0, "up")
         shaken.send([number])
-    assert fates(plain) == fates(shaken)
+    assert delivered_messages(plain) == delivered_messages(shaken)
 
 
 def test_overrides_change_the_delivery_of_single_messages() -> None:
@@ -245,7 +247,7 @@ def test_overrides_change_the_delivery_of_single_messages() -> None:
     ],
 )
 @pytest.mark.parametrize("link", [LINK, Link(CLIENT, "n1")])
-def test_a_ping_suffers_the_condition_of_its_link(link: Link, condition: Condition, outcome: str) -> None:
+def test_a_ping_is_subject_to_the_condition_of_its_link(link: Link, condition: Condition, outcome: str) -> None:
     lab = Lab()
     lab.network.apply({link: condition})
     assert lab.network.ping(link, 1.0, "up").outcome == outcome
@@ -260,13 +262,13 @@ def test_a_ping_takes_as_long_as_its_link_does() -> None:
     assert lab.network.ping(Link("n2", "n1"), 1.0, "up").seconds <= 0.010
 
 
-def test_a_ping_tells_the_state_of_its_target() -> None:
+def test_a_ping_reports_the_state_of_its_target() -> None:
     lab = Lab()
     assert lab.network.ping(LINK, 0.5, "down").outcome == "closed"
     assert lab.network.ping(LINK, 0.5, "paused").outcome == "timeout"
 
 
-def test_conditions_and_links_that_are_not_there() -> None:
+def test_unknown_conditions_and_links() -> None:
     lab = Lab()
     lab.network.apply({LINK: Condition(Mode.DROP)})
     assert lab.network.conditions()[LINK] == Condition(Mode.DROP)

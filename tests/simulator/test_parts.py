@@ -32,7 +32,7 @@ def test_events_happen_in_the_order_of_their_times_and_then_of_scheduling() -> N
     assert loop.now == 10
 
 
-def test_time_passes_as_far_as_asked_and_what_is_due_then_happens() -> None:
+def test_time_advances_as_requested_and_due_events_run() -> None:
     loop, seen = EventLoop(), []
     for number in range(5):
         loop.call_at(number * 100, seen.append, number)
@@ -64,7 +64,7 @@ def test_the_number_of_events_is_limited() -> None:
 # Randomness
 
 
-def test_random_numbers_follow_from_their_names_and_not_from_the_order_of_calls() -> None:
+def test_random_numbers_depend_on_their_names_and_not_on_the_order_of_calls() -> None:
     rng_for(7, "clients").random()
     assert rng_for(7, "faults").random() == rng_for(7, "faults").random()
     assert random_share_for(7, "late", "n1", 3) == random_share_for(7, "late", "n1", 3)
@@ -94,7 +94,7 @@ def test_sequential_calls_use_no_threads_and_raise_the_first_error_at_the_end() 
 # Copies
 
 
-def test_a_copy_is_what_the_encoder_of_real_replicas_makes() -> None:
+def test_a_copy_matches_the_encoder_of_real_replicas() -> None:
     value = {"ballot": (1, 2), "entries": [[3, None]], "text": "naïve"}
     assert copy(value) == {"ballot": [1, 2], "entries": [[3, None]], "text": "naïve"}
     assert decode(encode({1: "a number as a key"})) == {"1": snapshot("a number as a key")}
@@ -106,7 +106,7 @@ def test_a_copy_is_what_the_encoder_of_real_replicas_makes() -> None:
 
 
 @given(st.lists(st.tuples(st.integers(0, 3), st.floats(-5, 5), st.floats(0.1, 4)), max_size=8))
-def test_a_virtual_clock_shows_what_a_replicas_clock_would(skews: list[tuple[int, float, float]]) -> None:
+def test_a_virtual_clock_matches_the_clock_of_a_real_replica(skews: list[tuple[int, float, float]]) -> None:
     loop = EventLoop()
     virtual, real = VirtualClock(loop), SkewableClock(lambda: loop.now / SECOND)
     for seconds, offset, rate in skews:
@@ -115,8 +115,8 @@ def test_a_virtual_clock_shows_what_a_replicas_clock_would(skews: list[tuple[int
         virtual.set(offset, rate)
         real.set(offset, rate)
         assert virtual.now() == pytest.approx(real.now(), abs=1e-6)
-        moment = real.now() + 1.5
-        assert virtual.true_ns_until(moment) / SECOND == pytest.approx(real.true_seconds_until(moment), abs=1e-5)
+        deadline = real.now() + 1.5
+        assert virtual.true_ns_until(deadline) / SECOND == pytest.approx(real.true_seconds_until(deadline), abs=1e-5)
 
 
 def test_a_virtual_clock_predicts_when_it_reaches_a_time() -> None:
@@ -125,9 +125,9 @@ def test_a_virtual_clock_predicts_when_it_reaches_a_time() -> None:
         loop = EventLoop()
         loop.run(chance.randrange(10**12))
         clock = VirtualClock(loop, chance.uniform(-3, 3), chance.uniform(0.01, 5))
-        moment = clock.now() + chance.uniform(0, 100)
-        loop.run(loop.now + clock.true_ns_until(moment))
-        assert clock.now() >= moment
+        deadline = clock.now() + chance.uniform(0, 100)
+        loop.run(loop.now + clock.true_ns_until(deadline))
+        assert clock.now() >= deadline
 
 
 def test_the_rate_of_a_clock_is_above_zero() -> None:

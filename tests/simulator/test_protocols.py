@@ -76,22 +76,22 @@ class ReadsTheClock(SingleReplica):
         return time.time()
 
 
-class DrawsGlobally(SingleReplica):
+class UsesGlobalRandom(SingleReplica):
     def next_value(self) -> Any:
         return random.random()
 
 
-class AsksTheSystem(SingleReplica):
+class CallsOperatingSystem(SingleReplica):
     def next_value(self) -> Any:
         return os.urandom(4).hex()
 
 
-class TakesANumber(SingleReplica):
+class UsesUuid(SingleReplica):
     def next_value(self) -> Any:
         return str(uuid.uuid4())
 
 
-class GoesByAddresses(SingleReplica):
+class UsesObjectAddresses(SingleReplica):
     kept: list[Any] = []
 
     def next_value(self) -> Any:
@@ -119,19 +119,19 @@ def spec_of_alone(protocol: type[Protocol]) -> RunSpec:
 
 
 @pytest.mark.parametrize(
-    "protocol", [ReadsTheClock, DrawsGlobally, AsksTheSystem, TakesANumber, GoesByAddresses, Blocks]
+    "protocol", [ReadsTheClock, UsesGlobalRandom, CallsOperatingSystem, UsesUuid, UsesObjectAddresses, Blocks]
 )
-def test_a_handler_that_reads_a_real_clock_is_caught(protocol: type[Protocol]) -> None:
+def test_a_handler_that_reads_a_real_clock_is_detected(protocol: type[Protocol]) -> None:
     with pytest.raises(NotRepeatable):
         simulate_twice(spec_of_alone(protocol))
 
 
-def test_a_handler_that_uses_its_io_is_not() -> None:
+def test_a_handler_that_uses_its_io_is_not_reported() -> None:
     simulate_twice(spec_of_alone(SingleReplica))
 
 
 @pytest.mark.slow
-def test_every_protocol_repeats_exactly_in_another_process_and_a_cheat_does_not() -> None:
+def test_every_protocol_repeats_exactly_in_another_process_unless_it_is_nondeterministic() -> None:
     specs = specs_with_every_fault(seed=1, duration_seconds=0.8)
     here = []
     for spec in specs:
@@ -173,8 +173,8 @@ PROMISING = sorted({case.system.name for case in promised_cases()})
 def test_every_protocol_makes_progress_after_the_faults(name: str) -> None:
     simulated = simulate(spec_with_survived_faults(name, seed=1, duration_seconds=1.0), statuses=False)
     assert simulated.stalled is None
-    (told,) = [event for event in simulated.events if event["f"] == "progress"]
-    assert len(told["replicas"]) == (2 if PROTOCOLS[name].progresses_with == "majority" else 3)
+    (progress_event,) = [event for event in simulated.events if event["f"] == "progress"]
+    assert len(progress_event["replicas"]) == (2 if PROTOCOLS[name].progresses_with == "majority" else 3)
 
 
 @pytest.mark.parametrize("mode", ["pinned", "n2"])
@@ -222,7 +222,7 @@ class Overconfident(TwoPhaseCommit):
     progresses_with = "majority"
 
 
-def test_a_protocol_that_needs_more_replicas_than_it_says_stalls() -> None:
+def test_a_protocol_that_needs_more_replicas_than_it_declares_stalls() -> None:
     spec = simulated_spec(
         system={"name": f"{__name__}:Overconfident"},
         workload={"name": "register", "options": {"read": 0.0}},

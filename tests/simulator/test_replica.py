@@ -82,81 +82,81 @@ class Lab:
         spec = simulated_spec(replicas=2, system={"name": protocol}, simulation={**plain, **simulation})
         self.world = World.from_spec(spec, trace=Trace())
         self.cluster = SimulatedCluster(self.world, spec.clients.timeout_seconds)
-        self.told: list[tuple[float, Outcome]] = []
-        self._asked = 0
+        self.outcomes: list[tuple[float, Outcome]] = []
+        self._requests_sent = 0
         for replica in self.cluster.hosts.values():
             replica.start()
 
     def __getitem__(self, replica: str) -> Any:
         return self.cluster.hosts[replica].protocol
 
-    def ask(self, value: Any, key: str = "x", replica: str = "n1") -> None:
+    def send_write(self, value: Any, key: str = "x", replica: str = "n1") -> None:
         operation: Operation = {"f": "write", "key": key, "value": value}
-        self._asked += 1
-        self.cluster.requests.send(replica, "c", self._asked, operation, self._tell)
+        self._requests_sent += 1
+        self.cluster.requests.send(replica, "c", self._requests_sent, operation, self._record_outcome)
 
-    def _tell(self, outcome: Outcome) -> None:
-        self.told.append((self.world.loop.now / MILLISECOND, outcome))
+    def _record_outcome(self, outcome: Outcome) -> None:
+        self.outcomes.append((self.world.loop.now / MILLISECOND, outcome))
 
     def run(self, milliseconds: float) -> None:
         self.world.loop.run(self.world.loop.now + round(milliseconds * MILLISECOND))
 
-    def steps(self, what: str) -> list[dict[str, Any]]:
+    def steps(self, kind: str) -> list[dict[str, Any]]:
         assert self.world.trace is not None
-        return [step for step in self.world.trace.steps if step["what"] == what]
+        return [step for step in self.world.trace.steps if step["what"] == kind]
 
     @property
     def durable(self) -> list[Any]:
         return [record["value"] for record in self.cluster.hosts["n1"].disk.records()]
 
 
-def test_nothing_leaves_before_it_is_durable() -> None:
+def test_no_output_leaves_before_it_is_durable() -> None:
     lab = Lab()
-    lab.ask("a")
+    lab.send_write("a")
     lab.run(4)
-    assert (lab.durable, lab["n2"].heard, lab.told) == ([], [], [])
+    assert (lab.durable, lab["n2"].heard, lab.outcomes) == ([], [], [])
     lab.run(30)
     assert lab.durable == ["a"]
     assert lab["n2"].heard == [("n1", "a")]
-    [(time, outcome)] = lab.told
+    [(time, outcome)] = lab.outcomes
     assert outcome == Outcome.ok(1)
     assert 1 + SYNC_MS / 2 + 1 <= time <= 1 + SYNC_MS * 1.5 + 1
 
 
-def test_requests_that_arrive_during_a_sync_share_the_next_one() -> None:
+def test_requests_that_arrive_during_a_sync_share_the_next_sync() -> None:
     lab = Lab()
-    lab.ask("a")
+    lab.send_write("a")
     lab.run(2)
     for value in "bcde":
-        lab.ask(value)
+        lab.send_write(value)
     lab.run(60)
     assert lab.durable == list("abcde")
     assert [step["replica"] for step in lab.steps("sync")] == ["n1", "n1"]
-    assert len({time for time, _ in lab.told}) == 2
+    assert len({time for time, _ in lab.outcomes}) == 2
 
 
-def test_an_answer_that_needs_no_sync_waits_for_the_one_before_it() -> None:
+def test_a_response_that_needs_no_sync_waits_for_the_previous_response() -> None:
     lab = Lab()
-    lab.ask("a")
+    lab.send_write("a")
     lab.run(2)
-    lab.ask(None, key="silent")
+    lab.send_write(None, key="silent")
     lab.run(2)
-    assert lab.told == []
+    assert lab.outcomes == []
     lab.run(60)
-    assert [outcome.result for _, outcome in lab.told] == [1, "nothing written"]
+    assert [outcome.result for _, outcome in lab.outcomes] == [1, "nothing written"]
 
 
 @pytest.mark.parametrize("seed", range(12))
 def test_a_kill_during_a_sync_loses_the_output_and_tears_the_write(seed: int) -> None:
     lab = Lab()
     lab.world.seed = seed
-    lab.ask("a")
+    lab.send_write("a")
     lab.run(3)
     lab.cluster.kill("n1")
     assert lab.cluster.state("n1") == "down"
     assert lab.durable in ([], ["a"])
     lab.run(100)
-    assert [outcome.type for _, outcome in lab.told] == ["info"]
+    assert [outcome.type for _, outcome in lab.outcomes] == ["info"]
     assert lab["n2"].heard in ([], [("n1", "a")] if lab.durable else [])
     lab.cluster.restart("n1")
     assert [record["value"] for record in lab["n1"].records] == lab.durable
@@ -167,7 +167,7 @@ def test_a_kill_can_choose_what_the_sync_has_written(written: Written, durable: 
     for seed in range(6):
         lab = Lab()
         lab.world.seed = seed
-        lab.ask("a")
+        lab.send_write("a")
         lab.run(3)
         lab.cluster.hosts["n1"].kill(written=written)
         assert lab.durable == durable
@@ -176,8 +176,8 @@ def test_a_kill_can_choose_what_the_sync_has_written(written: Written, durable: 
 def test_a_filter_drops_single_messages() -> None:
     lab = Lab()
     lab.world.message_filter = lambda sender, receiver, kind, text: b"secret" not in text
-    lab.ask("secret")
-    lab.ask("public")
+    lab.send_write("secret")
+    lab.send_write("public")
     lab.run(100)
     assert lab["n2"].heard == [("n1", "public")]
 
@@ -185,7 +185,7 @@ def test_a_filter_drops_single_messages() -> None:
 def test_the_delay_can_change_during_a_run() -> None:
     lab = Lab()
     lab.world.network.set_delay(40.0, 0.0)
-    lab.ask("a")
+    lab.send_write("a")
     lab.run(200)
     assert [step["time"] for step in lab.steps("request")] == [40 * MILLISECOND]
 
@@ -195,18 +195,18 @@ def test_a_torn_write_may_keep_nothing_or_everything() -> None:
     for seed in range(12):
         lab = Lab()
         lab.world.seed = seed
-        lab.ask("a")
+        lab.send_write("a")
         lab.run(3)
         lab.cluster.kill("n1")
         kept.add(len(lab.durable))
     assert kept == {0, 1}
 
 
-def test_a_killed_replica_forgets_what_was_in_its_memory() -> None:
+def test_a_killed_replica_loses_its_memory() -> None:
     lab = Lab()
-    lab.ask("a", key="soon")
+    lab.send_write("a", key="soon")
     lab.run(50)
-    lab.ask("b", replica="n2")
+    lab.send_write("b", replica="n2")
     lab.cluster.kill("n1")
     lab.run(50)
     lab.cluster.restart("n1")
@@ -216,9 +216,9 @@ def test_a_killed_replica_forgets_what_was_in_its_memory() -> None:
     assert [step["incarnation"] for step in lab.steps("start") if step["replica"] == "n1"] == [1, 2]
 
 
-def test_timers_expire_in_order_and_cancelled_timers_never() -> None:
+def test_timers_expire_in_order_and_canceled_timers_never() -> None:
     lab = Lab(sync_ms=0.1)
-    lab.ask("a", key="soon")
+    lab.send_write("a", key="soon")
     lab.run(4.9)
     assert lab["n1"].rung == []
     lab.run(0.3)
@@ -229,7 +229,7 @@ def test_timers_expire_in_order_and_cancelled_timers_never() -> None:
 
 def test_timers_that_expire_during_a_sync_are_handled_first_and_in_order() -> None:
     lab = Lab(sync_ms=20)
-    lab.ask("a", key="soon")
+    lab.send_write("a", key="soon")
     lab.run(60)
     assert lab["n1"].rung == ["soon", "late"]
 
@@ -239,7 +239,7 @@ def test_timers_use_the_clock_of_the_replica() -> None:
     fast.cluster.set_clock("n1", 0.0, 2.0)
     slow.cluster.set_clock("n1", 0.0, 0.5)
     for lab in (fast, slow):
-        lab.ask("a", key="soon")
+        lab.send_write("a", key="soon")
         lab.run(3.5)
     assert (fast["n1"].rung, slow["n1"].rung) == (["soon"], [])
     slow.run(6)
@@ -267,28 +267,28 @@ def test_a_restart_resets_the_clock() -> None:
         lab.run(1_000)
 
 
-def test_a_paused_replica_goes_on_as_if_no_time_had_passed() -> None:
+def test_a_paused_replica_resumes_as_if_no_time_had_passed() -> None:
     lab = Lab()
-    lab.ask("a")
+    lab.send_write("a")
     lab.run(3)
     lab.cluster.pause("n1")
-    lab.ask("b")
+    lab.send_write("b")
     lab.run(500)
     assert (lab.cluster.state("n1"), lab.cluster.status("n1")) == ("paused", None)
-    assert lab.told == [] and lab.durable == []
+    assert lab.outcomes == [] and lab.durable == []
     lab.cluster.resume("n1")
     lab.run(50)
     assert lab.durable == ["a", "b"]
-    assert [outcome.result for _, outcome in lab.told] == [1, 2]
+    assert [outcome.result for _, outcome in lab.outcomes] == [1, 2]
 
 
 def test_an_exception_in_a_handler_ends_the_replica_before_its_output_leaves() -> None:
     lab = Lab()
-    lab.ask("a")
-    lab.ask(None, key="raise")
+    lab.send_write("a")
+    lab.send_write(None, key="raise")
     lab.run(50)
     assert lab.cluster.state("n1") == "down"
-    assert [outcome.type for _, outcome in lab.told] == ["ok", "info"]
+    assert [outcome.type for _, outcome in lab.outcomes] == ["ok", "info"]
     (death,) = lab.cluster.deaths()
     assert death.sentence.startswith(
         "n1 crashed: a handler of the protocol raised RuntimeError: out of ink (test_replica.py, line "
@@ -300,31 +300,31 @@ def test_an_exception_in_a_handler_ends_the_replica_before_its_output_leaves() -
 def test_a_replica_exits_when_its_disk_fails(disk: DiskState) -> None:
     lab = Lab()
     lab.cluster.set_disk("n1", disk)
-    lab.ask("a")
+    lab.send_write("a")
     lab.run(50)
     assert lab.cluster.state("n1") == "down"
-    assert [outcome.type for _, outcome in lab.told] == ["info"]
+    assert [outcome.type for _, outcome in lab.outcomes] == ["info"]
     assert lab["n2"].heard == []
     (death,) = lab.cluster.deaths()
     assert death.by_fault and snapshot("cannot write the journal") in wording(death.sentence)
     assert lab.cluster.probe_disk("n1").outcome == ("full" if disk.full else "failed")
 
 
-def test_a_slow_disk_takes_its_time() -> None:
+def test_a_slow_disk_delays_syncs() -> None:
     lab = Lab()
     lab.cluster.set_disk("n1", DiskState(slow_ms=200))
-    lab.ask("a")
+    lab.send_write("a")
     lab.run(190)
-    assert lab.told == []
+    assert lab.outcomes == []
     lab.run(50)
-    assert [outcome.type for _, outcome in lab.told] == ["ok"]
+    assert [outcome.type for _, outcome in lab.outcomes] == ["ok"]
     assert lab.cluster.probe_disk("n1").seconds == pytest.approx(0.21)
     assert lab.cluster.probe_disk("n2").seconds == pytest.approx(0.01)
 
 
 def test_a_wiped_replica_comes_back_empty() -> None:
     lab = Lab()
-    lab.ask("a")
+    lab.send_write("a")
     lab.run(50)
     wiped = lab.cluster.wipe("n1")
     assert (wiped.bytes_before, wiped.bytes_after) == (len('{"value":"a"}'), 0)
@@ -344,9 +344,9 @@ class Broken(Scribe):
         super().recover(records)
 
 
-def test_a_replica_that_does_not_come_back_says_why() -> None:
+def test_a_replica_that_fails_to_restart_reports_why() -> None:
     lab = Lab(f"{__name__}:Broken")
-    lab.ask("a")
+    lab.send_write("a")
     lab.run(50)
     lab.cluster.kill("n1")
     with pytest.raises(
@@ -360,28 +360,28 @@ def test_a_replica_that_does_not_come_back_says_why() -> None:
 def test_a_request_to_a_replica_that_is_down_is_cut_as_behind_a_proxy() -> None:
     lab = Lab()
     lab.cluster.kill("n1")
-    lab.ask("a")
+    lab.send_write("a")
     lab.run(50)
-    [(_, outcome)] = lab.told
+    [(_, outcome)] = lab.outcomes
     assert outcome == Outcome.info(snapshot("connection closed before the answer"))
 
 
-def test_a_request_that_the_machine_does_not_know_is_refused() -> None:
+def test_a_request_that_the_machine_does_not_know_is_rejected() -> None:
     lab = Lab()
-    lab.ask("a", key="")
+    lab.send_write("a", key="")
     lab.run(50)
-    [(_, outcome)] = lab.told
+    [(_, outcome)] = lab.outcomes
     assert outcome.type == "fail" and snapshot("kv needs a key") in wording(str(outcome.error))
 
 
-def test_a_late_answer_is_dropped() -> None:
+def test_a_late_response_is_dropped() -> None:
     lab = Lab()
     lab.cluster.pause("n1")
-    lab.ask("a")
+    lab.send_write("a")
     lab.run(2_100)
     lab.cluster.resume("n1")
     lab.run(100)
-    [(time, outcome)] = lab.told
+    [(time, outcome)] = lab.outcomes
     assert outcome == Outcome.info(snapshot("no answer within 2 s")) and time == 2_000
     assert lab.durable == ["a"]
 
@@ -392,12 +392,12 @@ def test_invariants_are_checked_when_a_turn_is_durable_and_before_its_output_lea
     lab = Lab()
     heard: list[tuple[str, int]] = []
 
-    def told(self: InvariantChecker, time_ns: int, replica: str, claims: Any) -> None:
+    def record_observation(self: InvariantChecker, time_ns: int, replica: str, claims: Any) -> None:
         heard.append((replica, len(lab.durable)))
 
-    monkeypatch.setattr(InvariantChecker, "observe", told)
+    monkeypatch.setattr(InvariantChecker, "observe", record_observation)
     monkeypatch.setattr(Scribe, "observe", lambda self: [IsMember(True)])
-    lab.ask("a")
+    lab.send_write("a")
     lab.run(3)
     assert heard == []
     lab.run(50)

@@ -54,7 +54,7 @@ class Impatient(NoProgress):
 
 
 @pytest.mark.slow
-def test_a_calm_run_comes_up_works_recovers_and_is_read() -> None:
+def test_a_run_without_faults_starts_serves_recovers_and_is_read() -> None:
     spec = simulated_spec()
     simulated = simulate_twice(spec)
     assert len(operations(simulated.events)) > 100
@@ -75,7 +75,7 @@ def test_a_calm_run_comes_up_works_recovers_and_is_read() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
-def test_a_stormy_run_is_linearizable_and_its_faults_are_proved(seed: int) -> None:
+def test_a_run_with_many_faults_is_linearizable_and_its_faults_are_verified(seed: int) -> None:
     spec = simulated_spec(nemesis=STORM, seed=seed, duration_seconds=2.5)
     simulated = simulate_twice(spec)
     completions = [event for event in simulated.events if event["process"] == NEMESIS and event["type"] != "invoke"]
@@ -105,7 +105,7 @@ def test_tracing_sampling_and_progress_change_nothing() -> None:
     assert simulate(spec, trace=True, statuses=False, progress=Impatient(0.0)).events == plain
 
 
-def test_other_seeds_are_other_runs() -> None:
+def test_different_seeds_give_different_runs() -> None:
     digests = set()
     for seed in range(4):
         events = simulate(simulated_spec(seed=seed, duration_seconds=0.5)).events
@@ -173,7 +173,7 @@ def test_a_majority_that_makes_no_progress_is_a_finding() -> None:
 
 
 @pytest.mark.parametrize("timeout_seconds", [0.02, 0.05, 0.08, 0.11])  # during each of a read's four messages
-def test_clients_that_give_up_before_any_answer_can_come_prove_no_standstill(timeout_seconds: float) -> None:
+def test_clients_that_time_out_before_any_response_can_arrive_prove_no_stall(timeout_seconds: float) -> None:
     spec = simulated_spec(
         system={"name": "quorum"},
         workload={"name": "register", "options": {"cas": 0}},
@@ -191,7 +191,7 @@ def test_clients_that_give_up_before_any_answer_can_come_prove_no_standstill(tim
     )
 
 
-def test_replicas_that_follow_a_leader_with_a_long_queue_are_no_laggards() -> None:
+def test_followers_of_a_leader_with_a_long_queue_are_not_reported_as_lagging() -> None:
     spec = simulated_spec(
         system={"name": "raft", "options": {"window": 1, "batch": 1}},
         duration_seconds=6,
@@ -224,7 +224,7 @@ class Disturbed(SingleReplica):
 
 
 @pytest.mark.parametrize("minority", ["killed", "isolated", "deaf", "mute"])
-def test_progress_is_asked_for_while_a_minority_is_cut_off(minority: str) -> None:
+def test_progress_is_tested_while_a_minority_is_cut_off(minority: str) -> None:
     simulated = simulate_twice(spec_of_alone(Disturbed, simulation={"liveness_seconds": 7, "minority": minority}))
     assert {sample["state"] for sample in simulated.statuses[-3:]} == {"up"}
     if minority != "deaf":
@@ -263,7 +263,7 @@ def test_replicas_killed_for_the_liveness_test_are_restarted() -> None:
 # Ends
 
 
-def test_a_cluster_that_does_not_come_up_is_told_in_a_sentence() -> None:
+def test_a_cluster_that_does_not_start_is_reported_in_a_sentence() -> None:
     spec = simulated_spec(system={"name": f"{__name__}:Headless"})
     with pytest.raises(
         RunFailed, check=message_contains(snapshot("not healthy within 20 s: no replica became leader"))
@@ -275,7 +275,7 @@ class Headless(SingleReplica):
     leader_role = "leader"
 
 
-def test_replicas_that_flood_each_other_are_told_in_a_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_replicas_that_flood_each_other_are_reported_in_a_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("rashomon.harness.simulator.world.MAX_EVENTS", 5_000)
     with pytest.raises(RunFailed, match="5000 events within"):
         simulate(spec_of_alone(Floods))
@@ -287,7 +287,7 @@ class Floods(SingleReplica):
             self.io.send(peer, {"type": "flood"})
 
 
-def test_faults_that_make_no_sense_here_are_refused() -> None:
+def test_unsupported_faults_are_rejected() -> None:
     streams = [{"choices": [{"fault": "kill", "options": {"target": "n9"}}]}]
     with pytest.raises(BadInput, match="unknown target 'n9'"):
         simulate(simulated_spec(nemesis={"name": "kill", "streams": streams}))

@@ -17,14 +17,16 @@ from tests.support.fake_cluster import FakeCluster
 from tests.support.simulations import simulate_twice, simulated_spec
 
 
-def stream(moment: dict[str, Any], fault: str = "kill", for_seconds: float = 0.05, **options: Any) -> FaultStream:
+def stream(
+    trigger_event: dict[str, Any], fault: str = "kill", for_seconds: float = 0.05, **options: Any
+) -> FaultStream:
     choice = {"fault": fault, "options": {"target": "one", **options}, "for_seconds": for_seconds}
-    return FaultStream.model_validate({"choices": [choice], "every_seconds": None, "trigger": moment})
+    return FaultStream.model_validate({"choices": [choice], "every_seconds": None, "trigger": trigger_event})
 
 
-def struck(moment: dict[str, Any], **changes: Any) -> RunSpec:
+def spec_with_trigger(trigger_event: dict[str, Any], **changes: Any) -> RunSpec:
     """A short run of Raft whose replicas are killed at a moment."""
-    nemesis = {"name": "strike", "streams": [stream(moment)]}
+    nemesis = {"name": "strike", "streams": [stream(trigger_event)]}
     return simulated_spec(system={"name": "raft"}, nemesis=nemesis, **changes)
 
 
@@ -36,17 +38,17 @@ def kills(simulated: SimulationResult) -> list[tuple[int, str]]:
 
 @pytest.mark.parametrize("hits", ["replica", "peer"])
 def test_the_replica_or_its_peer_is_hit_after_the_delay(hits: str) -> None:
-    moment = {"event": "send", "kind": "append", "share": 0.3, "after_ms": 2.5, "hits": hits}
-    simulated = simulate(struck(moment), trace=True)
+    trigger_event = {"event": "send", "kind": "append", "share": 0.3, "after_ms": 2.5, "hits": hits}
+    simulated = simulate(spec_with_trigger(trigger_event), trace=True)
     sends = [step for step in simulated.trace or [] if step["what"] == "send" and " append " in step["key"]]
-    moments = {(step["time"] + 5 * MILLISECOND // 2, step[hits]) for step in sends}
+    expected_hits = {(step["time"] + 5 * MILLISECOND // 2, step[hits]) for step in sends}
     found = kills(simulated)
     assert len(found) >= 2
-    assert set(found) <= moments
+    assert set(found) <= expected_hits
 
 
 def test_a_replica_dies_before_what_it_appended_is_synced() -> None:
-    simulated = simulate(struck({"event": "append", "kind": "entries"}), trace=True)
+    simulated = simulate(spec_with_trigger({"event": "append", "kind": "entries"}), trace=True)
     appended = {
         (step["time"] + MILLISECOND // 1000, step["replica"])
         for step in simulated.trace or []
@@ -58,7 +60,7 @@ def test_a_replica_dies_before_what_it_appended_is_synced() -> None:
 
 
 def test_received_messages_are_triggers_of_any_type_if_none_is_named() -> None:
-    handed = simulate(struck({"event": "deliver", "kind": "vote"}), trace=True)
+    handed = simulate(spec_with_trigger({"event": "deliver", "kind": "vote"}), trace=True)
     assert all(
         (time - MILLISECOND // 1000, replica, "vote")
         in {
@@ -68,7 +70,7 @@ def test_received_messages_are_triggers_of_any_type_if_none_is_named() -> None:
         }
         for time, replica in kills(handed)
     )
-    assert kills(simulate(struck({"event": "deliver", "share": 0.05}), trace=True))
+    assert kills(simulate(spec_with_trigger({"event": "deliver", "share": 0.05}), trace=True))
 
 
 def test_triggered_faults_do_not_overlap_and_end_with_the_run() -> None:
@@ -86,7 +88,7 @@ def test_triggered_faults_do_not_overlap_and_end_with_the_run() -> None:
     assert not list(triggers.injections_for("send", "voted", "n1", "n2", 0, number=1))
 
 
-def test_a_share_of_the_events_triggers_a_fault() -> None:
+def test_a_fraction_of_the_events_triggers_a_fault() -> None:
     triggers = Triggers([stream({"share": 0.25}, for_seconds=1e-6)], 100.0, seed=5)
     times = [ms * MILLISECOND for ms in range(4_000)]
     taken = sum(len(list(triggers.injections_for("send", "vote", "n1", "n2", time, number=1))) for time in times)
@@ -100,27 +102,27 @@ def test_a_fault_may_keep_its_own_target() -> None:
 
 
 def test_runs_with_triggers_repeat_exactly() -> None:
-    simulate_twice(struck({"event": "send", "share": 0.05}, seed=4))
+    simulate_twice(spec_with_trigger({"event": "send", "share": 0.05}, seed=4))
 
 
-def test_its_scenario_is_the_same_run() -> None:
-    spec = struck({"event": "append", "kind": "entries", "share": 0.2}, seed=6)
+def test_the_scenario_of_a_run_with_triggers_repeats_the_run() -> None:
+    spec = spec_with_trigger({"event": "append", "kind": "entries", "share": 0.2}, seed=6)
     first = simulate(spec, trace=True)
     again = simulate(as_scenario(spec, first), trace=True)
     assert len(kills(first)) >= 3
     assert kills(again) == kills(first)
-    assert [one.options for one in again.injections][: len(first.injections)] == [
-        one.options for one in first.injections
+    assert [injection.options for injection in again.injections][: len(first.injections)] == [
+        injection.options for injection in first.injections
     ]
 
 
-def test_numbers_of_injections_stay_unique_beside_planned_ones() -> None:
+def test_injection_numbers_stay_unique_alongside_planned_injections() -> None:
     regular = {"choices": [{"fault": "partition", "for_seconds": 0.2}], "every_seconds": 0.4, "first_seconds": 0.1}
     nemesis = {"name": "both", "streams": [regular, stream({"kind": "append", "share": 0.2})]}
     simulated = simulate(simulated_spec(system={"name": "raft"}, nemesis=nemesis))
-    numbers = [one.number for one in simulated.injections]
+    numbers = [injection.number for injection in simulated.injections]
     assert len(numbers) == len(set(numbers))
-    assert {one.fault for one in simulated.injections} == {"partition", "kill"}
+    assert {injection.fault for injection in simulated.injections} == {"partition", "kill"}
 
 
 def test_triggers_need_a_simulated_cluster() -> None:

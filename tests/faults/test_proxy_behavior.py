@@ -87,7 +87,7 @@ class TestClientsAndHealing:
 
     @pytest.mark.slow
     @pytest.mark.parametrize(("stream", "executed"), [("upstream", 0), ("downstream", 1)])
-    def test_dropped_data_let_the_client_wait(
+    def test_dropping_data_makes_the_client_wait(
         self, lab: ProxyLab, upstream: CountingUpstream, stream: str, executed: int
     ) -> None:
         old = lab.client()
@@ -103,7 +103,7 @@ class TestClientsAndHealing:
 
     @pytest.mark.slow
     @pytest.mark.parametrize(("stream", "executed"), [("upstream", 0), ("downstream", 1)])
-    def test_removing_a_timeout_closes_the_connection_without_a_late_answer(
+    def test_removing_a_timeout_toxic_closes_the_connection_without_a_late_response(
         self, lab: ProxyLab, upstream: CountingUpstream, stream: str, executed: int
     ) -> None:
         client = lab.client()
@@ -117,7 +117,7 @@ class TestClientsAndHealing:
         assert lab.ask() == "ok"
         assert upstream.executed == 2 + 2 * executed
 
-    def test_a_bandwidth_of_zero_delivers_later_even_what_the_client_gave_up(
+    def test_data_held_at_zero_bandwidth_arrives_even_after_the_client_gave_up(
         self, lab: ProxyLab, upstream: CountingUpstream
     ) -> None:
         client = lab.client()
@@ -228,7 +228,9 @@ class TestEachToxic:
             assert receive(service, 20_000) == b"".join(bytes([number]) * 1000 for number in range(20))
             assert time.monotonic() - began >= 0.3
 
-    def test_timeout_closes_after_its_time(self, lab: ProxyLab, upstream: CountingUpstream) -> None:
+    def test_a_timeout_toxic_closes_the_connection_after_its_timeout(
+        self, lab: ProxyLab, upstream: CountingUpstream
+    ) -> None:
         lab.add("timeout", "upstream", timeout=100)
         assert lab.ask() in ("closed", "reset")
         assert upstream.executed == 0
@@ -252,7 +254,7 @@ class TestEachToxic:
             assert receive_to_end(client) == b""
             assert time.monotonic() - began >= 0.25
 
-    def test_slicer_cuts_data_without_changing_them(self, raw: ProxyLab, listener: socket.socket) -> None:
+    def test_slicer_splits_data_without_changing_it(self, raw: ProxyLab, listener: socket.socket) -> None:
         raw.add("slicer", "downstream", average_size=100, size_variation=20, delay=20_000)
         with raw.connect() as client, accept(listener) as service:
             sent = bytes(number % 251 for number in range(1000))
@@ -313,8 +315,8 @@ class TestTheApi:
         name, listen = f"api{next(numbers)}", f"127.0.0.1:{free_port()}"
         body = {"name": name, "listen": listen, "upstream": "127.0.0.1:9"}
         shown = {**body, "enabled": True, "toxics": []}
-        status, answer = api.call("POST", "/proxies", body)
-        assert (status, {key: answer[key] for key in shown}) == (201, shown)
+        status, response = api.call("POST", "/proxies", body)
+        assert (status, {key: response[key] for key in shown}) == (201, shown)
         assert api.call("POST", "/proxies", body)[0] == 409
         assert api.do("GET", f"/proxies/{name}")["listen"] == listen
         assert name in api.do("GET", "/proxies")
@@ -343,7 +345,7 @@ class TestTheApi:
         lab.port = port
         assert lab.ask() == "ok"
 
-    def test_enabling_on_a_taken_port_is_an_error_and_leaves_it_disabled(self, lab: ProxyLab) -> None:
+    def test_enabling_a_proxy_on_a_used_port_fails_and_leaves_it_disabled(self, lab: ProxyLab) -> None:
         lab.disable()
         with socket.create_server(("127.0.0.1", lab.port)):
             assert lab.api.call("POST", f"/proxies/{lab.name}", {"enabled": True})[0] == 500
@@ -378,7 +380,7 @@ class TestTheApi:
         assert lab.api.call("DELETE", f"{path}/latency_downstream") == (204, None)
         assert lab.api.call("GET", path) == (200, [])
 
-    def test_a_toxic_with_a_name_and_a_stream_of_its_own(self, lab: ProxyLab) -> None:
+    def test_a_toxic_with_an_explicit_name_and_stream(self, lab: ProxyLab) -> None:
         path = f"/proxies/{lab.name}/toxics"
         lab.api.do("POST", path, {"type": "noop", "name": "nothing", "stream": "upstream"})
         lab.api.do("POST", path, {"type": "noop", "stream": "upstream"})
@@ -411,12 +413,12 @@ class TestTheApi:
             ("POST", "/populate", [{"upstream": "127.0.0.1:9"}], 400),
         ],
     )
-    def test_invalid_requests_are_refused(
+    def test_invalid_requests_are_rejected(
         self, lab: ProxyLab, method: str, path: str, body: object, status: int
     ) -> None:
         before = lab.show()
-        answered, error = lab.api.call(method, path.replace("PROXY", lab.name), body)
-        assert answered == status
+        actual_status, error = lab.api.call(method, path.replace("PROXY", lab.name), body)
+        assert actual_status == status
         assert error["status"] == status
         assert error["error"]
         assert lab.show() == before
@@ -426,13 +428,13 @@ class TestTheApi:
         assert api.call("GET", "/proxies/")[0] == 404
         assert api.call("PUT", "/proxies")[0] == 405
 
-    def test_names_are_read_in_any_case_and_null_is_the_default(self, lab: ProxyLab) -> None:
+    def test_field_names_are_case_insensitive_and_null_means_the_default(self, lab: ProxyLab) -> None:
         """As Toxiproxy.Net sends them."""
         name = f"{lab.name}-net"
         body = {"Name": name, "Listen": None, "Upstream": "127.0.0.1:9", "ENABLED": False}
-        status, answer = lab.api.call("POST", "/proxies", body)
+        status, response = lab.api.call("POST", "/proxies", body)
         try:
-            assert (status, answer["name"], answer["enabled"]) == (201, name, False)
+            assert (status, response["name"], response["enabled"]) == (201, name, False)
             toxic = {"Type": "latency", "Stream": "upstream", "Attributes": {"Latency": 5, "Jitter": None}}
             added = lab.api.do("POST", f"/proxies/{name}/toxics", toxic)
             assert (added["stream"], added["attributes"]) == ("upstream", {"latency": 5, "jitter": 0})
@@ -440,10 +442,10 @@ class TestTheApi:
             lab.api.do("DELETE", f"/proxies/{name}")
 
     def test_text_after_the_json_is_ignored(self, lab: ProxyLab) -> None:
-        status, answer = lab.api.call("POST", f"/proxies/{lab.name}", b' {"enabled": false}; "enabled": true')
-        assert (status, answer["enabled"]) == (200, False)
+        status, response = lab.api.call("POST", f"/proxies/{lab.name}", b' {"enabled": false}; "enabled": true')
+        assert (status, response["enabled"]) == (200, False)
 
-    def test_a_body_may_come_in_chunks(self, lab: ProxyLab) -> None:
+    def test_a_body_may_be_chunked(self, lab: ProxyLab) -> None:
         path, chunks = f"/proxies/{lab.name}", [b'{"enabled"', b": ", b"false}"]
         connection = http.client.HTTPConnection(lab.api.host, lab.api.port, timeout=LIMIT_SECONDS)
         with contextlib.closing(connection):
@@ -452,7 +454,7 @@ class TestTheApi:
                 response = connection.getresponse()
                 assert (response.status, json.loads(response.read())["enabled"]) == (200, False)
 
-    def test_the_answer_to_head_has_no_body(self, api: Api) -> None:
+    def test_the_response_to_head_has_no_body(self, api: Api) -> None:
         with socket.create_connection((api.host, api.port), timeout=LIMIT_SECONDS) as client:
             client.sendall(b"HEAD /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
             client.sendall(b"GET /version HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
@@ -470,9 +472,9 @@ class TestTheApi:
             for number, name in enumerate(names)
         ]
         try:
-            status, answer = api.call("POST", "/populate", bodies)
+            status, response = api.call("POST", "/populate", bodies)
             assert status == 201
-            assert [(proxy["name"], proxy["enabled"]) for proxy in answer["proxies"]] == [
+            assert [(proxy["name"], proxy["enabled"]) for proxy in response["proxies"]] == [
                 (names[0], True),
                 (names[1], True),
                 (names[2], False),
