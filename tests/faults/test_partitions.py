@@ -108,7 +108,8 @@ def test_in_a_ring_each_replica_reaches_a_different_majority(count: int) -> None
     assert len({frozenset(view) for view in seen.values()}) == count
     sizes = sorted(len(view) for view in seen.values())
     assert sizes[0] == majority
-    # One replica sees one more where the pairs across the ring can't come out even: an odd number, an even majority.
+    # With an odd number of replicas and an even majority, the pairs across the ring do not come out even. One replica
+    # then sees one additional peer.
     assert sizes == [majority] * count or (count % 2 and majority % 2 == 0 and sizes[-2:] == [majority, majority + 1])
 
 

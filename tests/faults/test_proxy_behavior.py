@@ -1,7 +1,8 @@
-"""The effect of every toxic on clients and services, and the answers of the API.
+"""The effect of every toxic on clients and services, and the responses of the API.
 
-The tests run on the embedded server, and also on a real Toxiproxy if `TOXIPROXY_URL` names one. It must run on this machine,
-since its proxies connect to services on the loopback address. Calls that are known to crash the real server are left out.
+The tests run on the embedded server, and also on a real Toxiproxy if `TOXIPROXY_URL` is set. The real server must run
+on this machine, since its proxies connect to services on the loopback address. Calls that are known to crash the real
+server are omitted.
 """
 
 from __future__ import annotations
@@ -61,7 +62,7 @@ def raw(api: Api, listener: socket.socket) -> Iterator[ProxyLab]:
 
 
 class TestClientsAndHealing:
-    """What the client sees, whether the service executed it, and what is left after healing."""
+    """Checks the outcome that the client sees, whether the service executed the request, and the state after healing."""
 
     def test_without_toxics_requests_pass_on_one_connection(self, lab: ProxyLab, upstream: CountingUpstream) -> None:
         client = lab.client()
@@ -133,7 +134,7 @@ class TestClientsAndHealing:
         lab.remove(toxic)
         assert waiting.result() == "ok"
         assert client.local_port == port
-        upstream.wait_executed(3)  # the first, the one that waited, and the ghost of the one that gave up
+        upstream.wait_executed(3)  # the first request, the waiting request, and the abandoned request
         assert client.ask() == "ok"
 
     @pytest.mark.slow
@@ -429,7 +430,7 @@ class TestTheApi:
         assert api.call("PUT", "/proxies")[0] == 405
 
     def test_field_names_are_case_insensitive_and_null_means_the_default(self, lab: ProxyLab) -> None:
-        """As Toxiproxy.Net sends them."""
+        """Toxiproxy.Net sends chunked request bodies."""
         name = f"{lab.name}-net"
         body = {"Name": name, "Listen": None, "Upstream": "127.0.0.1:9", "ENABLED": False}
         status, response = lab.api.call("POST", "/proxies", body)

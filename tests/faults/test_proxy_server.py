@@ -90,7 +90,7 @@ class TestHttp:
     def test_a_web_page_is_rejected_whatever_its_user_agent_is(
         self, process: ProxyProcess, header: dict[str, str]
     ) -> None:
-        """Otherwise it could open a port of this machine to the world."""
+        """Otherwise a web page could expose a port of this machine to the network."""
         body = {"name": "relay", "listen": "127.0.0.1:0", "upstream": "127.0.0.1:1"}
         assert process.api.call("POST", "/proxies", body, headers=header)[0] == 403
         assert process.api.call("GET", "/proxies", headers=header)[0] == 403

@@ -1,4 +1,4 @@
-"""Planned injections follow from the streams and the seed."""
+"""The streams and the seed determine the planned injections."""
 
 from __future__ import annotations
 

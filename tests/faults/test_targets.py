@@ -1,4 +1,4 @@
-"""Which replicas a target stands for."""
+"""Resolving a target to replicas."""
 
 from __future__ import annotations
 
@@ -106,7 +106,7 @@ def test_of_several_leaders_the_highest_term_is_chosen() -> None:
 
 
 def test_a_random_leader_is_chosen_among_several_without_terms() -> None:
-    """As in a store with a leader for each shard."""
+    """A store with a leader for each shard has several leaders."""
     cluster = FakeCluster(5, leader="n1")
     cluster.roles.update(n3="leader", n4="leader")
     cluster.terms = dict.fromkeys(cluster.replicas)

@@ -54,7 +54,7 @@ def addresses(upstream: str) -> dict[Link, ProxyAddress]:
 
 
 class NetworkLab:
-    """A network, and its links as clients see them."""
+    """A network, with helpers to observe its links as a client does."""
 
     def __init__(self, network: ToxiproxyNetwork, api: Api, places: dict[Link, ProxyAddress]) -> None:
         self.network = network
@@ -305,7 +305,7 @@ class TestWatchdog:
         server.kill()
         self.assert_as_before(lab, server)
         assert server.restarts == 1
-        # Reset if the watchdog was just asking.
+        # The connection is reset if the watchdog had a request in flight.
         assert matches(snapshot("connection (refused|reset by peer)"), lab.network.tainted or "")
 
     @pytest.mark.slow

@@ -1,4 +1,4 @@
-"""The invariants of two-phase commit over groups: each with the entry or message that breaks it."""
+"""The invariants of two-phase commit across groups, each with a log entry or message that violates it."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ from rashomon.node.protocols.partitioned.protocol import Partitioned
 
 GROUPS = {"map": ["n1"], "group 1": ["n2"], "group 2": ["n3"]}
 GROUP_1_KEY, GROUP_2_KEY = "a", "b"
-"""A key of group 1, and one of group 2."""
+"""A key of group 1 and a key of group 2."""
 NAME = "c/1 of group 1"
 STEPS = [["w", GROUP_1_KEY, 1], ["w", GROUP_2_KEY, 1]]
 REQUEST = {"client": "c", "sequence": 1}
 
 
 class Entries:
-    """Entries of the groups' logs, as invariants are told of them."""
+    """Builds entries of the groups' logs, in the form in which the invariants receive them."""
 
     def __init__(self) -> None:
         self.violated: list[str] = []

@@ -1,4 +1,4 @@
-"""The invariants of each protocol's proof: a small mistake that breaks each, and the sentence that says so."""
+"""The invariants of each protocol's proof. Each test makes a small bug violate an invariant, and checks the message."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def write(value: int, key: str = "x") -> dict[str, Any]:
 
 
 class Cluster:
-    """Three replicas whose records, messages and answers are made up."""
+    """Three replicas whose records, messages and responses are supplied by the test."""
 
     def __init__(self, protocol: str, options: Mapping[str, Any] | None = None) -> None:
         cls = PROTOCOLS[protocol]
@@ -73,7 +73,7 @@ class Cluster:
 
 
 def multi_paxos(led: str = "n1", ballot: tuple[int, int] = (1, 1)) -> Cluster:
-    """A cluster in which `led` leads with the ballot."""
+    """Return a cluster in which `led` is the leader with the given ballot."""
     return Cluster("multi-paxos").append("n1 n2 n3", type="promise", ballot=ballot)
 
 
@@ -194,7 +194,7 @@ def test_a_snapshot_matches_the_log() -> None:
 
 
 def raft(protocol: str = "raft") -> Cluster:
-    """A cluster in which n1 leads in term 1, and all have its no-op."""
+    """Return a cluster in which n1 is the leader of term 1, and all replicas have its no-op."""
     cluster = Cluster(protocol)
     cluster.append("n1 n2", type="term", term=1, voted="n1").append("n3", type="term", term=1, voted=None)
     cluster.append("n1", type="entries", first=1, entries=[[1, None]])
@@ -285,7 +285,7 @@ def test_no_read_is_served_after_another_replica_was_elected_regardless_of_clock
     cluster = elect(raft("leased-primary"), "n2", 2, "n2 n3")
     assert name in wording(cluster.respond("n1", cluster.send_request("n1", 1), position=1).violated)
     cluster = elect(raft("leased-primary"), "n2", 2, "n2 n3")
-    cluster.monitor.clock_changed("n1", False, 1.5)  # beyond `max_drift`: a lease promises nothing
+    cluster.monitor.clock_changed("n1", False, 1.5)  # beyond `max_drift`, a lease guarantees nothing
     assert not cluster.respond("n1", cluster.send_request("n1", 1), position=1).violated
 
 
@@ -306,7 +306,7 @@ def test_members_change_one_at_a_time_and_after_a_commit_in_the_current_term() -
 
 
 def test_a_majority_is_counted_among_the_members_in_the_log() -> None:
-    """Without n3, which is left, n1 and n2 must both have an entry, and vote."""
+    """After n3 is removed, both n1 and n2 are needed to commit an entry or to elect a leader."""
     cluster = raft().append("n1 n2", type="entries", first=2, entries=[[1, members("n1", "n2")]])
     cluster.append("n1 n3", type="entries", first=3, entries=[[1, None]])
     assert snapshot("treated entry 3 as committed") in wording(
@@ -363,7 +363,7 @@ def test_only_one_replica_holds_the_lease_regardless_of_clocks() -> None:
     """With the default options a lease lasts 1 s, and a replica that granted it is bound for 1.222 s."""
 
     def responded_at_5(replica: str) -> tuple[Cluster, dict[str, float]]:
-        """n2 has answered n1, the primary, when both clocks showed 5; now the clock of `replica` shows more."""
+        """n2 responded to the primary n1 when both clocks showed 5. The clock of `replica` now shows a later time."""
         cluster = raft("leased-primary")
         clocks = dict.fromkeys(("n1", "n2", "n3"), 5.0)
         cluster.monitor.clocks.read = clocks.__getitem__
@@ -411,7 +411,7 @@ def test_invariants_of_paxos() -> None:
 
 
 def test_a_paxos_promise_written_by_a_torn_sync_counts_as_durable() -> None:
-    """Nobody saw the turn in which it was written: the replica was killed before its end."""
+    """The turn that wrote the promise was never observed, because the replica was killed before the turn ended."""
     cluster = Cluster("paxos")
     cluster.monitor.start(1, "n3", [{"type": "promise", "key": "x", "n": (5, 1)}])
     assert not cluster.send("n3", "n1", "prepare-ok", key="x", n=(5, 1), n_a=(0, 0), v_a=None).violated
@@ -533,7 +533,7 @@ def test_invariants_of_causal_broadcast() -> None:
 
 
 def origin(*requests: tuple[str, int, Any] | None) -> Cluster:
-    """A cluster whose origin has executed a write for each request, each with another effect."""
+    """Return a cluster whose origin has executed a write for each request, each with a different effect."""
     cluster = Cluster("read-only-replicas")
     for value, request in enumerate(requests):
         cluster.append("n1", type="effect", effect=["x", value], request=request)
@@ -623,7 +623,7 @@ class ForgetsAKey(Causal):
 def violated_in_simulation(
     system: str, replicas: int, options: dict[str, Any], cas: int, delay_ms: float = 0.2
 ) -> list[str]:
-    """The invariants that are violated in a second without faults."""
+    """Return the invariants that are violated in one simulated second without faults."""
     spec = RunSpec.model_validate(
         {
             "campaign": "test",
@@ -643,7 +643,7 @@ def violated_in_simulation(
 
 
 class LeaseStartsAtResponse(LeasedPrimary):
-    """Its lease begins when a majority has answered, instead of when they were asked."""
+    """A primary whose lease starts when a majority has responded, instead of when it sent the requests."""
 
     def _on_answer(self, sender: str, message: Message) -> None:
         before = self._confirmed_round()
@@ -654,7 +654,7 @@ class LeaseStartsAtResponse(LeasedPrimary):
 
 
 class ReadsLocally(Raft):
-    """Its leader answers reads without asking anybody."""
+    """A leader that serves reads without contacting any other replica."""
 
     def _read(self, request: Request) -> None:
         self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
@@ -678,7 +678,7 @@ def test_a_compacted_journal_restores_the_state_of_the_replica(name: str) -> Non
 
 
 class IgnoresCatchUpRequests(MultiPaxos):
-    """Doesn't answer replicas that ask for what they have missed."""
+    """A replica that ignores requests from other replicas for the entries that they missed."""
 
     def _on_fetch(self, sender: str, message: Message) -> None:
         pass
@@ -686,7 +686,7 @@ class IgnoresCatchUpRequests(MultiPaxos):
 
 @pytest.mark.slow
 def test_a_replica_that_is_reachable_catches_up() -> None:
-    """In every run some replicas are killed at the end, while the others go on."""
+    """At the end of every run, some replicas are killed while the others continue."""
     assert not violated_in_simulation("multi-paxos", replicas=3, options={}, cas=1)
     violated = violated_in_simulation(f"{__name__}:IgnoresCatchUpRequests", replicas=3, options={}, cas=1)
     assert violated == [snapshot("a replica that is reachable catches up")]

@@ -1,4 +1,4 @@
-"""What real replicas have written is judged after the run."""
+"""The actions that real replicas recorded are checked after the run."""
 
 from __future__ import annotations
 

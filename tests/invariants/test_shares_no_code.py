@@ -1,4 +1,7 @@
-"""The judge shares no code with what it judges: a mistake in shared code would be in what it expects, too."""
+"""The invariant checker shares no code with the protocols that it checks.
+
+A bug in shared code would also affect the expected results, and would go undetected.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +49,7 @@ def test_the_checker_imports_only_invariant_names_from_the_checked_code(module: 
 
 
 def broken_invariants(**changes: Any) -> dict[str, str]:
-    """Simulate two calm seconds; return the sentences about broken invariants, and about the whole run."""
+    """Simulate two seconds without faults. Return the messages about violated invariants and about the whole run."""
     events = simulate(simulated_spec(**changes), statuses=False).events
     return {event.get("invariant", ""): event["value"] for event in events if event["f"] in ("broken", "invariants")}
 
@@ -69,14 +72,14 @@ class CountsOneTooMany(Counter):
 
 
 class ShortSnapshots(KeyValue):
-    """A snapshot lacks the last key. So does that of every copy, and none shows it in its digest."""
+    """A machine whose snapshots lack the last key. Every replica has this bug, and no digest reveals it."""
 
     def snapshot(self) -> Any:
         return dict(list(super().snapshot().items())[:-1])
 
 
 class WithoutModel(Register):
-    """Clients as somebody's own, with a checker of its own."""
+    """A workload like a user-defined one: it has no model, and names its own checker."""
 
     name = "without-model"
     model = None  # type: ignore[assignment]

@@ -230,7 +230,7 @@ def test_the_example_accepts_the_fixed_protocol(example: Path) -> None:
 @pytest.mark.slow
 def test_a_restart_by_the_liveness_test_is_explained(example: Path) -> None:
     edit(example / "copies.yaml", "faults: partition", "faults: none")
-    edit(example / "copies.yaml", "checked:CheckedCopies", "copies:Copies\nseeds: [1]")  # this seed spares n1
+    edit(example / "copies.yaml", "checked:CheckedCopies", "copies:Copies\nseeds: [1]")  # with this seed, n1 is not hit
     edit(example / "copies.py", "in self.machine.queries:", 'in self.machine.queries and self.io.id == "n1":')
     edit(example / "copies.py", 'progresses_with = "all"', 'progresses_with = "majority"')
     # Like a protocol that keeps no log: its position says nothing about its state.

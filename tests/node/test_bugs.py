@@ -1,4 +1,4 @@
-"""Bugs: each is noticed within a few rough simulated runs, without a false alarm about correct protocols."""
+"""Each seeded bug is detected within a few simulated runs with faults, and correct protocols cause no false alarm."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ SAFE_DECREE = "a decree is proposed only if no other can be chosen"
 ONE_DECREE = "a slot holds one decree"
 KNOWS_EVERYTHING = "knows everything that was acknowledged before"
 
-# Within how many runs a bug is noticed, and one of the ways in which it may be.
+# For each bug: the number of runs within which it is detected, and the symptoms that may reveal it.
 DETECTED: dict[tuple[str, str], tuple[int, tuple[str, ...]]] = {
     ("multi-paxos", "promise-not-persisted"): (5, ("a promise never goes back", REPORTS_DURABLE_STATE)),
     ("multi-paxos", "accepted-not-persisted"): (
@@ -66,9 +66,9 @@ DETECTED: dict[tuple[str, str], tuple[int, tuple[str, ...]]] = {
     ("primary-backup", "retried-under-new-name"): (30, (NO_ORDER, "a request is executed once")),
 }
 PARTITIONS_ONLY = {"lowest-ballot-wins"}
-"""What crashes would only hide."""
+"""Bugs that are tested with partitions only, because crashes would hide them."""
 TESTED_SEPARATELY = {"leader-reads-locally"}
-"""What takes a story of its own: below."""
+"""Bugs that need a dedicated scenario. They are tested below."""
 
 
 IN_FAST_TIER = [
@@ -78,7 +78,7 @@ IN_FAST_TIER = [
     ("primary-backup", "acknowledges-before-backups"),
     ("primary-backup", "applies-out-of-order"),
 ]
-"""Those that are looked for in the fast tests, too: the quickest."""
+"""The bugs that are detected most quickly. The fast tier tests these too."""
 
 
 @pytest.mark.parametrize(
@@ -118,7 +118,7 @@ def test_correct_protocols_cause_no_false_alarm_at_length(protocol: str, only_sp
 
 
 def stale_read(protocol: type[MultiPaxos]) -> bool:
-    """Whether an old leader, which slept while another one took over, answers a read with what was overwritten since."""
+    """Return whether an old leader serves a stale read after it was paused while another leader took over."""
     net = FakeNetwork(protocol, 3, seed=1)
     assert net.run_until(lambda: net.leaders() == ["n1"], 5.0)
     assert net.call("n1", "c", 1, "write", "x", "old").type == "ok"
@@ -138,7 +138,7 @@ def test_a_leader_that_reads_locally_serves_a_stale_read() -> None:
     assert not stale_read(MultiPaxos)
 
 
-# ---- switching them on
+# ---- enabling bugs
 
 
 def test_without_bugs_the_protocol_class_is_unchanged() -> None:
@@ -212,7 +212,7 @@ def test_a_campaign_with_invalid_bugs_is_rejected(tmp_path: Path, bugs: str, sen
     assert sentence in wording(str(raised.value))
 
 
-# ---- what they say of themselves
+# ---- descriptions of bugs
 
 
 def test_every_bug_says_what_it_does_and_which_rule_it_breaks() -> None:

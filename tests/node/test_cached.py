@@ -1,4 +1,4 @@
-"""Cached data: the scenarios of its campaign, each also without its mechanism; messages; options; then random faults."""
+"""The `cached` protocol: its campaign's scenarios with and without each mechanism, messages, options and random faults."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def scenarios() -> dict[str, RunSpec]:
 
 
 def play(name: str, *bugs: str, **options: Any) -> tuple[str, SimulationResult]:
-    """Simulate a scenario, perhaps with bugs or other options. Returns whether it went as it is written, and the run."""
+    """Simulate a scenario, optionally with bugs or other options. Return whether it had the expected result, and the run."""
     case = scenarios()[name]
     system = case.system.model_copy(update={"bugs": list(bugs), "options": {**case.system.options, **options}})
     result = simulate(case.model_copy(update={"system": system}))
@@ -45,7 +45,7 @@ def play(name: str, *bugs: str, **options: Any) -> tuple[str, SimulationResult]:
 
 
 def logged(result: SimulationResult, replica: str, text: str) -> list[float]:
-    """The times at which a replica has logged this."""
+    """Return the times at which a replica logged the given text."""
     return [float(line.split()[0]) for line in result.logs[replica] if text in line]
 
 
@@ -264,7 +264,7 @@ COMBINATIONS = [
 
 @pytest.mark.parametrize("seed", first_is_fast(range(len(COMBINATIONS))))
 def test_random_faults(seed: int) -> None:
-    """Also kills in the middle of a sync, and replicas with parts: explored runs have neither."""
+    """Unlike explored runs, these runs include kills in the middle of a sync and replicas with parts."""
     options = {**COMBINATIONS[seed % len(COMBINATIONS)], "snapshot_every": 30}
     print(f"seed {seed}, {options}")
     net = FakeNetwork(Cached, 6, seed, options, machine=Transactions, parts={"server": 3, "cache": 3})

@@ -1,4 +1,4 @@
-"""The logs of caches, in a protocol that has nothing else: entries, dead replicas, sealed logs; then random faults."""
+"""The client logs of caches, tested in a minimal protocol: entries, dead replicas, sealed logs and random faults."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class LocalLogs(Logs):
 
 
 def network(protocol: type[Protocol] = Logs, replicas: int = 5, seed: int = 1) -> FakeNetwork:
-    """The log of n2 is on three replicas at most."""
+    """The log of n2 is stored on at most three replicas."""
     parts = {"server": 1, "cache": 3, "other": replicas - 4} if replicas > 3 else None
     return FakeNetwork(protocol, replicas, seed, parts=parts)
 
@@ -119,7 +119,7 @@ def test_a_replica_that_was_down_receives_all_missing_entries() -> None:
     net.run(1.0)
     net.kill("n4")
     net.kill("n2")
-    net.restart("n2")  # it doesn't know any more who has what
+    net.restart("n2")  # it no longer knows which replica has which entries
     result(net, append(net, 3, "z"))
     net.kill("n2")
     net.restart("n4")
@@ -145,7 +145,7 @@ def test_nothing_is_stored_after_a_log_was_sealed() -> None:
     assert not net["n2"].log.own.is_sealed
     net.heal()
     assert remains_open(net, late)
-    assert net["n2"].log.own.is_sealed  # so that the cache can tell the server
+    assert net["n2"].log.own.is_sealed  # so that the cache can inform the server
     assert remains_open(net, append(net, 3))
 
 
@@ -160,7 +160,7 @@ def test_a_new_incarnation_begins_with_an_empty_log() -> None:
     assert result(net, append(net, 3, "z")) == 2
     net.run(1.0)
     assert net["n3"].log.copies["n2"].changes == {"y": [1, 2], "z": [2, 3]}
-    assert remains_open(net, seal(net))  # of the old life: too late
+    assert remains_open(net, seal(net))  # from the old incarnation, so it is too late
     assert not log.own.is_sealed
     net.kill("n2")
     net.restart("n2")
@@ -184,9 +184,10 @@ def test_journals_stay_short() -> None:
 
 
 def stress(seed: int, protocol: type[Protocol] = Logs) -> int:
-    """An owner appends under random faults, also while its log is sealed. Returns how many entries were stored.
+    """Let an owner append under random faults, even while its log is being sealed. Return the number of stored entries.
 
-    What is found must be the log up to one of its entries, and have all that were ever stored, before or after.
+    The recovered log must be a prefix of the owner's log. It must contain every entry that was ever stored, before or
+    after the seal.
     """
     rng = random.Random(f"client log/{seed}")
     net = network(protocol, rng.choice([2, 3, 5]), seed)
@@ -211,7 +212,7 @@ def stress(seed: int, protocol: type[Protocol] = Logs) -> int:
     faults.restart_quickly()
     net.heal_everything()
     net.run(1.0)
-    found = [result(net, seal(net), 5.0)]  # a replica that was killed has forgotten that it was asked
+    found = [result(net, seal(net), 5.0)]  # a replica that was killed has forgotten the request
     net.run(1.0)
     found += [response.outcome.result for response in seals if is_ok(response)]
     stored = [
@@ -259,7 +260,7 @@ class _ForgetsSeals(ClientLog):
 
 
 class _TrustsAnyCopy(ClientLog):
-    """The first answer ends the search for the newest copy."""
+    """Ends the search for the newest copy at the first response."""
 
     def _on_sealed(self, replica: str, owner: str, life: int, position: int, changes: Changes) -> None:
         if seal := self._seals.pop(owner, None):
@@ -267,7 +268,7 @@ class _TrustsAnyCopy(ClientLog):
 
 
 class _LeavesGaps(ClientLog):
-    """A copy takes any later entry, also if it lacks one before that."""
+    """A copy accepts any later entry, even if it lacks an earlier entry."""
 
     def _on_log(self, owner: str, message: Message) -> None:
         super()._on_log(owner, {**message, "after": 0})

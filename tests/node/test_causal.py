@@ -1,4 +1,4 @@
-"""Causal replication: no effect without its cause, all alike in the end; then random faults, and bugs that they must find."""
+"""Causal replication: effects never precede their causes, and replicas converge. Random faults must find the seeded bugs."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def have_converged(net: FakeNetwork) -> bool:
     return len({(net[name].status()["commit_index"], net[name].status()["digest"]) for name in net.replicas}) == 1
 
 
-# ---- one rule after the other
+# ---- individual rules
 
 
 def test_the_protocol_is_registered_and_has_no_leader() -> None:
@@ -49,7 +49,7 @@ def test_the_protocol_is_registered_and_has_no_leader() -> None:
 
 
 def test_a_replica_catches_up_when_its_backlog_exceeds_the_buffer(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What all others wait for may find no room among what waits, every time that it is sent."""
+    """The update that all buffered updates wait for may find the buffer full every time that it is sent."""
     monkeypatch.setattr(causal, "WAITING_LIMIT", 100)
     net = network(5)
     net.partition({"n1"}, {"n2", "n3", "n4", "n5"})
@@ -90,14 +90,17 @@ def test_operations_that_need_consensus_fail_definitely() -> None:
 
 
 def read_effect_and_cause(protocol: type[Protocol]) -> tuple[Any, Any]:
-    """n1 asks, n2 has read that and answers, and n3 hears from n2 alone: what it finds of the answer and the question."""
+    """n1 writes a question, n2 reads it and writes an answer, and n3 hears only from n2.
+
+    Return the answer and the question as n3 reads them.
+    """
     net = network(3, protocol)
     net.cut("n1", "n3")
     net.message_observers.append(lambda source, target, message: None)
     write(net, "n1", "question", "?")
     assert net.run_until(lambda: net["n2"].vector["n1"] == 1, 1.0)
     net.cut("n2", "n1")
-    # n2 hands the question on as well: to see n3 wait, that has to be lost.
+    # n2 also forwards the question. That message must be lost, or n3 would not have to wait.
     kept = net["n2"].kept["n1"].pop(1)
     assert read(net, "n2", "question") == "?"
     net["n2"]._send = lambda *_: None
@@ -180,7 +183,7 @@ def test_the_journal_is_compacted_and_a_replica_that_is_far_behind_gets_a_state_
     assert net.sent["state"] > 0 and not net.invariants.violations
 
 
-# ---- what clients see
+# ---- client-visible behavior
 
 
 TRIANGLES: dict[str, Any] = {
@@ -193,7 +196,7 @@ TRIANGLES: dict[str, Any] = {
         }
     ],
 }
-"""Two replicas that don't see each other, and one that both see: what the one had of the other comes without its causes."""
+"""Two replicas cannot reach each other, but both reach a third. An update can then arrive before its causes."""
 
 
 def run(seed: int, bugs: tuple[str, ...] = (), **changes: Any) -> tuple[RunSpec, SimulationResult]:
@@ -272,7 +275,9 @@ def test_every_bug_is_covered_by_a_test() -> None:
 
 @pytest.mark.parametrize("seed", range(2))
 def test_clients_of_one_key_see_that_replicas_disagree(seed: int) -> None:
-    """With 3 replicas and 10 clients, all clients of a key used to ask the same replica, whose answers are consistent."""
+    """With 3 replicas and 10 clients, all clients of a key used to contact the same replica, so their reads were
+    consistent.
+    """
     spec = simulated_spec(
         seed=seed,
         system={"name": "causal"},

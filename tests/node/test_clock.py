@@ -69,7 +69,7 @@ def test_the_real_time_until_a_deadline_accounts_for_skew() -> None:
     source = FakeTime(100)
     clock = SkewableClock(source)
     clock.set(-10, 2)
-    # It stands still for 5 s, and then makes 4 s in 2.
+    # The clock stalls for 5 s, and then advances by 4 s in 2 s.
     assert clock.true_seconds_until(104) == 7
     source.seconds += 7
     assert clock.now() == 104

@@ -22,7 +22,7 @@ from tests.support import ROOT
 from tests.support.simulations import simulated_spec
 
 STRICT = {"isolation": {"level": "strict-serializable"}}
-"""What a protocol that is linearizable promises to transactions, as options of checkers."""
+"""The checker options for the guarantees that a linearizable protocol gives to transactions."""
 GALLERY = ROOT / "campaigns" / "gallery.yaml"
 
 
@@ -32,7 +32,7 @@ def machine_of(workload: str) -> type[Machine]:
 
 
 def carried() -> Iterator[tuple[str, str]]:
-    """Each protocol, and each workload whose machine it can replicate."""
+    """Yield each protocol with each workload whose state machine it can replicate."""
     for name in PROTOCOLS:
         protocol: type[Protocol] = PROTOCOLS[name]
         for workload in WORKLOADS:

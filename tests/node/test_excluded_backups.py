@@ -1,4 +1,4 @@
-"""Backups that the primary hears, but that acknowledge nothing: what is acknowledged without them must never be lost."""
+"""Backups that the primary can hear, but that acknowledge nothing. Writes acknowledged without them must never be lost."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def test_writes_acknowledged_without_a_reachable_backup_are_not_lost(tmp_path: P
 
 
 def storm(system: str, seed: int) -> dict[str, Any]:
-    """The second scenario at drawn times, with many operations; half of all messages come twice."""
+    """The second scenario at random times and with many operations. Half of all messages are duplicated."""
     rng = random.Random(seed)
     down, up, end = rng.uniform(1.005, 1.02), rng.uniform(1.705, 1.735), rng.uniform(1.95, 2.05)
     enqueues = [
@@ -112,7 +112,9 @@ def storm(system: str, seed: int) -> dict[str, Any]:
 def test_nothing_is_lost_if_a_state_transfer_is_delayed_at_random_times(
     system: str, seeds: Iterable[int], tmp_path: Path
 ) -> None:
-    """1,000 runs of each system had no finding. Those of the seeds here lost an element when heard backups were given up."""
+    """1,000 runs of each system had no finding. The seeds here lost an element when the primary gave up on reachable
+    backups.
+    """
     cases = [storm(system, seed) for seed in seeds]
     specs = load(tmp_path, yaml.safe_dump({"cluster": "simulated", "cases": cases}))
     assert {spec.case: found for spec in specs if (found := findings(spec))} == {}
@@ -135,7 +137,7 @@ def test_excluding_a_reachable_backup_does_not_disable_the_invariant(tmp_path: P
 
 
 def test_shrinking_adds_no_fault_that_the_protocol_does_not_survive(tmp_path: Path) -> None:
-    """A partition would replace the lost messages in one line, and makes two primaries without any bug."""
+    """A partition could replace the lost messages in a single line, but it creates two primaries even without a bug."""
     name = f"{__name__}:{ExcludesReachableBackups.__name__}"
     campaign = SCENARIOS.replace("[primary-backup, log-shipping]", f"{{'{name}': {{failure_timeout_seconds: 0.75}}}}")
     campaign = re.sub(r"update (\d): lost", lambda number: f"update @1.{number[1]}: lost", campaign)

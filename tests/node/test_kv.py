@@ -1,4 +1,4 @@
-"""The machine kv: what each function answers and does, and which operations it refuses."""
+"""The `kv` machine: the result and effect of each function, and the operations that it rejects."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reads and writes by hand, through a replica that is itself the client."""
+"""Manual reads and writes through a replica that is itself the client."""
 
 from __future__ import annotations
 

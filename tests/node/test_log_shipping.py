@@ -1,4 +1,4 @@
-"""Log shipping: what is on disks and what is executed; promotion; then rough runs, and seeded bugs that they must find."""
+"""Log shipping: stored and executed entries, promotion, runs with faults, and seeded bugs that these runs must find."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def network(replicas: int = 3, protocol: type[Protocol] = LogShipping, **options
 
 
 def wait_for_primary(net: FakeNetwork, primary: str) -> None:
-    """Wait until this replica is primary and all that are up belong to it."""
+    """Wait until this replica is the primary, and all running replicas follow it."""
 
     def settled() -> bool:
         up = [name for name, host in net.hosts.items() if host.state != "down"]
@@ -179,7 +179,7 @@ def test_passive_backups_cannot_serve_reads() -> None:
         LogShipping.Options(passive=True, reads="any")
 
 
-# ---- at length
+# ---- randomized runs
 
 PASSIVE: dict[str, Any] = {"passive": True}
 SLOW: dict[str, Any] = {"apply_seconds": 0.7}

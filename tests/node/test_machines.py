@@ -1,4 +1,4 @@
-"""State machines: their results, and that each gives the same results as its checker's model, which is written apart."""
+"""State machines: their results, and their agreement with the independently written models of the checkers."""
 
 from __future__ import annotations
 
@@ -167,7 +167,7 @@ def test_invalid_operations_are_rejected(name: str, operation: Operation, senten
 
 
 def random_operation(name: str, rng: random.Random, number: int) -> tuple[str, Any]:
-    """A random function with a value that it takes."""
+    """Return a random function and a valid argument for it."""
     person, few = rng.choice(NAMES), rng.randrange(3)
     choices: dict[str, list[tuple[str, Any]]] = {
         "auction": [
@@ -197,7 +197,9 @@ def random_operation(name: str, rng: random.Random, number: int) -> tuple[str, A
 @pytest.mark.slow
 @pytest.mark.parametrize("name", MACHINES)
 def test_a_machine_and_its_model_give_the_same_results(name: str) -> None:
-    """Also: `execute` changes nothing, effects are the same on every replica, and snapshots contain the whole state."""
+    """Also checks that `execute` changes nothing, that effects are the same on every replica, and that snapshots are
+    complete.
+    """
     model = MODELS["register" if name == "kv" else name]()
     for seed in range(100):
         rng = random.Random(f"{name} {seed}")

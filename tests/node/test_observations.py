@@ -34,7 +34,7 @@ class Recorder(InvariantChecker):
 
 
 def observations_of(protocol: str, monkeypatch: pytest.MonkeyPatch) -> list[Observation]:
-    """All observations of the replicas in short runs without faults."""
+    """Return all observations of the replicas in short runs without faults."""
     Recorder.recorded = []
     monkeypatch.setattr(world, "InvariantChecker", Recorder)
     for case in promised_cases(protocol):

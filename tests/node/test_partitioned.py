@@ -28,7 +28,7 @@ from tests.support.transaction_clients import LIMITS, TransactionClients
 
 THREE_GROUPS = {"map": 3, "group 1": 3, "group 2": 3}
 X, Y = "a", "b"
-"""Keys of group 1 and of group 2, as long as nothing moves."""
+"""Keys of group 1 and of group 2, as long as no range moves."""
 
 
 def network(
@@ -41,7 +41,7 @@ def network(
 
 
 def leader_of(net: FakeNetwork, group: str) -> str:
-    """The replica that leads a group; the empty string if there is none."""
+    """Return the leader of a group, or the empty string if there is none."""
     up = [name for name, host in net.hosts.items() if host.state != "down" and group in net[name].groups]
     return next((name for name in up if net[name].groups[group].is_leader), "")
 
@@ -64,7 +64,7 @@ def kill_leader_at(net: FakeNetwork, group: str, type: str) -> list[str]:
 
 
 def is_settled(net: FakeNetwork) -> bool:
-    """Whether no group has an open transaction."""
+    """Return whether no group has a pending transaction."""
     states = [group.state for name in net.replicas for group in net[name].groups.values() if group.name != MAP]
     return not any(state.begun or state.locked for state in states)
 
@@ -218,7 +218,9 @@ def test_an_unreadable_map() -> None:
 
 
 def move(net: FakeNetwork, keys: Collection[str], to: str) -> None:
-    """Have the leader of the map move the shares of some keys, of one group. Returns when the map has changed."""
+    """Make the leader of the map move the shares of some keys, which all belong to one group. Return when the map has
+    changed.
+    """
     map = net[leader_of(net, MAP)].groups[MAP]
     version = map.state.version
     map.submit("move", {"shares": sorted({share_of(key) for key in keys}), "to": to}, lambda _: None)
@@ -267,7 +269,7 @@ def test_a_range_waits_for_transactions_in_doubt() -> None:
 
 @pytest.mark.parametrize("bugs", [[], ["named-too-early"]])
 def test_no_new_primary_is_chosen_before_the_lease_expires(bugs: list[str]) -> None:
-    """The primary of group 1 is cut off from all others, and goes on answering its clients."""
+    """The primary of group 1 is cut off from all other replicas, and continues to serve its clients."""
     protocol = with_bugs("partitioned", bugs)
     net = network(protocol=protocol, groups="primary-backup", group_options={"lease_seconds": 3})
     transact(net, ["r", X, None], replica="n4")  # now n4 knows the map
@@ -353,7 +355,7 @@ def scenarios() -> dict[str, RunSpec]:
 
 
 def check_case(case: RunSpec) -> str:
-    """Simulate a scenario, and say whether it went as it is written."""
+    """Simulate a scenario, and report whether it had the expected result."""
     checker = CHECKERS["scenario"]()
     return checker.check(simulate(case).events, check_options(case, LIMITS)).verdict
 
@@ -365,7 +367,7 @@ def test_scenarios_have_their_expected_results(name: str) -> None:
 
 
 def test_without_a_replicated_coordinator_the_transaction_never_finishes() -> None:
-    """The same scenario, but the coordinator that dies is a single one."""
+    """The same scenario, but the coordinator that dies is not replicated."""
     case = scenarios()["the next leader decides"]
     assert case.scenario is not None
     faults = [

@@ -1,6 +1,7 @@
-"""Random requests, most of them with mistakes, end neither a replica nor the proxy server: each gets an answer that says why.
+"""Random requests, most of them invalid, crash neither a replica nor the proxy server. Each response explains the
+error.
 
-See `tests.support.mutations` for longer runs, and for repeating one that has failed.
+See `tests.support.mutations` for how to do longer runs and how to repeat a failed run.
 """
 
 from __future__ import annotations
@@ -22,13 +23,13 @@ from tests.support.proxy import LIMIT_SECONDS, ProxyProcess, receive_to_end
 
 SYSTEMS = [(protocol, machine) for protocol in PROTOCOLS for machine in MACHINES]
 VALUES = [None, "ann", 1, [1, 2], ["ann", "vase"], ["ann", "vase", 10]]
-"""Each function of each state machine takes one of them."""
+"""Each function of each state machine accepts one of these values."""
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(3))
 def test_no_client_request_crashes_a_replica(tmp_path: Path, part: int) -> None:
-    """With every protocol and every state machine that it can replicate, or could be provisioned with."""
+    """Covers every protocol with every state machine that it can replicate or could be provisioned with."""
     rng = random.Random(f"{SEED}/{part}")
     print(f"RASHOMON_SEED={SEED}")
     systems = SYSTEMS[part::3]
@@ -116,7 +117,7 @@ def test_no_request_breaks_the_proxy_server() -> None:
 
 
 def test_no_bytes_break_the_proxy_server() -> None:
-    """Its HTTP server is the project's own."""
+    """The proxy server uses this project's own HTTP implementation."""
     rng = random.Random(SEED)
     print(f"RASHOMON_SEED={SEED}")
     body = b'{"name": "a", "listen": "127.0.0.1:0", "upstream": "127.0.0.1:1"}'

@@ -1,4 +1,4 @@
-"""Read-only replicas: how copies learn, how balancers choose, what clients then see; and seeded bugs that must be found."""
+"""Read-only replicas: updating copies, load balancing, client-visible behavior, and seeded bugs that must be found."""
 
 from __future__ import annotations
 
@@ -214,7 +214,7 @@ def test_without_copies_the_origin_responds() -> None:
     assert read(net, "n1") == 1
 
 
-# ---- what clients see
+# ---- client-visible behavior
 
 
 def run(seed: int = 1, **changes: Any) -> tuple[RunSpec, SimulationResult]:
@@ -280,7 +280,7 @@ HURRIED = {"concurrency": 9, "rate_per_second": 150, "timeout_seconds": 0.6}
 
 
 def bounded(seed: int) -> int:
-    """A rough run in which nothing that is read was overwritten for longer than the time to live; how many were stale."""
+    """Do a run with faults, and check that no read is staler than the time to live. Return the number of stale reads."""
     options = {"spread": "pull", "ttl_seconds": 0.3, "retry_seconds": 0.1}
     lossy = {"delay_ms": 5, "jitter_ms": 20, "lost": 0.02, "late": 0.05, "late_ms": 500}
     limit = {"staleness_limit_ms": 301}
@@ -306,18 +306,20 @@ def test_a_read_waits_for_a_newer_fetch_if_the_response_was_long_in_flight() -> 
     write(net, "old")
     net.packet_faults = PacketFaults(min_delay_seconds=0.4, max_delay_seconds=0.4)
     early = net.ask("n2", "early", 1, "read", "x")
-    net.run(1.15)  # at 0.4 s it is there and asks the origin, which answers at 0.8 s; the answer arrives at 1.2 s
+    # At 0.4 s the read arrives, and the copy sends a request to the origin. The origin responds at 0.8 s, and the
+    # response arrives at 1.2 s.
+    net.run(1.15)
     net.packet_faults = PacketFaults()
     write(net, "new")
     late = net.ask("n2", "late", 1, "read", "x")
     assert (wait_for_answer(net, early).result, wait_for_answer(net, late).result) == ("old", "new")
 
 
-# ---- mistakes
+# ---- seeded bugs
 
 
 def found(bug: str) -> str | None:
-    """What is found in a run of the bug, by the staleness checker or an invariant."""
+    """Return the problems that the staleness checker or an invariant finds in a run with the bug."""
     options = {"spread": "pull"} if bug == "time-to-live-never-ends" else {}
     lossy = {"delay_ms": 1, "lost": 0.05, "overtaking": 0.2}
     limit = {"staleness_limit_ms": 1500}

@@ -1,4 +1,4 @@
-"""Names of classes: built in, an entry point of an installed package, or `package.module:Class`."""
+"""Looking up a class by a built-in name, by an entry point of an installed package, or as `package.module:Class`."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def fresh(registry: Registry) -> Registry:
-    """The same registry, which has not looked for installed packages yet."""
+    """Return a copy of the registry that has not yet looked for installed packages."""
     return Registry(registry.kind, registry.paths, registry.groups)
 
 

@@ -1,4 +1,4 @@
-"""A loss of power leaves a replica's folder as of its last syncs."""
+"""A power loss leaves a replica's directory in the state of its last syncs."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ from rashomon.node.synced import lose_unsynced, record_syncs
 @pytest.fixture
 def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     for name in ("fsync", "fdatasync"):
-        monkeypatch.setattr(os, name, getattr(os, name))  # what `record_syncs` replaces comes back after the test
+        # Restores the functions that `record_syncs` replaces after the test.
+        monkeypatch.setattr(os, name, getattr(os, name))
     record_syncs(tmp_path)
     return tmp_path
 
@@ -94,7 +95,8 @@ def test_the_source_of_journal_damage_is_identified(directory: Path, monkeypatch
     whole = (directory / "journal").read_bytes()
     synced_content = synced.content_as_synced(directory / "journal")
     assert synced_content is not None and synced_content[16:] == whole[16:] and not is_damaged(synced_content)
-    for place in (0, 100):  # somebody else writes there: what was synced was whole, or isn't known any more
+    # Another process writes at this offset. The synced content was then either intact, or is no longer known.
+    for place in (0, 100):
         (directory / "journal").write_bytes(whole[:place] + b"?" + whole[place + 1 :])
         assert is_damaged((directory / "journal").read_bytes())
         found = synced.content_as_synced(directory / "journal")

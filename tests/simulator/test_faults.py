@@ -33,7 +33,7 @@ ROUGH = {
     "clock_offset_seconds": 3.0,
     "sync_ms": 3.0,
 }
-"""A cluster with packet faults, wrong clocks and slow disks of its own, which must not change the evidence of a fault."""
+"""A cluster with baseline packet faults, clock skew and slow disks. They must not change the evidence of a fault."""
 
 
 def run(seed: int, *streams: FaultStream, duration_seconds: float, **simulation: Any) -> list[Event]:

@@ -1,4 +1,4 @@
-"""A client that is alone at the end of a run gets an answer, unless the protocol relies on other clients' requests."""
+"""A lone client at the end of a run gets a response, unless the protocol relies on the requests of other clients."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ SEEDS = range(1, 9)
 
 
 class SendsWithTheNextRequest(Protocol):
-    """Answers a request when the next replica knows of it. What got lost is sent again only with the next request."""
+    """Replies to a request once the next replica knows of it. A lost message is resent only with the next request."""
 
     name = "sends-with-the-next-request"
     promises = "answers, as long as there are many clients"
@@ -49,7 +49,7 @@ class SendsWithTheNextRequest(Protocol):
                     self.io.reply(self.waiting.pop(client), Outcome.info("done, somehow"))
 
     def on_timer(self, name: str) -> None:
-        """It has none."""
+        """This protocol has no timers."""
 
     def status(self) -> Any:
         progress = {"log_index": 0, "commit_index": 0, "digest": self.machine.digest()}

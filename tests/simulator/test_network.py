@@ -19,7 +19,7 @@ LINK = Link("n1", "n2")
 
 
 class Lab:
-    """A network of two replicas, and what arrived on it: when, and which message."""
+    """A network of two replicas that records each delivered message and its arrival time."""
 
     def __init__(self, overrides: dict[str, Delivery] | None = None, seed: int = 1, **settings: Any) -> None:
         plain = {"delay_ms": 1.0, "jitter_ms": 4.0, "distribution": "uniform"}
@@ -106,7 +106,7 @@ def test_an_old_response_is_redelivered_when_its_id_is_reused(old_answers: bool,
 
     for number in ids[:2]:
         send_request(number)
-        send_request(number)  # sent twice, since nobody has answered yet
+        send_request(number)  # sent twice, since there is no response yet
         response(number)
     lab.run(1_000)
     assert len(lab.messages) == 6

@@ -28,7 +28,7 @@ UNRELIABLE_NETWORK = {"lost": 0.02, "duplicated": 0.02, "late": 0.05, "overtakin
 
 
 def every_fault(duration_seconds: float) -> dict[str, Any]:
-    """A nemesis that injects each fault there is, one after the other, the next one before the last one is healed."""
+    """Return a nemesis that injects every fault in turn. Each fault starts before the previous fault is healed."""
     apart = duration_seconds / (len(SIMULATED) + 3)
     streams = [
         {"choices": [{"fault": fault, "for_seconds": 2.5 * apart}], "at_seconds": [place * apart]}
@@ -68,7 +68,7 @@ def test_runs_repeat_exactly_in_another_process(seed: int) -> None:
     assert digests(specs, hash_seed=1) == digests(specs, hash_seed=2)
 
 
-# Protocols that cheat
+# Nondeterministic protocols
 
 
 class ReadsTheClock(SingleReplica):
@@ -151,7 +151,7 @@ def test_every_protocol_repeats_exactly_in_another_process_unless_it_is_nondeter
 
 
 def spec_with_survived_faults(name: str, seed: int, duration_seconds: float) -> RunSpec:
-    """The protocol under what it promises to survive, one fault after the other; then it is asked for progress."""
+    """Run the protocol under each fault that it promises to survive, one after another. Then test its progress."""
     (case, *_) = promised_cases(name)
     pool = [choice.model_dump() for stream in case.nemesis.streams for choice in stream.choices]
     choices = [{**choice, "for_seconds": 0.5} for choice in pool]
@@ -217,7 +217,7 @@ def test_single_decree_paxos_makes_progress_on_slow_links() -> None:
 
 
 class Overconfident(TwoPhaseCommit):
-    """Says of itself that a majority suffices; but it takes all."""
+    """Declares that a majority is enough, but needs all replicas."""
 
     progresses_with = "majority"
 

@@ -25,7 +25,7 @@ SYNC_MS = 10
 
 
 class Scribe(Protocol):
-    """Writes down every request, tells everybody of it, and answers with how many it has written."""
+    """Stores every request, broadcasts it to all peers, and replies with the number of stored requests."""
 
     name = "scribe"
     promises = "nothing"
@@ -75,7 +75,7 @@ class Scribe(Protocol):
 
 
 class Lab:
-    """Two scribes, and what clients were told: when, in milliseconds, and what."""
+    """Two `Scribe` replicas. Records each outcome that a client receives, with its time in milliseconds."""
 
     def __init__(self, protocol: str = f"{__name__}:Scribe", **simulation: Any) -> None:
         plain = {"sync_ms": SYNC_MS, "delay_ms": 1.0, "jitter_ms": 0.0}
@@ -334,7 +334,7 @@ def test_a_wiped_replica_comes_back_empty() -> None:
 
 
 class Broken(Scribe):
-    """Can't read what it wrote."""
+    """A protocol that cannot read its own records."""
 
     name = "broken"
 

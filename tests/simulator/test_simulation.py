@@ -39,7 +39,7 @@ def verdict(spec: RunSpec, simulated: SimulationResult, checker: str) -> str:
 
 
 class Impatient(NoProgress):
-    """Ends the run when there are less than so many seconds left of its work."""
+    """Ends the run when less than the given number of seconds of work remain."""
 
     def __init__(self, seconds: float) -> None:
         self.interrupt = threading.Event()
@@ -50,7 +50,7 @@ class Impatient(NoProgress):
             self.interrupt.set()
 
 
-# A run is a run
+# Complete runs
 
 
 @pytest.mark.slow
@@ -128,7 +128,7 @@ def test_faults_do_not_depend_on_clients_nor_clients_on_faults() -> None:
     assert [event["time"] for event in first] == [first[0]["time"]] * 2
 
 
-# Protocols that do wrong
+# Incorrect protocols
 
 
 def spec_of_alone(protocol: type[Protocol], **changes: Any) -> RunSpec:
@@ -145,7 +145,7 @@ def test_replicas_that_do_not_replicate_are_not_linearizable() -> None:
 
 
 class Sulks(SingleReplica):
-    """Answers only as long as it hears both others."""
+    """Serves requests only while it hears both other replicas."""
 
     def recover(self, records: Sequence[Record]) -> None:
         super().recover(records)
@@ -204,7 +204,7 @@ def test_followers_of_a_leader_with_a_long_queue_are_not_reported_as_lagging() -
 
 
 class Disturbed(SingleReplica):
-    """A replica that hears nobody complains, and no replica answers that has just heard its complaint."""
+    """A replica that hears no peer sends a complaint. A replica that has just received a complaint serves no requests."""
 
     def recover(self, records: Sequence[Record]) -> None:
         super().recover(records)
@@ -244,7 +244,9 @@ def test_liveness_is_not_tested_where_no_replica_may_fail(replicas: int) -> None
 
 
 def test_packet_faults_end_before_liveness_is_tested() -> None:
-    """Under heavy loss a hasty raft may elect leaders for ever: a correct protocol, of which nobody may say it is stuck."""
+    """Under heavy loss, Raft with short timeouts may hold elections forever. It is correct, and must not be reported as
+    stalled.
+    """
     network = {"lost": 0.2, "late": 0.2, "jitter_ms": 5}
     for seed in (1, 2, 3, 4, 5, 6, 7, 8, 9, 10):
         print(f"seed {seed}")

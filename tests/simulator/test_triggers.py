@@ -1,4 +1,4 @@
-"""Triggered faults: injected right after an event of a replica, decided by the seed, and the same again in a scenario."""
+"""Triggered faults are injected right after a replica's event. The seed determines them, and a scenario repeats them."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ def stream(
 
 
 def spec_with_trigger(trigger_event: dict[str, Any], **changes: Any) -> RunSpec:
-    """A short run of Raft whose replicas are killed at a moment."""
+    """Return a short run of Raft whose replicas are killed at a trigger event."""
     nemesis = {"name": "strike", "streams": [stream(trigger_event)]}
     return simulated_spec(system={"name": "raft"}, nemesis=nemesis, **changes)
 
 
 def kills(simulated: SimulationResult) -> list[tuple[int, str]]:
-    end = 2_000 * MILLISECOND  # after that the phase for liveness kills, too
+    end = 2_000 * MILLISECOND  # after that, the liveness test also kills replicas
     steps = simulated.trace or []
     return [(step["time"], step["replica"]) for step in steps if step["what"] == "kill" and step["time"] < end]
 
