@@ -47,7 +47,7 @@ CONDITIONS = st.one_of(
 )
 CLAIMS = st.tuples(st.integers(1, 4), st.dictionaries(st.sampled_from(LINKS), CONDITIONS, min_size=1))
 STEPS = st.lists(st.one_of(CLAIMS, st.integers(1, 4)), max_size=20)
-"""Claims of the injections 1 to 4, and releases, which are plain numbers."""
+"""Claims by injections 1 to 4, mixed with releases. A release is a plain injection number."""
 
 
 # Links
@@ -57,7 +57,7 @@ STEPS = st.lists(st.one_of(CLAIMS, st.integers(1, 4)), max_size=20)
 @given(STEPS, st.lists(st.booleans(), min_size=20, max_size=20))
 @settings(max_examples=60)
 def test_link_conditions_always_reflect_all_claims(steps: list[object], broken: list[bool]) -> None:
-    """Also after calls that failed because the network was broken: the next call that works repairs everything."""
+    """This also holds after calls that failed on a broken network, because the next successful call repairs all links."""
     cluster = FakeCluster(2)
     network, links = cluster.network, cluster.context().links
     claims: dict[int, dict[Link, Condition]] = {}
@@ -135,7 +135,7 @@ def test_versions_name_the_claimants_and_show_every_change() -> None:
     assert links.claims_on(link) == {7: Condition(Mode.RESET)}
     links.release(7)
     assert links.activity(link).claimants == frozenset()
-    assert links.activity(link) != before, "a fault that came and went is seen"
+    assert links.activity(link) != before, "a fault that started and ended changes the version"
     assert links.activity(elsewhere) == far
 
 
@@ -143,7 +143,7 @@ def test_closing_clears_all_links_and_prevents_further_claims() -> None:
     cluster = FakeCluster(2)
     context, network = cluster.context(), cluster.network
     context.links.claim(1, {LINKS[0]: Condition(Mode.DROP)})
-    network.actual[LINKS[1]] = Condition(Mode.REFUSE)  # nobody claimed it
+    network.actual[LINKS[1]] = Condition(Mode.REFUSE)  # no fault claimed it
     network.broken = True
     assert context.close() == [snapshot("the proxies don't answer: this is a test")]
     network.broken = False
@@ -340,7 +340,7 @@ def test_packets_disks_and_clocks_that_no_fault_claimed_are_never_set() -> None:
 
 
 class ClockLab:
-    """A cluster of two replicas in which time passes only when a test says so."""
+    """A cluster of two replicas in which time passes only when the test advances it."""
 
     def __init__(self) -> None:
         self.cluster = FakeCluster(2)
@@ -369,7 +369,7 @@ def test_skews_add_up_and_end() -> None:
     lab.seconds += 3
     assert lab.ahead() == 9.0
     lab.clocks.release(1)
-    assert lab.ahead() == 9.0, "a clock that is set back stands still"
+    assert lab.ahead() == 9.0, "a clock that is set back stalls"
     lab.seconds += 10
     assert lab.ahead() == 11.0
     lab.clocks.release(2)
@@ -387,7 +387,7 @@ def test_the_reading_of_a_clock_that_was_not_set_back_is_predicted_too() -> None
     prediction = lab.context.clock_setter.prediction(N1)
     assert prediction is not None
     assert prediction.shown_if_not_set(lab.seconds) == 7.0 + 100.0 + 4 * 3.0
-    assert prediction.shown(lab.seconds) == 7.0 + 100.0 + 2 * 3.0, "the clock stands still"
+    assert prediction.shown(lab.seconds) == 7.0 + 100.0 + 2 * 3.0, "the clock stalls"
 
 
 def test_a_clock_is_set_again_after_a_restart_and_after_a_pause() -> None:

@@ -63,12 +63,12 @@ SIMULATED = replace(SETTING, cluster="simulated")
 
 
 class Trial:
-    """A fault on a cluster of its own."""
+    """Runs a single fault on a dedicated cluster."""
 
     def __init__(self, name: str, replicas: int = 5, seed: int = 1, **options: Any) -> None:
         self.cluster = FakeCluster(replicas)
         self.seconds = 100.0
-        """The time, which passes with each injection and healing."""
+        """The current time, which advances with each injection and healing."""
         self.cluster.true_time = lambda: self.seconds
         self.cluster.clocks = {name: SkewableClock(lambda: self.seconds) for name in self.cluster.replicas}
         self.context = self.cluster.context()
@@ -137,7 +137,7 @@ def test_a_fault_that_stays_after_healing_is_not_measured_as_healed(name: str, o
     restore()
     trial.seconds += 1
     evidence = trial.verify_healed()
-    # Small delays can't be told from those of a busy machine, so they are not measured.
+    # Small delays cannot be distinguished from the delays of a busy machine, so they are not measured.
     small = injection.fault == "slow" or (injection.fault == "latency" and options.get("latency_ms") != 8_000)
     assert evidence.effective is (None if small else False), evidence
 
@@ -258,12 +258,12 @@ def test_overlapping_faults_never_make_the_evidence_wrong(
     in_force = dict(network.actual)
     assert trial.verify().effective is not False
     network.actual.update({link: claims.state(link, without=1) for link in links})
-    assert trial.verify().effective is not True, "the fault has no effect, and others only look like it"
+    assert trial.verify().effective is not True, "the fault has no effect, and other faults only resemble it"
     trial.heal()
     assert trial.verify_healed().effective is not False
     network.actual.update(in_force)
     if name == "partition" and options.get("block") == "refuse":
-        assert trial.verify_healed().effective is not True, "the links still refuse"
+        assert trial.verify_healed().effective is not True, "the links still refuse connections"
 
 
 def test_links_of_replicas_that_are_not_up_are_skipped() -> None:
@@ -356,7 +356,7 @@ def test_dropped_and_refused_connections_are_distinguished(block: str) -> None:
     assert trial.verify().effective is False
 
 
-# The faults of links
+# Link faults
 
 
 def test_links_of_targets() -> None:
@@ -648,7 +648,7 @@ def test_only_packet_faults_of_the_same_kind_prevent_a_measurement() -> None:
 def test_the_number_of_probe_messages_needed() -> None:
     assert messages_to_distinguish(0.0, 1.0) == 10
     assert messages_to_distinguish(0.0, 0.2) == 62
-    assert messages_to_distinguish(0.0, 0.01) <= MAX_TEST_MESSAGES, "every accepted share can be verified"
+    assert messages_to_distinguish(0.0, 0.01) <= MAX_TEST_MESSAGES, "every accepted fault rate can be verified"
     assert (
         messages_to_distinguish(0.1, 0.28) > messages_to_distinguish(0.001, 0.28) > messages_to_distinguish(0.0, 0.28)
     )
@@ -708,7 +708,7 @@ def test_a_replica_that_may_crash_verifies_neither_kill_nor_pause() -> None:
         assert trial.verify() == Evidence(None, "not measured: another fault affects n2")
 
 
-# The catalogue
+# The fault catalog
 
 
 def test_names_and_summaries() -> None:
@@ -772,7 +772,7 @@ def test_an_unknown_fault_raises() -> None:
 
 
 def test_the_fake_network_applies_its_link_conditions() -> None:
-    """The tests above rely on it."""
+    """The tests above rely on the fake network to apply its conditions."""
     cluster = FakeCluster(2)
     link = Link("n1", "n2")
     outcomes = {}

@@ -1,4 +1,4 @@
-"""The faults `join`, `leave` and `replace` on a cluster in memory: what they ask for, and what their evidence says."""
+"""The faults `join`, `leave` and `replace` on an in-memory cluster: the changes that they request, and their evidence."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ def test_no_member_leaves_if_no_majority_would_be_up() -> None:
         ClusterError, check=message_contains(snapshot("n2 can't leave: no majority of the other members (n1 n3) is up"))
     ):
         inject(context, "leave", target="n2")
-    assert inject(context, "leave", 2, target="n3")[1].targets == ("n3",), "who is down may leave"
+    assert inject(context, "leave", 2, target="n3")[1].targets == ("n3",), "a replica that is down may leave"
 
 
 def test_a_wiped_member_leaves_and_joins_as_a_new_member() -> None:

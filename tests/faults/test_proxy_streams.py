@@ -150,7 +150,7 @@ class TestConnectingToTheUpstream:
 
 
 class TestLimits:
-    """In one event loop, to control single ticks."""
+    """These tests run in a single event loop, so that they can control individual ticks."""
 
     def test_connections_beyond_the_limit_are_closed_at_once(
         self, monkeypatch: pytest.MonkeyPatch, listener: socket.socket
@@ -212,8 +212,8 @@ class TestBackPressure:
                     size = client.send(block)
                     sent.update(block[:size])
                     count += size
-            assert count < 64 << 20, "nothing ever stopped the client"
-            # One reading may go beyond the limit, in the queue and in the transport's own buffer.
+            assert count < 64 << 20, "the client was never blocked"
+            # A single read may exceed the limit, both in the queue and in the transport's own buffer.
             assert lab.traffic()["buffered_bytes"] <= 4 * BUFFER_BYTES
             if toxic:
                 lab.remove(toxic)
@@ -433,7 +433,7 @@ class TestApply:
             self.apply(api, {"name": lab.name, "toxics": [hole, slow]})
             assert receive(client, 4) == b"late"
             self.apply(api, {"name": lab.name, "toxics": []})
-            assert client.recv(1) == b""  # the black hole is gone, and its connection with it
+            assert client.recv(1) == b""  # the black hole and its connection no longer exist
 
 
 @pytest.mark.parametrize("host", ["[::]", "", "0.0.0.0"])

@@ -1,4 +1,4 @@
-"""The checker of invariants: for each kind of observation, what is allowed, and the sentence for a violation."""
+"""The invariant checker: the allowed sequences of each kind of observation, and the message for each violation."""
 
 from __future__ import annotations
 
@@ -113,7 +113,7 @@ def test_a_new_leader_knows_all_requests_acknowledged_before_its_candidacy() -> 
     acknowledge(checker, "n1", "c", 4)
     acknowledge(checker, "n1", "d", 9, f="read")
     observe_all(checker, ("n2", Exclusive(INVARIANT, "ballot 3")))
-    acknowledge(checker, "n3", "c", 5)  # by somebody who was faster, with a higher ballot
+    acknowledge(checker, "n3", "c", 5)  # by a faster leader with a higher ballot
     observe_all(checker, ("n2", BecomesLeader(INVARIANT, "ballot 3", {"c": 4})))
     assert not checker.violations
     observe_all(checker, ("n2", BecomesLeader(INVARIANT, "ballot 3", {"c": 3})))
@@ -152,7 +152,7 @@ def test_a_wrong_failure_detector_disables_the_invariants_that_rely_on_it(first:
     )
     assert not checker.violations
     observe_all(checker, ("n2", BecomesLeader(INVARIANT, "reign", {})))
-    assert checker.violations, "another invariant doesn't assume it"
+    assert checker.violations, "another invariant does not assume a correct detector"
 
 
 def test_excluding_a_dead_replica_or_a_non_member_is_correct() -> None:
@@ -161,7 +161,7 @@ def test_excluding_a_dead_replica_or_a_non_member_is_correct() -> None:
     observe_all(checker, ("n3", IsMember(False)), ("n1", Excludes(("n2", "n3"))))
     assert checker.detector_wrong is None
     observe_all(checker, ("n1", Excludes(())), ("n2", IsMember(True)), ("n3", IsMember(True)))
-    assert checker.detector_wrong is None, "it was taken in before it said so"
+    assert checker.detector_wrong is None, "the replica was readmitted before it reported being a member"
     acknowledge(checker, "n1", "c", 4)
     observe_all(
         checker,

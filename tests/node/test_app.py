@@ -80,7 +80,7 @@ def test_a_response_identifies_its_request(running: ReplicaApps) -> None:
 
 
 def assert_fails_definitely(response: Any) -> tuple[int, str]:
-    """Check that the answer is `fail`, with a sentence. Returns its HTTP status and the sentence."""
+    """Assert that the response is `fail` with an error message. Return its HTTP status and the message."""
     assert response.get_json()["type"] == "fail"
     error = response.get_json()["error"]
     assert error and "\n" not in error
@@ -177,7 +177,7 @@ def test_a_missing_response_is_info(apps: ReplicaApps) -> None:
     ],
 )
 def test_web_pages_are_rejected_on_both_ports(running: ReplicaApps, headers: dict[str, str]) -> None:
-    """Also with the token: that of containers which were started by hand is known."""
+    """A web page is rejected even with the token, because the token of manually started containers is publicly known."""
     operation = {"f": "write", "key": "x", "value": 1}
     body = {"run": "r1", "client": "c1", "sequence": 1, "operation": operation, "timeout_seconds": 20}
     for response in (
@@ -213,7 +213,7 @@ def test_messages_reach_the_protocol(apps: ReplicaApps) -> None:
 
 @pytest.mark.parametrize("headers", [{}, {TOKEN_HEADER: "secreT"}])
 def test_messages_from_unknown_senders_are_rejected(apps: ReplicaApps, headers: dict[str, str]) -> None:
-    """A protocol trusts the messages of its peers: a stranger could make a handler raise, which ends the replica."""
+    """A protocol trusts the messages of its peers. An unknown sender could make a handler raise, which ends the replica."""
     apps.provision(**THREE)
     assert messages(apps, headers, messages=[{"type": "heartbeat"}]).status_code == 403
     assert apps.op("read", value=None).get_json()["result"] is None
@@ -341,15 +341,15 @@ def test_members_are_changed_through_the_control_port(apps: ReplicaApps) -> None
     protocol = "tests.support.changing_members:ChangingMembers"
     assert apps.provision(**{**THREE, "protocol": protocol, "parts": {"n2": "spare", "n3": "spare"}}).status_code == 204
     assert apps.replica.status()["members"] == ["n1"]
-    assert change(f="leave").get_json() == {"type": "ok", "result": None}, "it is no member already"
-    assert change(timeout_seconds=0.1).get_json()["type"] == "info", "n2 is not there to agree"
+    assert change(f="leave").get_json() == {"type": "ok", "result": None}, "the replica is already not a member"
+    assert change(timeout_seconds=0.1).get_json()["type"] == "info", "n2 is not running, so it cannot agree"
     wait_for(lambda: apps.replica.status()["members"] == ["n1", "n2"])
     assert snapshot("the leader can't leave") in wording(change(f="leave", replica="n1").get_json()["error"])
     assert change(replica="n9").status_code == change(f="go").status_code == 400
     assert apps.control.post("/control/members", json={}).status_code == 403
 
     assert apps.provision(**{**THREE, "protocol": protocol, "newcomer": True}).status_code == 204
-    assert apps.replica.status()["members"] == [], "a newcomer waits until a member has told it more"
+    assert apps.replica.status()["members"] == [], "a new replica waits until it hears from a member"
     assert apps.provision().status_code == 204
     assert "members of" in change(replica="n1").get_json()["error"]
 
@@ -374,7 +374,7 @@ def test_a_restarted_replica_recovers_its_state(running: ReplicaApps) -> None:
         assert running.op("read", value=None).get_json()["result"] == 7
         chances.append(running.public.get("/status").get_json()["details"]["chance"])
     running.replica.stop()
-    assert len(set(chances)) == 3, "every incarnation draws its own chances"
+    assert len(set(chances)) == 3, "every incarnation has its own random numbers"
 
 
 def test_a_replica_that_was_never_provisioned_restarts_empty(apps: ReplicaApps) -> None:

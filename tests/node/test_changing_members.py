@@ -1,4 +1,4 @@
-"""The simulated host gives parts and members as the contract says."""
+"""The simulated host provides parts and members as the protocol contract specifies."""
 
 from __future__ import annotations
 
@@ -28,4 +28,4 @@ def test_a_spare_replica_joins_and_a_wiped_replica_is_new() -> None:
     net.restart("n2")
     assert net["n2"].io.first_members == () and net["n2"].status()["members"] == []
     assert net["n3"].io.first_members == ("n1", "n2", "n3")
-    assert net.invariants.void_reason is None, "its protocol can do without the disk of a single replica"
+    assert net.invariants.void_reason is None, "the protocol tolerates the loss of a single replica's disk"

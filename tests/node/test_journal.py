@@ -1,4 +1,4 @@
-"""The journal: records are durable after a sync, torn ends are cut, damage is refused, compaction is atomic."""
+"""The journal: records are durable after a sync, torn tails are truncated, damage is rejected, and compaction is atomic."""
 
 from __future__ import annotations
 
@@ -114,13 +114,13 @@ def test_a_last_record_with_zeros_in_it_is_truncated(path: Path) -> None:
     durable, last = torn_write(path)
     for length in range(len(last)):
         path.write_bytes(durable + last[:length] + b"\0" * (len(last) - length))
-        # If what was torn off is nothing but zeros then nothing is torn.
+        # If the missing bytes are all zeros, then the record is still complete.
         assert reopened(path) in (RECORDS[:-1], RECORDS)
 
 
 @pytest.mark.parametrize("zeros", [False, True])
 def test_durable_records_that_are_missing_at_the_end_are_noticed(path: Path, zeros: bool) -> None:
-    """A torn write looks alike, but its records were never durable."""
+    """A torn write looks similar, but its records were never durable."""
     sizes = write_journal(path)
     whole = path.read_bytes()
     for length in range(sizes[0], sizes[-1]):
@@ -130,7 +130,7 @@ def test_durable_records_that_are_missing_at_the_end_are_noticed(path: Path, zer
         path.write_bytes(damaged)
         with pytest.raises(JournalCorrupt, match="3 were durable"):
             Journal.open(path)
-        assert path.read_bytes() == damaged, "a refused journal is evidence and must stay as it is"
+        assert path.read_bytes() == damaged, "a rejected journal is evidence and must not be modified"
 
 
 def test_missing_records_are_noticed_after_a_compaction_and_after_a_restart_too(path: Path) -> None:
@@ -147,7 +147,7 @@ def test_missing_records_are_noticed_after_a_compaction_and_after_a_restart_too(
 
 
 def test_a_record_that_was_written_but_not_synced_is_synced_when_it_is_read(path: Path) -> None:
-    """The protocol relies on it from then on."""
+    """The protocol relies on the record as soon as it has been read."""
     durable, last = torn_write(path)
     path.write_bytes(durable + last)
     assert reopened(path) == RECORDS
@@ -159,7 +159,8 @@ def test_a_record_that_was_written_but_not_synced_is_synced_when_it_is_read(path
 def test_any_changed_byte_of_a_record_is_rejected(path: Path) -> None:
     sizes = write_journal(path)
     whole = path.read_bytes()
-    count = range(sizes[0] - 8, sizes[0])  # if it is too small nothing is lost, but for the protection that it gives
+    # The count of durable records. If it is too small, no data is lost, only the protection that the count gives.
+    count = range(sizes[0] - 8, sizes[0])
     for place in sorted({*range(len(whole))} - {*count}):
         for flip in (0x01, 0x80, 0xFF):
             damaged = bytearray(whole)
@@ -168,7 +169,7 @@ def test_any_changed_byte_of_a_record_is_rejected(path: Path) -> None:
             with pytest.raises(JournalCorrupt) as raised:
                 Journal.open(path)
             assert str(path) in str(raised.value) and "\n" not in str(raised.value)
-            assert path.read_bytes() == damaged, "a refused journal is evidence and must stay as it is"
+            assert path.read_bytes() == damaged, "a rejected journal is evidence and must not be modified"
 
 
 def test_a_changed_byte_in_a_last_record_that_was_not_durable_loses_only_that_record(path: Path) -> None:
@@ -303,7 +304,7 @@ def test_a_journal_with_random_damage_is_rejected_or_returns_its_durable_records
         journal.sync()
         durable += added
         whole = path.read_bytes()
-        # The number of durable records stays: if that is damaged too, a torn write can't be told from lost records.
+        # Keep the count of durable records intact. Without it, a torn write cannot be distinguished from lost records.
         damaged = whole[:16] + damage(rng, whole[16:])
         path.write_bytes(damaged)
         try:

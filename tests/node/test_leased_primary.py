@@ -1,4 +1,4 @@
-"""Leased primary: what the lease allows and forbids; then random faults with skewed clocks, and bugs to be found."""
+"""Leased primary: the rules of the lease, random faults with skewed clocks, and seeded bugs that must be found."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ FAST = {
 
 
 class Drifting(RandomFaults):
-    """The usual faults on clocks that differ as much as is allowed; and often a primary that is cut off under load."""
+    """The usual faults with the maximum allowed clock drift. The primary is often cut off under load."""
 
     drift = 0.19
 
@@ -58,7 +58,7 @@ class Drifting(RandomFaults):
 
 
 class Racing(Drifting):
-    """Clocks far beyond what is allowed."""
+    """Faults with clock drift far beyond the allowed bound."""
 
     drift = 0.6
 
@@ -114,7 +114,7 @@ def test_a_read_under_the_lease_sends_no_messages() -> None:
     primary = net.leaders()[0]
     net.partition({primary}, set(net.replicas) - {primary})
     net.sent.clear()
-    assert net.call(primary, "c", 1, "read", "x").type == "ok", "cut off, and still primary"
+    assert net.call(primary, "c", 1, "read", "x").type == "ok", "the replica is cut off, but is still the primary"
     assert not net.sent["append"]
 
 
@@ -128,7 +128,7 @@ def test_an_isolated_primary_serves_until_its_lease_ends_and_is_not_replaced_ear
     assert net.leaders() in ([old], [])
     read = net.ask(old, "c", 1, "read", "x")
     assert net.run_until(lambda: any(name != old for name in net.leaders()), 3.0), net.log()
-    assert net.now - cut_at > 1.1, "who granted waits for longer"
+    assert net.now - cut_at > 1.1, "replicas that granted the lease wait longer"
     assert read.outcome is None or read.outcome.type == "fail"
 
 
@@ -145,9 +145,9 @@ def test_a_restarted_replica_does_not_vote_until_any_lease_has_expired() -> None
 
 
 def stale_read(protocol: type[Protocol], granter: float, primary: float, *, amnesia: bool = False) -> Any:
-    """What a primary that is cut off answers after another was named; None if it doesn't.
+    """Return the value that an isolated primary reads after a new primary was chosen, or None if it serves no read.
 
-    With `amnesia` the others forget what they granted: they are restarted.
+    With `amnesia`, the other replicas are restarted, so they forget the leases that they granted.
     """
     net = network(3, protocol=protocol, max_drift=0.2, election_seconds=0.2)
     old = net.leaders()[0]
@@ -195,7 +195,7 @@ def test_a_late_message_of_an_earlier_term_undoes_nothing(bugs: list[str]) -> No
     late: list[Any] = []
     net.message_observers.append(lambda source, target, message: late.append((source, target, message)))
     net.partition({old}, set(others))
-    for number in range(2):  # the first would stand where the next term's no-op does
+    for number in range(2):  # the first write would have the index of the next term's no-op
         net.ask(old, f"c{number}", 1, "write", "x", "of the earlier term")
         net.run(0.02)
     appends = [(target, message) for source, target, message in late if source == old and message["type"] == "append"]
@@ -213,7 +213,7 @@ def test_a_late_message_of_an_earlier_term_undoes_nothing(bugs: list[str]) -> No
     assert (result == "acknowledged") is (not bugs)
 
 
-# ---- at length
+# ---- randomized runs
 
 
 @pytest.mark.parametrize("seed", first_is_fast(range(5)))
@@ -237,7 +237,7 @@ def test_clock_drift_beyond_the_bound_causes_a_violation() -> None:
 FOUND = {"serves-after-expiry": 20}
 RARE = {"new-primary-does-not-wait": 30}
 PLAYED = ["ignores-drift", "forgets-grants", "no-fencing"]
-"""Rare among random faults: each needs several at the right moments. The tests above play them one by one."""
+"""Bugs that random faults rarely find, because each needs several well-timed faults. The tests above cover each of them."""
 
 
 @pytest.mark.parametrize(

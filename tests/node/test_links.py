@@ -1,4 +1,4 @@
-"""Links to peers that answer, refuse, don't answer, or close the connection; and pings."""
+"""Pings, and links to peers that respond, refuse the connection, stay silent or close the connection."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def test_messages_arrive_in_order_over_one_connection() -> None:
         wait_for(lambda: len(peer.messages) == 1000)
         assert [message["n"] for message in peer.messages] == list(range(1000))
         assert peer.connections == 1
-        assert len(peer.batches) < 1000, "messages that wait leave together"
+        assert len(peer.batches) < 1000, "queued messages are sent together"
         assert {key: peer.bodies[0][key] for key in ("run", "from", "to")} == {"run": "r1", "from": "n1", "to": "n2"}
         wait_for(lambda: settled(sender, 1000))
         assert sender.counters() == {"sent": 1000, "delivered": 1000, "dropped": 0, "queued": 0}
@@ -61,7 +61,8 @@ def test_messages_arrive_in_order_over_one_connection() -> None:
 def test_batches_are_bounded_in_number_and_size() -> None:
     with Peer("no answer") as peer, sender_to(peer.address, timeout_seconds=0.3, max_age_seconds=30) as sender:
         sender.send(number(-1))
-        wait_for(lambda: sender.counters()["queued"] == 0)  # it is on its way, and the rest gathers behind it
+        # The first message is in flight, and the others queue behind it.
+        wait_for(lambda: sender.counters()["queued"] == 0)
         for value in range(1200):
             sender.send(number(value))
         for _ in range(3):
@@ -84,7 +85,7 @@ def test_a_full_queue_drops_the_oldest_message() -> None:
         peer.behaviour = "accept"
         sender.send(number(25))
         wait_for(lambda: peer.messages and peer.messages[-1]["n"] == 25)
-        # On a slow machine one more batch may have gone into the black hole meanwhile.
+        # On a slow machine, one more batch may have been sent into the black hole meanwhile.
         arrived = [message["n"] for message in peer.messages]
         assert len(arrived) <= 10 and arrived == list(range(26 - len(arrived), 26))
 
@@ -107,7 +108,7 @@ def test_sending_never_waits_for_a_black_hole() -> None:
 
 
 def test_a_black_holed_connection_is_abandoned_and_a_new_connection_detects_healing() -> None:
-    """A healed black hole is invisible to the sender: the old connection stays dead for ever."""
+    """The sender cannot see that a black hole was healed, because the old connection stays dead forever."""
     with Peer("no answer") as peer, sender_to(peer.address, timeout_seconds=0.2) as sender:
         sender.send(number(1))
         wait_for(lambda: sender.counters()["dropped"] == 1)

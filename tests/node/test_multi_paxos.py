@@ -1,4 +1,4 @@
-"""Multi-Paxos: the lectures' scenarios one by one, then thousands of random faults, and seeded bugs that they must find."""
+"""Multi-Paxos: the scenarios from the lectures, thousands of random faults, and seeded bugs that the faults must find."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ FAST = {
     "snapshot_every": 7,
     "window": 3,
 }
-"""Options that make much happen in little virtual time."""
+"""Options that fit many events into little virtual time."""
 
 
 def network(replicas: int = 3, seed: int = 1, **options: Any) -> FakeNetwork:
     """A cluster with all invariants checked, led by n1."""
     net = FakeNetwork(MultiPaxos, replicas, seed, options)
-    if replicas > 1:  # where one replica decides alone, there are no messages to see it by
+    if replicas > 1:  # a single replica decides alone, so there are no messages to check
         PaxosInvariants(net)
     wait_for_leader(net, "n1")
     net.run(0.5)
@@ -40,7 +40,7 @@ def network(replicas: int = 3, seed: int = 1, **options: Any) -> FakeNetwork:
 
 
 def wait_for_leader(net: FakeNetwork, leader: str, limit: float = 5.0) -> None:
-    """Wait until one replica leads and has finished what it inherited."""
+    """Wait until the given replica is the only leader and has finished its inherited proposals."""
     assert net.run_until(lambda: net.leaders() == [leader] and not net[leader].proposals, limit), net.log()
 
 
@@ -62,7 +62,7 @@ def test_the_lowest_numbered_replica_leads_and_operations_are_executed_everywher
     wait_until_equal(net)
     assert all(value_at(net, name) == 6 for name in net.replicas)
     net.run(5.0)
-    assert net.leaders() == ["n1"] and net["n1"].ballot[0] == 1, "a leader that works is left alone"
+    assert net.leaders() == ["n1"] and net["n1"].ballot[0] == 1, "a working leader is not replaced"
 
 
 def test_a_follower_fails_definitely_and_names_the_leader() -> None:
@@ -104,7 +104,7 @@ def test_concurrent_requests_share_decrees() -> None:
     responses = [net.ask("n1", f"c{number}", 1, "write", f"k{number}", number) for number in range(200)]
     assert all(wait_for_answer(net, response).type == "ok" for response in responses)
     assert net["n1"].applied < 60
-    assert net.sent["accept"] < 240, "four messages a decree, not four a request"
+    assert net.sent["accept"] < 240, "four messages per decree, not per request"
 
 
 def test_several_slots_are_in_flight() -> None:
@@ -118,7 +118,9 @@ def test_several_slots_are_in_flight() -> None:
     assert sorted(net["n2"].accepted) == [1, 2, 3, 4]
     net.heal()
     wait_until_equal(net)
-    assert net.run_until(lambda: net["n3"].applied == 5 and value_at(net, "n3") == 9, 2.0), "the six share one decree"
+    assert net.run_until(lambda: net["n3"].applied == 5 and value_at(net, "n3") == 9, 2.0), (
+        "the six requests share one decree"
+    )
 
 
 # ---- the lectures' scenarios
@@ -129,7 +131,7 @@ def test_the_proposer_dies_after_prepare() -> None:
     PaxosInvariants(net)
     on_first_message(net, "prepare", lambda source, target, message: net.after(0.02, lambda: net.kill(source)))
     assert net.run_until(lambda: net.hosts["n1"].state == "down", 2.0)
-    assert net["n2"].promised == net["n3"].promised == (1, 1), "promised to a replica that is no more"
+    assert net["n2"].promised == net["n3"].promised == (1, 1), "the promise was made to a replica that is now dead"
     wait_for_leader(net, "n2")
     assert net["n2"].ballot > (1, 1)
     assert net.call("n2", "c", 1, "write", "x", 5).type == "ok"
@@ -146,8 +148,8 @@ def test_the_proposer_dies_after_a_majority_accepted_and_before_anyone_knows() -
     wait_for_leader(net, "n2")
     assert first.outcome is None
     wait_until_equal(net)
-    assert value_at(net, "n2") == value_at(net, "n3") == 5, "it was chosen: the next leader has to finish it"
-    assert net.call("n2", "c", 1, "cas", "x", [None, 5]).result is True, "asked again, it is not done again"
+    assert value_at(net, "n2") == value_at(net, "n3") == 5, "the decree was chosen, so the next leader must finish it"
+    assert net.call("n2", "c", 1, "cas", "x", [None, 5]).result is True, "a retry is not executed again"
     assert net["n2"].clients["c"] == [1, True]
 
 
@@ -160,7 +162,9 @@ def test_a_client_retries_on_the_next_leader_to_learn_the_outcome() -> None:
     net.heal()
     assert net.run_until(lambda: net["n2"].leading, 5.0)
     twice = [net.ask(name, "lost", 1, "cas", "x", [None, "lost"]) for name in ("n2", "n2", "n2")]
-    assert [wait_for_answer(net, retry).result for retry in twice] == [True] * 3, "it was not; now it is, once"
+    assert [wait_for_answer(net, retry).result for retry in twice] == [True] * 3, (
+        "the request had not been executed, and is now executed once"
+    )
     assert lost.outcome is None
     net.kill("n2")
     net.restart("n1")
@@ -189,7 +193,7 @@ def test_a_decree_accepted_by_one_replica_is_completed_if_the_next_leader_learns
     response = accept_on_one_replica(net)
     wait_for_leader(net, "n2")
     assert net.call("n2", "d", 1, "read", "x").result == "first"
-    assert response.outcome is None, "it happened, and its client was not told"
+    assert response.outcome is None, "the write happened, and its client got no response"
 
 
 def test_a_decree_accepted_by_one_replica_is_dropped_if_the_next_leader_does_not_learn_of_it() -> None:
@@ -202,7 +206,7 @@ def test_a_decree_accepted_by_one_replica_is_dropped_if_the_next_leader_does_not
     wait_for_leader(net, "n1")
     wait_until_equal(net)
     assert net.call("n1", "e", 1, "read", "x").result == "second"
-    assert net["n1"].log[1][0][0] == "d", "the slot that was meant for the first"
+    assert net["n1"].log[1][0][0] == "d", "the slot that was meant for the first write"
 
 
 def test_a_decree_of_a_dead_leader_and_acceptor_may_return_until_another_is_chosen() -> None:
@@ -234,11 +238,11 @@ def test_of_two_proposers_only_the_higher_ballot_proceeds() -> None:
     net.run(0.2)
     lost = net.ask("n1", "c", 1, "write", "x", "old")
     net["n1"].detector.failure_timeout_seconds = 60.0
-    assert net.run_until(lambda: net.leaders() == ["n1", "n2"], 3.0), "the old leader doesn't know"
+    assert net.run_until(lambda: net.leaders() == ["n1", "n2"], 3.0), "the old leader does not know the outcome"
     assert net.call("n2", "d", 1, "write", "x", "new").type == "ok"
     net["n1"].detector.failure_timeout_seconds = 0.75
     net.heal()
-    assert wait_for_answer(net, lost).type == "fail", "another decree took its slot: now it is certain"
+    assert wait_for_answer(net, lost).type == "fail", "another decree took its slot, so the failure is now certain"
     wait_for_leader(net, "n1")
     assert net.call("n1", "d", 2, "read", "x").result == "new"
 
@@ -278,7 +282,7 @@ def test_a_gap_is_filled_with_a_no_op() -> None:
     assert net["n2"].log[1] == [] and net["n2"].log[2][0][0] == "d"
     assert value_at(net, "n3", "x") is None and value_at(net, "n3", "y") == "kept"
     assert lost.outcome is None and kept.outcome is None
-    assert net.call("n2", "c", 1, "write", "x", "gone").type == "ok", "asked again, it is done after all"
+    assert net.call("n2", "c", 1, "write", "x", "gone").type == "ok", "the retry is executed"
 
 
 def test_a_restart_does_not_forget_a_promise() -> None:
@@ -332,7 +336,9 @@ def test_a_request_that_is_sent_again_elsewhere_is_executed_once() -> None:
     assert net.call("n1", "c", 1, "cas", "x", [None, 1]).result is True
     assert net.call("n1", "c", 1, "cas", "x", [None, 1]).result is True
     wait_until_equal(net)
-    assert net.call("n3", "c", 1, "cas", "x", [None, 1]).result is True, "a follower that has applied it knows it, too"
+    assert net.call("n3", "c", 1, "cas", "x", [None, 1]).result is True, (
+        "a follower that has applied the request also knows its result"
+    )
     net.kill("n1")
     wait_for_leader(net, "n2")
     assert net.call("n2", "c", 1, "cas", "x", [None, 1]).result is True
@@ -361,8 +367,8 @@ def test_a_leader_without_a_majority_resigns_and_then_fails_definitely() -> None
     assert net.run_until(lambda: net["n1"].role != "leader", 2.0)
     net.run(0.1)
     assert net.call("n1", "d", 1, "write", "x", "refused").type == "fail"
-    assert proposed.outcome is None, "nobody can know what comes of it"
-    assert wait_for_answer(net, proposed).type == "info", "at some time its client must be told so"
+    assert proposed.outcome is None, "the outcome cannot be known yet"
+    assert wait_for_answer(net, proposed).type == "info", "the client must eventually get an unknown outcome"
     wait_for_leader(net, "n3")
     net.heal()
     wait_for_leader(net, "n1")
@@ -381,7 +387,7 @@ def test_a_deposed_leader_learns_the_outcome_of_its_proposal() -> None:
     assert value_at(net, "n2") == snapshot("finished by another")
 
 
-# ---- who leads
+# ---- leadership
 
 
 def test_the_lowest_numbered_replica_takes_the_lead_back_when_it_returns() -> None:
@@ -404,7 +410,7 @@ def test_a_leader_that_cannot_receive_or_send_is_replaced_and_causes_no_disrupti
     clients = Clients(net, 3, homes=("n2",))
     net.run(5.0)
     assert net.leaders() == ["n2"] and clients.count("ok") > 150
-    assert net["n2"].ballot[0] == 2, "nobody stood against it"
+    assert net["n2"].ballot[0] == 2, "no replica challenged the leader"
 
 
 def test_a_replica_that_does_not_hear_the_leader_does_not_disturb_it() -> None:
@@ -414,7 +420,7 @@ def test_a_replica_that_does_not_hear_the_leader_does_not_disturb_it() -> None:
     clients = Clients(net, 3, homes=("n1",))
     net.run(5.0)
     assert net.leaders() == ["n1"] and net["n1"].ballot[0] == 1 and clients.count("ok") > 150
-    assert net["n2"].applied > 100, "it learns from the others meanwhile"
+    assert net["n2"].applied > 100, "the replica learns from the others meanwhile"
     assert net.call("n2", "z", 1, "write", "x", 1).leader == "n1"
 
 
@@ -441,7 +447,7 @@ def test_after_the_leader_died_requests_are_served_again_within_two_seconds() ->
     net.run(2.0)
     before = clients.count("ok")
     net.run(2.0)
-    assert clients.count("ok") == before, "two of five are no majority"
+    assert clients.count("ok") == before, "two of five are not a majority"
     net.restart("n2")
     assert_progress(net, clients)
 
@@ -460,7 +466,7 @@ def test_a_replica_that_lags_a_little_is_sent_the_decrees() -> None:
     assert net.sent["decrees"] and not net.sent["snapshot"]
     net.kill(*net.replicas)
     net.restart("n3")
-    assert value_at(net, "n3") == 89, "what it was told is on its disk"
+    assert value_at(net, "n3") == 89, "the state that it received is on its disk"
 
 
 def test_a_replica_that_is_far_behind_is_sent_a_snapshot_with_the_client_table() -> None:
@@ -502,11 +508,11 @@ def test_an_acceptor_rejects_slots_far_beyond_its_log() -> None:
     assert max(net["n3"].accepted) == 16
 
 
-# ---- at length
+# ---- randomized runs
 
 
 def stressed(seed: int, replicas: int, protocol: type[MultiPaxos] = MultiPaxos) -> None:
-    """One run of random faults, with all invariants checked. Raises `ProtocolViolation` if anything is wrong."""
+    """Do one run of random faults with all invariants checked. Raise `ProtocolViolation` if anything is wrong."""
     witnesses: list[PaxosInvariants] = []
     net, _ = stress(protocol, seed, replicas, FAST, lambda net: witnesses.append(PaxosInvariants(net)))
     missing = [slot for slot in range(1, net["n1"].applied + 1) if slot not in witnesses[0].chosen]

@@ -40,7 +40,7 @@ def test_a_new_member_counts_once_it_has_joined():
     net.kill("n2", "n3")
     response = net.ask("n1", "c", 2, "write", "x", 6)
     net.run(2.0)
-    assert response.outcome is None or response.outcome.type != "ok", "spare replicas are no majority"
+    assert response.outcome is None or response.outcome.type != "ok", "spare replicas do not form a majority"
     net.restart("n2", "n3")
     assert net.change_for_good("join", "n4")
     assert net.change_for_good("join", "n5")
@@ -57,7 +57,7 @@ def test_a_leader_that_leaves_is_followed_by_another():
     assert net.run_until(lambda: net.leaders() == ["n2"], 5.0), net.log()
     assert call(net, 2, "read") == 5
     net.run(3.0)
-    assert net.leaders() == ["n2"], "who has left disturbs nobody"
+    assert net.leaders() == ["n2"], "a replica that has left causes no disruption"
 
 
 def test_a_replica_that_lost_its_disk_is_a_new_replica():
@@ -66,11 +66,11 @@ def test_a_replica_that_lost_its_disk_is_a_new_replica():
     net.wipe("n3")
     net.restart("n3")
     net.run(2.0)
-    assert value_at(net, "n3") == 5, "it learns"
+    assert value_at(net, "n3") == 5, "the replica learns the decrees"
     net.kill("n2")
     response = net.ask("n1", "c", 2, "write", "x", 6)
     net.run(2.0)
-    assert response.outcome is None or response.outcome.type != "ok", "and has no vote"
+    assert response.outcome is None or response.outcome.type != "ok", "the replica has no vote"
     net.restart("n2")
     assert net.run_until(lambda: bool(net.leaders()), 5.0)
     rejection = net.change(net.leaders()[0], "join", "n3")

@@ -1,4 +1,4 @@
-"""Naive two-phase agreement: right while all is well, and how two coordinators, or a dead one, break it."""
+"""Naive two-phase agreement: correct without faults, but broken by two coordinators or by a dead coordinator."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def read(net: FakeNetwork, replica: str, key: str = "x") -> Any:
     return outcome.result
 
 
-# ---- while all is well
+# ---- without faults
 
 
 def test_the_protocol_is_registered_and_the_lowest_number_coordinates() -> None:
@@ -110,14 +110,15 @@ def test_the_journal_is_compacted_and_no_data_is_lost() -> None:
     assert {net[name].status()["digest"] for name in net.replicas} == before and len(before) == 1
 
 
-# ---- why it isn't enough
+# ---- failure cases
 
 
 def test_two_coordinators_fill_one_slot_with_two_values() -> None:
     net = network()
     net.partition({"n1"}, {"n2"})
     assert net.run_until(lambda: net.leaders() == ["n1", "n2"], 3.0)
-    # n3 acks the value of n1 and then that of n2, before it hears of either's commit: both replace nothing by something.
+    # n3 acknowledges the value of n1 and then the value of n2, before it hears of either commit. Both operations
+    # replace null with a value.
     both = [net.ask(name, f"client of {name}", 1, "cas", "x", [None, f"of {name}"]) for name in ("n1", "n2")]
     assert [wait_for_answer(net, response, invariants_hold=False).result for response in both] == [True, True]
     net.run(0.1)
@@ -134,7 +135,7 @@ def test_a_write_acknowledged_by_a_dying_coordinator_is_lost() -> None:
     net.message_observers.append(die)
     assert net.call("n1", "c", 1, "write", "x", "acknowledged").type == "ok"
     net.kill("n1")
-    assert net["n2"].acked[1][2]["value"] == "acknowledged", "it is on the disk of n2, which doesn't look"
+    assert net["n2"].acked[1][2]["value"] == "acknowledged", "the write is on the disk of n2, which ignores it"
     assert net.run_until(lambda: net.leaders() == ["n2"], 3.0)
     assert read(net, "n2") is None
     assert net.invariants.violations[0].invariant == ONE_VALUE
@@ -148,10 +149,10 @@ def test_a_coordinator_that_was_paused_and_is_behind_gets_a_state_transfer() -> 
     assert net.call("n2", "d", 1, "write", "x", "new").type == "ok"
     net.resume("n1")
     late_outcome = wait_for_answer(net, net.ask("n1", "c", 2, "cas", "x", ["old", "older"]))
-    assert late_outcome.result is not True, "it is sent the state before it gets a majority"
+    assert late_outcome.result is not True, "the coordinator receives the state before it gets a majority"
 
 
-# ---- at length
+# ---- randomized runs
 
 
 def make_clients(net: FakeNetwork) -> Clients:
@@ -159,7 +160,7 @@ def make_clients(net: FakeNetwork) -> Clients:
 
 
 class SurvivableFaults(RandomFaults):
-    """Only what it promises to survive: messages that are late, lost or repeated, and backups that stand still."""
+    """Only the faults that the protocol promises to survive: delayed, lost or duplicated messages, and paused backups."""
 
     def step(self) -> None:
         self.random.choice([self.disturb_messages, self.stop_disturbing, self.doze])()

@@ -1,4 +1,4 @@
-"""Single-decree Paxos: the lectures' scenarios one by one, then random faults, and seeded bugs that they must find."""
+"""Single-decree Paxos: the scenarios from the lectures, random faults, and seeded bugs that the faults must find."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ FAST = {"retry_seconds": 0.1, "answer_seconds": 2.0, "snapshot_every": 60}
 
 
 class FreshKeys(Sequence[str]):
-    """Three keys, and soon three others: a key is decided once, and then there is little to see."""
+    """Uses three keys at a time and soon replaces them, because a key shows little once it is decided."""
 
     def __init__(self, net: FakeNetwork) -> None:
         self.net = net
@@ -41,7 +41,7 @@ class FreshKeys(Sequence[str]):
 
 
 class SlowLinkFaults(RandomFaults):
-    """Mostly slow links, and a majority that is often missed by one."""
+    """Mostly slow links, so that a proposer is often one replica short of a majority."""
 
     def step(self) -> None:
         super().step()
@@ -93,7 +93,7 @@ def test_the_first_value_stays_on_every_replica(replicas: int) -> None:
 
 
 def test_an_unwritten_key_can_be_read_repeatedly() -> None:
-    """At once each time; and each time takes promises, which must not fill the disk."""
+    """Each read completes at once. Each read also needs promises, which must not fill the disk."""
     net = network(3, snapshot_every=20, retry_seconds=0.25)
     for _ in range(50):
         began = net.now
@@ -114,7 +114,7 @@ def test_a_decision_takes_three_messages_and_two_responses_for_each_peer() -> No
 
 
 def test_the_example_of_the_lectures() -> None:
-    """Three replicas, N1 proposes val1: what each of them knows after prepare, and after accept."""
+    """N1 proposes val1 to three replicas. Checks the state of each replica after prepare and after accept."""
     net = network(3)
     known: list[tuple[Any, ...]] = []
 
@@ -143,7 +143,7 @@ def test_the_proposer_dies_after_prepare() -> None:
     on_first_message(net, "prepare-ok", lambda source, target, message: net.kill("n1"))
     net.ask("n1", "c", 1, "write", "x", "first")
     net.run(0.1)
-    assert _known(net, "n2") == ((1, 1), (0, 0), None), "promised to a replica that is no more"
+    assert _known(net, "n2") == ((1, 1), (0, 0), None), "the promise was made to a replica that is now dead"
     assert net.call("n2", "d", 1, "write", "x", "second").result is True
     net.restart("n1")
     assert read(net, "n1") == "second"
@@ -155,12 +155,14 @@ def test_the_proposer_dies_after_a_majority_accepted_and_before_anyone_knows() -
     first = net.ask("n1", "c", 1, "write", "x", "first")
     net.run(0.05)
     assert net.call("n3", "d", 1, "write", "x", "second").result is False
-    assert read(net, "n2") == "first" and first.outcome is None, "it happened, and its client was not told"
-    assert net.call("n2", "c", 1, "write", "x", "first").result is True, "asked again, it is still the first's"
+    assert read(net, "n2") == "first" and first.outcome is None, "the write happened, and its client got no response"
+    assert net.call("n2", "c", 1, "write", "x", "first").result is True, (
+        "after a retry, the value is still that of the first proposer"
+    )
 
 
 def accept_on_one_replica(net: FakeNetwork) -> None:
-    """n1 has its value accepted by itself and by n2 alone, and dies."""
+    """n1 gets its value accepted only by itself and n2, and then dies."""
 
     def isolate_with_one(source: str, target: str, message: Message) -> None:
         for peer in net.replicas:
@@ -198,7 +200,7 @@ def test_the_proposer_and_the_only_acceptor_die_and_return_after_another_value_w
     assert read(net, "n4") is None, "nothing is chosen"
     net.restart("n1", "n2")
     net.run(2.0)
-    assert read(net, "n4") == "first", "who accepted a value finishes it"
+    assert read(net, "n4") == "first", "a replica that accepted a value finishes it"
 
 
 def test_an_acceptor_dies_after_it_accepted() -> None:
@@ -220,7 +222,10 @@ def test_one_of_many_concurrent_proposers_wins_and_all_agree(seed: int) -> None:
 
 
 def rounds(back_off: bool, seed: int) -> tuple[int, bool]:
-    """Two proposers at the same time on links that never vary: how often one is rejected in two seconds, and the end."""
+    """Run two concurrent proposers on links with a constant delay, for at most two seconds.
+
+    Return the number of rejections, and whether both proposers finished.
+    """
     net = FakeNetwork(Paxos, 3, seed, {"back_off": back_off}, WriteOnce, PacketFaults(0.005, 0.005))
     responses = [net.ask(name, name, 1, "write", "x", name) for name in ("n1", "n2")]
     decided = net.run_until(lambda: all(response.outcome for response in responses), 2.0)
@@ -284,7 +289,7 @@ def test_five_replicas_decide_with_two_down_and_wait_with_three_down() -> None:
     assert net.call("n3", "c", 1, "write", "x", 5).result is True
     net.kill("n3")
     stuck, known = net.ask("n4", "d", 1, "write", "y", 6), net.ask("n4", "e", 1, "read", "x")
-    assert wait_for_answer(net, known).result == 5, "what is decided is known for ever"
+    assert wait_for_answer(net, known).result == 5, "a decided value is known forever"
     net.run(2.0)
     assert stuck.outcome is None
     net.restart("n1")
@@ -306,7 +311,7 @@ def test_the_journal_size_is_bounded_by_the_decided_values() -> None:
     net.kill(*net.replicas)
     net.restart(*net.replicas)
     assert all(read(net, "n2", f"k{number}") == number for number in range(50))
-    assert net.call("n3", "c", 50, "write", "k49", 49).result is True, "asked again"
+    assert net.call("n3", "c", 50, "write", "k49", 49).result is True, "the request is retried"
 
 
 def test_a_second_write_to_a_decided_key_fails_definitely() -> None:
@@ -316,7 +321,7 @@ def test_a_second_write_to_a_decided_key_fails_definitely() -> None:
     assert net.call("n2", "d", 2, "cas", "x", [1, 2]).result is False
 
 
-# ---- at length
+# ---- randomized runs
 
 
 @pytest.mark.parametrize("seed", first_is_fast(range(6)))
@@ -341,7 +346,7 @@ FOUND = {
     "local-reads": 20,
 }
 PLAYED = ["ignores-accepted", "accepted-not-persisted", "lowest-accepted-wins"]
-"""Rare among random faults: the decision spreads within milliseconds. The tests above play them one by one."""
+"""Bugs that random faults rarely find, because a decision spreads within milliseconds. The tests above cover each of them."""
 
 
 @pytest.mark.parametrize(("bug", "limit"), FOUND.items())

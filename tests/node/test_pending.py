@@ -1,4 +1,4 @@
-"""Pending requests are answered as soon as their outcome is certain, once, and all deliveries of a request alike."""
+"""A pending request is completed once, as soon as its outcome is certain. All deliveries of it get the same outcome."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ class FakeIo:
         return self.time
 
     def reply(self, request: Request, outcome: Outcome) -> None:
-        assert request.token not in self.replies, "answered twice"
+        assert request.token not in self.replies, "replied twice"
         self.replies[request.token] = outcome
 
 
 class Replica:
-    """Pending requests with the client table from which they are answered."""
+    """Pending requests, and the client table that provides their results."""
 
     def __init__(self) -> None:
         self.io = FakeIo()
@@ -100,5 +100,5 @@ def test_only_requests_in_the_log_expire_and_their_outcome_is_unknown(replica: R
     replica.pending.fail(("b", 1), "not the leader")
     assert replica.io.replies[queued] == Outcome.fail(snapshot("not the leader"), leader="n2")
     replica.pending.fail(("nobody", 1), "not the leader")
-    replica.apply("a", 1, 1)  # it was answered already
+    replica.apply("a", 1, 1)  # it already has a reply
     assert young not in replica.io.replies and len(replica.pending) == 1

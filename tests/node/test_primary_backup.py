@@ -1,4 +1,4 @@
-"""Primary-backup: the cases of the lectures, and what it promises under crashes and breaks under partitions."""
+"""Primary-backup: the cases from the lectures, its guarantees under crashes, and its violations under partitions."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def network(
     machine: type[Machine] = KeyValue,
     **options: Any,
 ) -> FakeNetwork:
-    """A cluster in which n1 is primary and everybody else its backup."""
+    """Return a cluster in which n1 is the primary and all other replicas are its backups."""
     net = FakeNetwork(protocol, replicas, seed, options, machine)
     settled(net, "n1")
     net.packet_faults = packet_faults or net.packet_faults
@@ -57,7 +57,9 @@ def is_primary_of(net: FakeNetwork, primary: str, members: set[str]) -> bool:
 
 
 def settled(net: FakeNetwork, primary: str, *others: str) -> None:
-    """Wait until the primary's set is whole: all replicas that are up, or those named."""
+    """Wait until the primary's member set is complete. It must contain the named replicas, or by default all running
+    replicas.
+    """
     members = {primary, *others} if others else {name for name, host in net.hosts.items() if host.state != "down"}
     assert net.run_until(lambda: is_primary_of(net, primary, members), 10.0), net.log()
 
@@ -67,7 +69,7 @@ class NotRecovered(AssertionError):
 
 
 def recovered(net: FakeNetwork) -> None:
-    """Wait, after everything was healed, until one primary rules all and all are equal."""
+    """After all faults were healed, wait until all replicas follow one primary and have the same state."""
 
     def has_single_primary() -> bool:
         leaders = net.leaders()
@@ -133,7 +135,9 @@ def test_a_backup_may_be_sent_the_operation_instead_and_executes_it() -> None:
     net.kill(*net.replicas)
     net.restart(*net.replicas)
     settled(net, "n1")
-    assert net.call("n1", "c", 1, "cas", "x", [None, 3]).result is True, "the journal gives back its result as well"
+    assert net.call("n1", "c", 1, "cas", "x", [None, 3]).result is True, (
+        "the result is recovered from the journal as well"
+    )
     assert value_at(net, "n1") == 3 and len(digests(net)) == 1
 
 
@@ -199,7 +203,7 @@ def test_the_next_primary_remembers_the_result_and_does_not_execute_a_retry() ->
     net.heal()
     settled(net, "n2")
     assert first.outcome is None and value_at(net, "n2") == 5
-    assert net.call("n2", "c", 1, "cas", "x", [None, 5]).result is True, "a second execution would say false"
+    assert net.call("n2", "c", 1, "cas", "x", [None, 5]).result is True, "a second execution would return false"
     applied = net["n2"].applied
     assert net.call("n2", "c", 1, "cas", "x", [None, 5]).result is True
     assert net["n2"].applied == applied
@@ -338,9 +342,13 @@ def test_a_lazy_function_is_acknowledged_at_once_and_replicated_later() -> None:
     assert send.outcome is None and mail(net, "n2") == [["m1", False]]
     net.heal()
     assert net.run_until(lambda: send.outcome is not None, 1.0)
-    assert mail(net, "n2") == mail(net, "n3") == [["m1", True], ["m2", False]], "the mark travelled with the mail"
+    assert mail(net, "n2") == mail(net, "n3") == [["m1", True], ["m2", False]], (
+        "the mark was replicated together with the mail"
+    )
     assert net.call("n1", "d", 2, "mark", "ann", "m2").result is True
-    assert net.run_until(lambda: mail(net, "n3")[1] == ["m2", True], 0.5), "and alone if nothing else travels"
+    assert net.run_until(lambda: mail(net, "n3")[1] == ["m2", True], 0.5), (
+        "the mark is replicated alone if there is no other traffic"
+    )
 
 
 def test_a_mark_can_be_lost_with_the_primary_and_a_mail_cannot() -> None:
@@ -388,10 +396,10 @@ def test_under_crashes_mail_is_never_lost_and_marks_may_be() -> None:
         forgotten += run_checker(MailboxChecker(), simulated.events, check_options(spec, Limits())).statistics[
             "lagging"
         ]
-    assert forgotten > 0, "lists that show as unread what was marked"
+    assert forgotten > 0, "listings that show a marked mail as unread"
 
 
-# ---- where it fails
+# ---- failure cases
 
 
 def test_a_hot_standby_serves_reads_and_nothing_else() -> None:
@@ -402,7 +410,7 @@ def test_a_hot_standby_serves_reads_and_nothing_else() -> None:
     net.partition(["n3"], ["n1", "n2"])
     net.kill("n3")
     net.restart("n3")
-    assert net.call("n3", "d", 2, "read").type == "fail", "who is outside answers nobody"
+    assert net.call("n3", "d", 2, "read").type == "fail", "a replica that is not a member serves no client"
 
 
 def test_reads_on_hot_standbys_can_see_the_new_value_and_then_a_stale_value() -> None:
@@ -462,7 +470,7 @@ def test_an_operation_that_was_pending_when_a_primary_stepped_down_is_unknown() 
 
 
 def lost_writes(seed: int, replication: str) -> list[str]:
-    """The keys, each written once at a hundred writes a second, whose acknowledged value died with the primary."""
+    """Write 100 keys per second, each once, and return the keys whose acknowledged write was lost with the primary."""
     net = network(3, seed, replication=replication)
     responses = {}
     for number in range(random.Random(f"writes/{seed}").randint(50, 150)):
@@ -512,21 +520,21 @@ def test_asynchronous_replication_sends_updates_in_the_background() -> None:
     assert net.run_until(lambda: value_at(net, "n2") == value_at(net, "n3") == 5, 1.0)
 
 
-# ---- at length
+# ---- randomized runs
 
 
 class Unexplained(AssertionError):
-    """What the clients saw is not linearizable."""
+    """The history that the clients observed is not linearizable."""
 
 
-# A failure detector that is right: nothing is lost for so long, or so late, that somebody alive is suspected.
+# Keep the failure detector accurate: no message is lost or delayed for so long that a live replica is suspected.
 RIGHT = PacketFaults(max_delay_seconds=0.02, duplication=0.05, late=0.05)
 
 
 def check_crashes(seed: int, replicas: int, protocol: type[PrimaryBackup] = PrimaryBackup, **options: Any) -> int:
-    """Kills and restarts, also at the worst instants, of any replicas; at the end all must be well.
+    """Kill and restart any replicas, including at the worst times. The cluster must have recovered at the end.
 
-    Returns the number of operations that succeeded.
+    Return the number of operations that succeeded.
     """
     print(f"seed {seed}, {replicas} replicas")
     net = network(replicas, seed, RIGHT, protocol, **options)
@@ -691,7 +699,7 @@ ANOMALY_BY_CASE_NAME = {
     "reads=any": "stale read",
     "partition": "lost write",
 }
-"""By a part of the case's name: what some finding of it is called."""
+"""Maps a substring of a case's name to the anomaly that one of its findings must have."""
 
 
 @pytest.mark.long
@@ -744,7 +752,7 @@ def test_a_state_transfer_from_before_a_crash_does_not_restore_membership(protoc
     net.run(0.05)
     state.arrive()
     net.run(3.0)
-    assert net["n3"].role == "joining", "n1 and n2 may have gone on without it, and have"
+    assert net["n3"].role == "joining", "n1 and n2 could have continued without n3, and they did"
     net.restart("n1", "n2")
     assert net.run_until(lambda: bool(net.leaders()), 5.0)
     assert net.call(net.leaders()[0], "reader", 1, "read", "x").result == "new"
@@ -768,5 +776,5 @@ def test_a_heartbeat_from_before_a_crash_is_ignored(protocol: type[PrimaryBackup
     net.run(0.5)
     heartbeat.arrive()
     net.run(3.0)
-    assert net["n2"].role == "joining", "n1 may have gone on alone, and has"
+    assert net["n2"].role == "joining", "n1 could have continued alone, and it did"
     assert not net.invariants.violations

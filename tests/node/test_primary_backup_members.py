@@ -56,7 +56,7 @@ def test_a_replica_that_has_left_never_rejoins_by_itself():
     assert members(net) == ["n2"], "the next primary knows it too"
     net.kill("n2")
     net.run(3.0)
-    assert net.leaders() == [], "n3 lacks what was written since it left"
+    assert net.leaders() == [], "n3 lacks the writes made since it left"
 
 
 def test_a_primary_that_leaves_hands_over():
@@ -118,7 +118,7 @@ def test_impossible_changes_are_rejected():
 
 def test_one_change_at_a_time():
     net = network({"server": 3, "spare": 2})
-    net.cut("n1", "n4")  # n4 is heard, and can't be sent the state
+    net.cut("n1", "n4")  # the primary hears n4, but cannot send it the state
     first, second, same = (net.change("n1", "join", member) for member in ("n4", "n5", "n4"))
     net.run(0.1)
     assert second.outcome.error == snapshot("n4 is about to join: only one member can change at a time")

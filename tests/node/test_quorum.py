@@ -1,4 +1,4 @@
-"""Quorum: its rules one by one, then random faults, and seeded bugs that they must find."""
+"""Quorum: each of its rules, random faults, and seeded bugs that the faults must find."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ FAST = {"retry_seconds": 0.1, "answer_seconds": 2.0, "snapshot_every": 60}
 
 
 class Skewed(RandomFaults):
-    """The usual faults, while every replica's clock runs at another speed."""
+    """The usual faults, while the clock of each replica runs at a different rate."""
 
     def __init__(self, net: FakeNetwork) -> None:
         super().__init__(net)
@@ -101,9 +101,11 @@ def test_tolerates_losing_a_minority_and_stops_without_a_majority() -> None:
 
 
 def two_reads(protocol: type[Protocol]) -> tuple[Any, Any, list[str]]:
-    """One that meets a write which only one replica has, and then one that misses that replica and the reader's own.
+    """Do two reads. The first sees a write that only one replica has. The second misses both that replica and the first
+    reader's replica.
 
-    Returns the two results, and the invariants that were violated."""
+    Return the two results, and the invariants that were violated.
+    """
     net = network(5, protocol=protocol, retry_seconds=50.0, answer_seconds=100.0)
     net.call("n2", client_of(net, "n2"), 1, "write", "x", "old")
     net.run(0.1)
@@ -146,7 +148,7 @@ def test_a_write_that_is_sent_again_elsewhere_is_executed_once() -> None:
     net.kill("n2")
     net.restart("n2")
     assert net.call("n3", client, 1, "write", "x", "a").type == "ok"
-    assert read(net, "n1") == "b", "what it numbered is on its disk"
+    assert read(net, "n1") == "b", "the write that it numbered is on its disk"
 
 
 def test_a_write_waits_for_the_replica_that_numbers_it_and_its_client_is_informed() -> None:
@@ -178,7 +180,7 @@ def test_the_journal_is_bounded_by_keys_and_clients() -> None:
     assert sorted(read(net, "n2", f"k{place}") for place in range(5)) == [196, 197, 198, 199, 200]
 
 
-# ---- at length
+# ---- randomized runs
 
 
 @pytest.mark.parametrize("seed", first_is_fast(range(8)))
@@ -206,7 +208,7 @@ FOUND = {
     "retries-written-twice": 40,
 }
 PLAYED = ["no-write-back"]
-"""Rare among random faults, as a reader keeps what it found; a test above plays it."""
+"""Random faults rarely find this bug, because a reader keeps the value that it found. A test above covers it."""
 
 
 @pytest.mark.parametrize(("bug", "limit"), FOUND.items())

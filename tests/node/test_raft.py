@@ -1,4 +1,4 @@
-"""Raft: its rules one by one, then thousands of random faults, and seeded bugs that they must find."""
+"""Raft: each of its rules, thousands of random faults, and seeded bugs that the faults must find."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ FAST = {
     "snapshot_every": 7,
     "window": 3,
 }
-"""Options that make much happen in little virtual time."""
+"""Options that fit many events into little virtual time."""
 
 CONSTANT_ELECTIONS = {**FAST, "heartbeat_seconds": 0.03, "election_seconds": 0.05, "snapshot_every": 30, "batch": 1}
 """Options with which there is an election most of the time."""
@@ -47,7 +47,7 @@ def network(replicas: int = 3, seed: int = 1, leader: str = "n1", **options: Any
 
 
 def start_election(net: FakeNetwork, replica: str) -> None:
-    """Have a replica ask for votes now, as if neither it nor anybody else had heard of a leader for long."""
+    """Make a replica request votes now, as if no replica had heard from a leader for a long time."""
     for host in net.hosts.values():
         if isinstance(host.protocol, Raft):
             host.protocol.heard_leader_at = None
@@ -55,7 +55,7 @@ def start_election(net: FakeNetwork, replica: str) -> None:
 
 
 def wait_for_leader(net: FakeNetwork, leader: str, limit: float = 5.0) -> None:
-    """Wait until one replica leads and has committed its no-op."""
+    """Wait until the given replica is the only leader and has committed its no-op."""
     assert net.run_until(lambda: net.leaders() == [leader] and serves(net, leader), limit), net.log()
 
 
@@ -94,7 +94,7 @@ def test_there_is_a_leader_and_operations_are_executed_everywhere(replicas: int)
     assert all(value_at(net, name) == 6 for name in net.replicas)
     term = net[leader].term
     net.run(5.0)
-    assert net.leaders() == [leader] and net[leader].term == term, "a leader that works is left alone"
+    assert net.leaders() == [leader] and net[leader].term == term, "a working leader is not replaced"
 
 
 def test_a_follower_fails_definitely_and_names_the_leader() -> None:
@@ -147,7 +147,7 @@ def test_concurrent_requests_share_messages() -> None:
     net.sent.clear()
     responses = [net.ask("n1", f"c{number}", 1, "write", f"k{number}", number) for number in range(200)]
     assert all(wait_for_answer(net, response).type == "ok" for response in responses)
-    assert net.sent["append"] < 300, "not four messages a request"
+    assert net.sent["append"] < 300, "not four messages per request"
 
 
 def test_concurrent_reads_share_a_round_and_write_nothing() -> None:
@@ -191,7 +191,7 @@ def test_a_replica_that_was_cut_off_does_not_disturb_when_it_returns() -> None:
     net = network(5)
     isolate(net, "n5")
     net.run(10.0)
-    assert net["n5"].term == 1, "it asks, and nobody says yes"
+    assert net["n5"].term == 1, "the replica requests votes, and gets none"
     net.heal()
     net.run(2.0)
     assert net.leaders() == ["n1"] and net["n1"].term == 1
@@ -252,7 +252,7 @@ def test_five_replicas_survive_two_failures_and_stop_safely_after_three() -> Non
     net.run(2.0)
     before = clients.count("ok")
     net.run(2.0)
-    assert clients.count("ok") == before, "two of five are no majority"
+    assert clients.count("ok") == before, "two of five are not a majority"
     net.restart("n1")
     assert_progress(net, clients)
     assert not net.invariants.violations
@@ -267,11 +267,13 @@ def test_uncommitted_entries_are_overwritten_and_the_old_leader_reports_it() -> 
     lost = net.ask("n1", "c", 1, "write", "x", "old")
     assert net.run_until(lambda: net.leaders() == ["n2"] or net.leaders() == ["n3"], 5.0)
     leader = new_leader(net)
-    assert lost.outcome is None, "nobody can know yet"
+    assert lost.outcome is None, "the outcome cannot be known yet"
     assert net.call(leader, "d", 1, "write", "x", "new").type == "ok"
     net.heal()
     outcome = wait_for_answer(net, lost)
-    assert (outcome.type, outcome.leader) == ("fail", leader), "another entry took its index: now it is certain"
+    assert (outcome.type, outcome.leader) == ("fail", leader), (
+        "another entry took its index, so the failure is now certain"
+    )
     wait_until_equal(net)
     assert value_at(net, "n1") == "new"
 
@@ -327,7 +329,7 @@ def test_diverged_logs_find_their_common_prefix() -> None:
         net.run(0.2)
         net.heal()
         net.kill(leader)
-        for _ in range(3):  # who missed a term learns of it first
+        for _ in range(3):  # a replica that missed a term must learn of it first
             if not net.leaders():
                 start_election(net, following if leader != "n5" else "n4")
                 net.run(0.1)
@@ -349,7 +351,7 @@ def test_a_lagging_replica_is_sent_entries_or_a_snapshot_if_it_is_far_behind() -
         net.kill("n1", "n2")
         net.restart("n2")
         leader = new_leader(net)
-        assert net.call(leader, "c", lag, "cas", "x", [lag - 1, lag]).result is True, "asked again, not done again"
+        assert net.call(leader, "c", lag, "cas", "x", [lag - 1, lag]).result is True, "a retry is not executed again"
 
 
 def test_the_journal_and_the_log_are_bounded_and_no_data_is_lost() -> None:
@@ -392,7 +394,9 @@ def test_a_request_that_is_sent_again_elsewhere_is_executed_once() -> None:
     copies = [net.ask("n1", "c", 1, "cas", "x", [None, 1]) for _ in range(3)]
     assert [wait_for_answer(net, copy).result for copy in copies] == [True] * 3
     wait_until_equal(net)
-    assert net.call("n3", "c", 1, "cas", "x", [None, 1]).result is True, "a follower that has applied it knows it, too"
+    assert net.call("n3", "c", 1, "cas", "x", [None, 1]).result is True, (
+        "a follower that has applied the request also knows its result"
+    )
     net.kill("n1")
     leader = new_leader(net)
     assert net.call(leader, "c", 1, "cas", "x", [None, 1]).result is True
@@ -411,7 +415,7 @@ def test_a_request_older_than_the_last_request_of_its_client_is_unknown_and_not_
 
 
 def deposed_reader(protocol: type[Protocol]) -> Any:
-    """What a leader answers that was deposed without knowing it."""
+    """Return the result of a read on a leader that was deposed without knowing it."""
     net = FakeNetwork(protocol, 3, 1, {"election_seconds": 100.0})
     net.run(0.01)
     start_election(net, "n1")
@@ -432,7 +436,7 @@ def test_a_deposed_leader_serves_no_read() -> None:
 
 
 def figure_eight(protocol: type[Protocol]) -> FakeNetwork:
-    """The figure of the paper: an entry of an old term is on a majority of disks, and is overwritten all the same."""
+    """Figure 8 of the Raft paper: an entry of an old term is on a majority of disks, and is still overwritten."""
     options = {"election_seconds": 1000.0, "heartbeat_seconds": 900.0, "retry_seconds": 500.0, "batch": 1}
     net = FakeNetwork(protocol, 5, 1, options)
     net.run(0.01)
@@ -482,13 +486,17 @@ def figure_eight(protocol: type[Protocol]) -> FakeNetwork:
 
 def test_an_entry_of_an_earlier_term_is_not_committed_by_counting() -> None:
     net = figure_eight(Raft)
-    assert value_at(net, "n3") == "rival" and not net.invariants.violations, "gone, and nobody was told otherwise"
+    assert value_at(net, "n3") == "rival" and not net.invariants.violations, (
+        "the entry was overwritten, and was never reported as committed"
+    )
     wrong = figure_eight(with_bugs("raft", ["commits-by-counting"]))
     assert wrong.invariants.violations[0].invariant == snapshot("an index holds one entry, which a majority has")
 
 
 def second_vote(protocol: type[Protocol]) -> FakeNetwork:
-    """Two candidates in one term; who voted for the first is restarted and asked by the second."""
+    """Run two candidates in one term. A replica votes for the first, is restarted, and gets a vote request from the
+    second.
+    """
     net = FakeNetwork(protocol, 3, 1, {"election_seconds": 1000.0, "heartbeat_seconds": 0.1})
     net.run(0.01)
     net.cut("n1", "n2")
@@ -515,11 +523,11 @@ def test_a_vote_is_granted_once_per_term_and_not_once_per_incarnation() -> None:
     assert snapshot("sent a vote that was not on its disk") in wording(net.invariants.violations[0].sentence)
 
 
-# ---- at length
+# ---- randomized runs
 
 
 class ConstantElections(RandomFaults):
-    """Elections most of the time, in which voters are restarted and leaders die when they have told one other."""
+    """Causes near-constant elections. Voters are restarted, and leaders die after they have reached one other replica."""
 
     def step(self) -> None:
         steps = [self.contest, self.contest, self.contest, self.usurp, self.usurp]
@@ -591,9 +599,9 @@ FOUND_BY_FAULTS = {
 }
 RARE = {"reads-before-its-first-commit": 60, "cuts-what-matches": 150}
 RARE_BUT_IN_ELECTIONS = {"commits-by-counting": 100, "retries-applied-twice": 60}
-"""Random faults find these too, but not quickly; the tests above play each of them."""
+"""Random faults also find these bugs, but slowly. The tests above cover each of them."""
 PLAYED = ["votes-twice"]
-"""Among random faults it takes a thousand runs and more."""
+"""Random faults need a thousand runs or more to find this bug."""
 
 
 @pytest.mark.parametrize(("bug", "limit"), FOUND_BY_FAULTS.items())

@@ -1,4 +1,4 @@
-"""Members of Raft: replicas that join, leave and are replaced."""
+"""Raft membership changes: replicas join, leave and are replaced."""
 
 from __future__ import annotations
 
@@ -37,9 +37,9 @@ def leader(net: FakeNetwork) -> str:
 
 
 def change(net: FakeNetwork, f: Literal["join", "leave"], key: str, recipient: str = "") -> Outcome:
-    """Ask the leader once, and wait for its answer."""
+    """Send one membership change to the leader, and wait for the response."""
     response = net.change(recipient or leader(net), f, key)
-    assert net.run_until(lambda: response.outcome is not None, 15.0), "an administrator waits for ever"
+    assert net.run_until(lambda: response.outcome is not None, 15.0), "an administrator waits forever"
     assert response.outcome is not None
     return response.outcome
 
@@ -50,7 +50,7 @@ def members(net: FakeNetwork) -> list[str]:
 
 
 def followers(net: FakeNetwork) -> list[str]:
-    """The members that don't lead."""
+    """Return the members other than the leader."""
     return [name for name in members(net) if name != leader(net)]
 
 
@@ -82,7 +82,7 @@ def test_a_new_member_gets_a_snapshot_and_all_replicas_remember_the_members() ->
     assert change(net, "join", "n4").type == "ok" and net.sent["snapshot"] == 1
     for sequence in range(50, 100):
         net.call(leader(net), "c", sequence, "write", "x", sequence)
-    assert all(len(host.disk.durable) < 30 for host in net.hosts.values()), "the entry with the members is gone"
+    assert all(len(host.disk.durable) < 30 for host in net.hosts.values()), "the membership entry was compacted away"
     net.kill(*net.replicas)
     net.restart(*net.replicas)
     assert net["n4"].status()["members"] == ["n1", "n2", "n3", "n4"]
@@ -97,7 +97,7 @@ def test_a_replica_counts_only_when_it_has_caught_up() -> None:
     response = net.change(leader(net), "join", "n4")
     net.run(0.3)
     assert response.outcome is None and members(net) == ["n1", "n2", "n3"]
-    assert net.call(leader(net), "c", 2, "write", "x", 2).type == "ok", "nobody waits for it"
+    assert net.call(leader(net), "c", 2, "write", "x", 2).type == "ok", "no write waits for the new replica"
     assert net.run_until(lambda: response.outcome is not None, 5.0)
     assert response.outcome == Outcome("fail", None, "n4 does not answer", leader(net))
 
@@ -140,12 +140,15 @@ def test_a_leaving_leader_continues_until_the_change_is_committed_and_then_stops
     assert members(net) == others and net.call(leader(net), "c", 1, "write", "x", 1).type == "ok"
     term = net[first].term
     net.run(10.0)
-    assert net[first].term == term and net[first].status()["role"] == "follower", "it knows that it has left"
+    assert net[first].term == term and net[first].status()["role"] == "follower", "the replica knows that it has left"
     assert keeps_all_invariants(net)
 
 
 def disturbed(protocol: type[Protocol]) -> tuple[FakeNetwork, int]:
-    """Let a replica leave that is cut off and never hears of it, then let it speak again. Returns how many terms began."""
+    """Remove a replica while it is cut off, so that it never learns of its removal. Then reconnect it.
+
+    Return the network and the number of new terms.
+    """
     net = network(protocol=protocol)
     removed = followers(net)[0]
     net.partition([removed], [name for name in net.replicas if name != removed])
@@ -154,7 +157,7 @@ def disturbed(protocol: type[Protocol]) -> tuple[FakeNetwork, int]:
     first, term = leader(net), net[leader(net)].term
     net.heal()
     net.run(10.0)
-    assert removed in net[removed].status()["members"], "it still believes that it is one"
+    assert removed in net[removed].status()["members"], "the replica still believes that it is a member"
     return net, net[first].term - term
 
 
@@ -162,7 +165,7 @@ def test_a_leader_that_has_left_cannot_join_while_it_still_leads() -> None:
     net = network()
     first = leader(net)
     assert change(net, "leave", first).type == "ok"
-    assert net[first].leading, "the others don't know yet that this is committed"
+    assert net[first].leading, "the other replicas do not know yet that the change is committed"
     rejection = change(net, "join", first, recipient=first)
     assert rejection.type == "fail" and "has left" in str(rejection.error)
     assert net.run_until(lambda: bool(net.leaders()) and first not in net.leaders(), 5.0)
@@ -183,7 +186,7 @@ def test_a_returning_replica_gets_the_entries_that_it_missed() -> None:
     net.run(1.0)
     for sequence in range(1, 10):
         net.call(leader(net), "c", sequence, "write", "x", sequence)
-    assert net[removed].applied < net[leader(net)].applied, "it gets nothing any more"
+    assert net[removed].applied < net[leader(net)].applied, "the replica no longer receives anything"
     assert change(net, "join", removed).type == "ok"
     assert net.run_until(lambda: all_caught_up(net), 1.0) and net[removed].status()["members"] == ["n1", "n2", "n3"]
 
@@ -199,7 +202,7 @@ def test_a_replica_without_its_disk_waits_until_it_has_joined_again() -> None:
     net.restart(lost)
     net.kill(first)
     net.run(10.0)
-    assert not net.leaders(), "with the vote of an empty log a decision would be lost"
+    assert not net.leaders(), "a vote from a replica with an empty log could lose a committed entry"
     assert net[lost].status()["members"] == []
     net.restart(first)
     assert net.run_until(lambda: bool(net.leaders()) and net[leader(net)].applied >= net[leader(net)].noop_index, 5.0)
@@ -207,11 +210,11 @@ def test_a_replica_without_its_disk_waits_until_it_has_joined_again() -> None:
     assert rejection.error == f"{lost} has lost its disk: it must leave before it can join"
     assert change(net, "leave", lost).type == change(net, "join", lost).type == "ok"
     net.kill(leader(net))
-    assert net.run_until(lambda: bool(net.leaders()), 5.0), "now it counts"
+    assert net.run_until(lambda: bool(net.leaders()), 5.0), "the replica now counts as a member"
     assert net.call(leader(net), "c", 2, "read", "x").result == "decided" and keeps_all_invariants(net)
     net.kill(lost)
     net.restart(lost)
-    assert net[lost].disk != 0 and lost in net[lost].status()["members"], "its disk keeps its number"
+    assert net[lost].disk != 0 and lost in net[lost].status()["members"], "the disk keeps its number across the restart"
 
 
 def test_a_late_response_of_the_lost_replica_does_not_count_for_the_new_one() -> None:
@@ -233,7 +236,7 @@ def test_a_late_response_of_the_lost_replica_does_not_count_for_the_new_one() ->
     assert net[first.id].members.disks[lost] == net[lost].disk != 0
 
 
-# ---- what is refused
+# ---- rejected changes
 
 
 def test_an_impossible_change_is_rejected_with_an_explanation() -> None:
@@ -266,7 +269,7 @@ def test_one_change_at_a_time() -> None:
     net.heal()
     net.run(0.5)
     assert [response.outcome and response.outcome.type for response in responses] == ["ok", "ok"], (
-        "asked twice, done once"
+        "requested twice, executed once"
     )
 
 
@@ -289,18 +292,18 @@ def test_an_undecided_change_eventually_gets_a_response() -> None:
     assert change(net, "leave", followers(net)[0]).type == "info"
 
 
-# ---- at length
+# ---- randomized runs
 
 
 class ChangingMembers(RandomFaults):
-    """Random faults, while replicas join, leave, and lose their disks: often one that has left, sometimes a member."""
+    """Random faults while replicas join, leave and lose their disks. Most lost disks belong to replicas that have left."""
 
     def __init__(self, net: FakeNetwork) -> None:
         super().__init__(net)
         self.outcomes: Counter[str] = Counter()
         self.open = 0
         self.lost: str | None = None
-        """A member that has lost its disk. Nobody else joins or leaves before it has left."""
+        """A member that has lost its disk. No other replica joins or leaves until this member has left."""
 
     def step(self) -> None:
         if self.random.random() < 0.5:
@@ -326,7 +329,7 @@ class ChangingMembers(RandomFaults):
             self.request_change(self.random.choice(["join", "join", "leave"]), self.random.choice(self.net.replicas))
 
     def change_after_election(self) -> None:
-        """Restart the leaders, and ask the next one for a change the moment it has won."""
+        """Restart the leaders, and request a change from the next leader as soon as it is elected."""
         leaders = self.net.leaders()
         self.net.kill(*leaders)
         self.net.restart(*leaders)
@@ -345,7 +348,9 @@ class ChangingMembers(RandomFaults):
 
 
 def run(seed: int, protocol: type[Protocol] = Raft, options: Mapping[str, Any] = FAST) -> Counter[str]:
-    """Change members among random faults; in the end all members must be equal. Returns how the changes ended."""
+    """Change members under random faults, and check that all members end in the same state. Return the outcomes of the
+    changes.
+    """
     faults: list[ChangingMembers] = []
 
     class Faults(ChangingMembers):
@@ -360,7 +365,7 @@ def run(seed: int, protocol: type[Protocol] = Raft, options: Mapping[str, Any] =
     )
     if faults[0].lost:
         assert net.run_until(lambda: change(net, "leave", str(faults[0].lost)).type == "ok", 5.0), (
-            "nobody can replace it"
+            "the member cannot be replaced"
         )
     if not net.run_until(lambda: all_caught_up(net), 4.0):
         raise ProtocolViolation("a member does not catch up")
@@ -376,7 +381,7 @@ BUGS = {
     "disturbs-after-leaving": 40,
     "votes-without-its-disk": 20,
 }
-"""Within how many runs random faults find each."""
+"""For each bug, the number of runs within which random faults find it."""
 
 
 @pytest.mark.slow

@@ -39,7 +39,7 @@ def perform(fixture: RuntimeFixture, key: str = "x", value: Any = 1, timeout_sec
 
 
 def reply_with(fixture: RuntimeFixture, outcome: Outcome) -> None:
-    """Answer every request with this outcome."""
+    """Reply to every request with this outcome."""
 
     def on_each(event: Any) -> None:
         if isinstance(event, Request):
@@ -48,7 +48,7 @@ def reply_with(fixture: RuntimeFixture, outcome: Outcome) -> None:
     fixture.protocol.on_each = on_each
 
 
-# What handlers are given, and what becomes of what they do
+# The input and output of handlers
 
 
 def test_a_request_is_handled_and_its_reply_reaches_the_client(tmp_path: Path) -> None:
@@ -137,7 +137,7 @@ def test_a_status_is_never_taken_in_the_middle_of_a_handler(tmp_path: Path) -> N
         assert status.result(20)["role"] == "replica"
 
 
-# Nothing leaves before it is durable
+# No output leaves before it is durable
 
 
 def test_neither_replies_nor_messages_leave_before_the_sync(tmp_path: Path) -> None:
@@ -281,7 +281,7 @@ def test_compaction_replaces_the_journal_before_anything_leaves(tmp_path: Path) 
         assert stored(fixture) == [{"snapshot": 1}]
 
 
-# Replies that nobody waits for, and clients who wait for nothing
+# Replies without a waiting client, and clients that get no reply
 
 
 def test_a_request_without_a_reply_becomes_info(tmp_path: Path) -> None:
@@ -359,7 +359,7 @@ def test_the_number_of_pending_requests_is_bounded(tmp_path: Path) -> None:
         wait_for(lambda: len(fixture.protocol.seen) == 2)
         with pytest.raises(Busy, match="2 requests"):
             perform(fixture)
-        assert len(fixture.protocol.seen) == 2, "what is refused must never reach the protocol"
+        assert len(fixture.protocol.seen) == 2, "rejected input must never reach the protocol"
         fixture.protocol.on_each = lambda event: [
             fixture.protocol.io.reply(request, Outcome.ok(None)) for request in fixture.protocol.seen[:2]
         ]
@@ -410,7 +410,7 @@ def test_a_timer_that_is_always_due_does_not_keep_messages_waiting(tmp_path: Pat
         fixture.protocol.on_each = lambda event: None
 
 
-# A service with a memory
+# A stateful service
 
 
 def test_a_protocol_recovers_from_the_records_of_its_journal(tmp_path: Path) -> None:
@@ -434,7 +434,7 @@ def test_randomness_is_repeatable_within_an_incarnation_and_differs_between_inca
 
 
 def stored(fixture: RuntimeFixture) -> list[dict[str, Any]]:
-    """The records in the journal's file now."""
+    """Return the records that are currently in the journal file."""
     journal, records = Journal.open(fixture.journal.path)
     journal.close()
     return records

@@ -1,8 +1,9 @@
-"""f failures of 2f + 1 replicas (of f + 1 for a primary with backups) are survived; one more stops it, and safely.
+"""A cluster of 2f + 1 replicas (f + 1 for primary-backup) survives f failures. One more failure stops it safely.
 
-One simulated run for each protocol and f: one replica after the other is killed and stays dead. After each of the first f
-somebody has to answer again; after one more nobody may answer what needs agreement; and when all are restarted, everybody
-is served again. Throughout, what clients saw must be linearizable and no invariant broken.
+There is one simulated run for each protocol and each f. Replicas are killed one after another and stay down. After each
+of the first f kills, some replica must serve clients again. After one more kill, no replica may serve an operation that
+needs consensus. When all replicas are restarted, all clients are served again. The whole history must be linearizable,
+and no invariant may be violated.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from rashomon.node.protocols import PROTOCOLS
 from tests.support.simulations import simulated_spec
 
 APART_SECONDS = 3.0
-"""From one death to the next; an election, or the end of a lease, is over by half of it."""
+"""The time between two kills. An election or a lease expiry finishes within half of this time."""
 
 
 def is_ok(event: Event) -> bool:
@@ -32,20 +33,20 @@ def is_ok(event: Event) -> bool:
 
 
 def is_new_decision(event: Event) -> bool:
-    """What is decided may be told by anybody who knows it; to decide takes a majority."""
+    """Any replica that knows a decided value may return it. Only a new decision needs a majority."""
     return bool(event["type"] == "ok" and event["f"] == "write" and event["result"])
 
 
 @dataclass(frozen=True)
 class Survivor:
-    """A protocol, and how to tell that it serves."""
+    """A protocol, and the way to recognize that it serves clients."""
 
     replicas: Callable[[int], int] = lambda f: 2 * f + 1
     workload: dict[str, Any] = field(default_factory=lambda: {"name": "register"})
     serves: Callable[[Event], bool] = is_ok
     options: dict[str, Any] = field(default_factory=dict)
     timeout_seconds: float = 0.5
-    """How long a client waits for an answer."""
+    """The time for which a client waits for a response."""
 
 
 SURVIVORS = {
@@ -94,7 +95,7 @@ def spec_of(name: str, survivor: Survivor, f: int) -> RunSpec:
 
 
 def served_within(events: list[Event], survivor: Survivor, first: int, last: int) -> int:
-    """How many operations were both asked for and served between these times."""
+    """Return the number of operations that were both invoked and served between these times."""
     invoked_at: dict[Any, int] = {}
     served = 0
     for event in events:
@@ -108,7 +109,7 @@ def served_within(events: list[Event], survivor: Survivor, first: int, last: int
 
 
 def turning_points(events: list[Event]) -> list[int]:
-    """The times of the deaths, of the first return, and of the end."""
+    """Return the times of the kills, of the first restart, and of the end of the run."""
     completions = [event for event in events if event["process"] == "nemesis" and event["type"] != "invoke"]
     deaths = [event["time"] for event in completions if event["f"] == "inject"]
     first_return = min(event["time"] for event in events if event.get("f") == "heal")
@@ -125,13 +126,15 @@ def test_f_failures_are_survived_and_one_more_stops_the_cluster_safely(name: str
     assert len(times) == f + 3
 
     def served(dead: int) -> int:
-        """How many were served while so many are dead, the first half of that time left out."""
+        """Return the number of operations served while this many replicas are down, ignoring the first half of that
+        period.
+        """
         first, last = times[dead - 1], times[dead]
         return served_within(simulated.events, survivor, (first + last) // 2, last)
 
     assert all(served(dead) > 0 for dead in range(1, f + 1)), "f failures are survived"
-    assert served(f + 1) == 0, "f + 1 are not"
-    assert served_within(simulated.events, survivor, *times[-2:]) > 0, "all are back"
+    assert served(f + 1) == 0, "f + 1 failures are not survived"
+    assert served_within(simulated.events, survivor, *times[-2:]) > 0, "all replicas are back"
     assert simulated.invariant_violations == []
     verdict = run_checker(Linearizable(), simulated.events, check_options(spec, Limits()))
     assert (verdict.verdict, verdict.findings) == ("valid", [])

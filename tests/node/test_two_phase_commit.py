@@ -1,4 +1,4 @@
-"""Two-phase commit: all or nothing, and blocking; then random faults, and seeded bugs that they must find."""
+"""Two-phase commit: atomicity, blocking, random faults, and seeded bugs that the faults must find."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def kill_at(net: FakeNetwork, victim: str, source: str, type: str) -> None:
     net.message_observers.append(watch)
 
 
-# ---- all or nothing
+# ---- atomicity
 
 
 def test_the_protocol_is_registered_and_the_lowest_number_leads() -> None:
@@ -107,7 +107,7 @@ def test_requests_queued_behind_an_aborted_operation_are_rejected_too() -> None:
     net.restart("n1", "n3")
     net.run(0.2)
     again = [wait_for_answer(net, net.ask("n1", f"c{number}", 1, "write", "x", number)).type for number in range(5)]
-    assert again == ["fail"] * 5, "that it was refused is on the leader's disk"
+    assert again == ["fail"] * 5, "the rejection is on the leader's disk"
     assert read(net, "n3").result is None
 
 
@@ -124,7 +124,7 @@ def test_the_last_of_several_aborted_requests_of_a_client_stays_aborted() -> Non
 
 
 def test_a_request_overtaken_by_a_later_request_is_not_executed() -> None:
-    """The client table would go back, and the later one could be executed twice."""
+    """Otherwise the client table would go backward, and the later request could be executed twice."""
     net = FakeNetwork(TwoPhaseCommit, 3, 1, machine=MACHINES["counter"])
     net.packet_faults = PacketFaults(min_delay_seconds=0.001, max_delay_seconds=0.001)
     net.run(0.01)
@@ -172,10 +172,10 @@ def test_when_the_leader_dies_after_the_votes_all_replicas_block_safely() -> Non
         assert rejection.type == "fail" and "in doubt" in str(rejection.error)
         assert net.call(name, "d", 1, "write", "x", "other").type == "fail"
     net.run(30.0)
-    assert read(net, "n2").type == "fail", "no time is long enough to decide alone"
+    assert read(net, "n2").type == "fail", "a replica never decides alone, however long it waits"
     net.restart("n1")
     net.run(0.5)
-    assert [read(net, name).result for name in net.replicas] == ["old"] * 3, "what was not decided is aborted"
+    assert [read(net, name).result for name in net.replicas] == ["old"] * 3, "an undecided operation is aborted"
     assert net.call("n1", "c", 2, "write", "x", "new").type == "fail"
     assert not net.invariants.violations
 
@@ -191,7 +191,7 @@ def test_a_replica_that_missed_the_decision_delays_reads_until_it_learns_it() ->
     assert net.call("n1", "c", 1, "write", "x", "new").type == "ok"
     waiting = net.ask("n3", "r", 1, "read", "x")
     net.run(1.0)
-    assert waiting.outcome is None, "it may have been acknowledged, and it was"
+    assert waiting.outcome is None, "the operation could have been acknowledged, and it was"
     assert read(net, "n2").result == "new"
     net.message_observers.clear()
     net.heal()
@@ -263,7 +263,7 @@ def test_a_vote_timeout_shorter_than_the_retry_interval_is_rejected_in_one_sente
         TwoPhaseCommit.Options(retry_seconds=1.0)
 
 
-# ---- at length
+# ---- randomized runs
 
 
 def make_clients(net: FakeNetwork) -> Clients:
@@ -271,7 +271,7 @@ def make_clients(net: FakeNetwork) -> Clients:
 
 
 class BriefFaults(RandomFaults):
-    """Faults that are soon over: two-phase commit needs everybody to get anything done."""
+    """Short faults, because two-phase commit needs all replicas to make progress."""
 
     def step(self) -> None:
         super().step()

@@ -30,7 +30,7 @@ SECONDS = 60.0
 
 
 class World:
-    """A cluster, a nemesis and virtual time; replicas whose disks take nothing more die, sooner or later."""
+    """A cluster and a nemesis in virtual time. A replica whose disk rejects writes eventually dies."""
 
     def __init__(self, seed: int, *streams: FaultStream, duration_seconds: float = SECONDS, spares: int = 0) -> None:
         self.loop = EventLoop()
@@ -60,7 +60,7 @@ class World:
         return self.loop.now
 
     def run(self, seconds: float = 10 * SECONDS) -> None:
-        """Let time pass until every fault is healed, or so long."""
+        """Advance time until every fault is healed, or until the time limit."""
         self._tasks.join(seconds)
 
     def stop(self) -> None:
@@ -78,7 +78,7 @@ def injected(world: World) -> int:
 
 
 def storm(count: int) -> list[FaultStream]:
-    """Streams of all faults, so dense that some twenty are in effect at once."""
+    """Return streams of all faults, dense enough that about twenty faults are active at once."""
     choices = [
         FaultChoice(fault="partition", options={"shape": shape}, for_seconds=6.0)
         for shape in ("halves", "bridge", "ring", "one-way", "isolate")
@@ -108,8 +108,8 @@ def test_overlapping_faults_are_all_healed_and_never_called_ineffective(seed: in
     assert not [event for event in completions if event["type"] == "fail"]
     assert len(completions) == 2 * len(world.nemesis.plan) > 20 * streams
     wrong = [event for event in completions if event["evidence"]["effective"] is False]
-    assert not wrong, "an honest cluster never makes an overlap look like a fault that did not bite"
-    assert world.cluster.is_healthy(), "also before it is cleared by force"
+    assert not wrong, "on a working cluster, an overlap never makes a fault look ineffective"
+    assert world.cluster.is_healthy(), "the cluster is healthy even before it is cleared by force"
     assert world.nemesis.clear() == []
     assert world.cluster.is_healthy()
     if streams == 1:
@@ -129,7 +129,7 @@ def test_members_are_as_before_when_everything_is_healed(seed: int) -> None:
     assert validate(world.events) == []
     completions = [event for event in world.events if event["type"] != "invoke"]
     for event in completions:
-        if event["type"] == "fail":  # with so many faults at once, some find nobody who could join or leave
+        if event["type"] == "fail":  # with so many concurrent faults, some find no replica that could join or leave
             assert event["fault"] in MEMBERSHIP_FAULTS and event["f"] == "inject", event
         else:
             assert event["evidence"]["effective"] is not False, event
@@ -167,7 +167,7 @@ def test_stopping_heals_everything_at_once(at_seconds: float) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", SIMULATED)
 def test_faults_that_do_nothing_are_never_verified(fault: str) -> None:
-    """On a cluster that does nothing of what it is told, no injection of any kind is proved."""
+    """On a cluster that ignores all commands, no injection of any kind is verified."""
     world = World(2, FaultStream(choices=[FaultChoice(fault=fault, for_seconds=3.0)], every_seconds=5.0))
     cluster = world.cluster
     cluster.unaffected, cluster.unaffected_links = set(cluster.replicas), set(cluster.packet_faults)
@@ -181,7 +181,7 @@ def test_faults_that_do_nothing_are_never_verified(fault: str) -> None:
 
 
 def _conditions(fault: str) -> list[Any]:
-    """What a fault puts links into."""
+    """Return the link conditions that a fault causes."""
     world = World(2, FaultStream(choices=[FaultChoice(fault=fault, for_seconds=3.0)], at_seconds=[0.0]))
     world.nemesis.start()
     world.run(1.0)

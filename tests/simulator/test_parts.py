@@ -140,7 +140,7 @@ def test_a_restarted_clock_forgets_the_times_that_it_showed() -> None:
     clock = VirtualClock(loop, 100.0, 1.0)
     assert clock.now() == 100.0
     clock.restart(-3.0, 2.0)
-    assert clock.now() == 0.0, "never less than nothing"
+    assert clock.now() == 0.0, "the reading is never negative"
     loop.run(5 * SECOND)
     assert clock.now() == pytest.approx(7.0)
     assert clock.true_ns_until(9.0) == pytest.approx(SECOND, rel=1e-6)
