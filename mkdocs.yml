@@ -17,8 +17,10 @@ theme:
     - {media: "(prefers-color-scheme: light)", scheme: default, primary: blue grey}
     - {media: "(prefers-color-scheme: dark)", scheme: slate, primary: blue grey}
 
-# Plain .html files, so that the site can also be browsed without a server.
+# Plain .html files, so that the site can also be read without a server. Only the search needs one: `mkdocs serve`.
 use_directory_urls: false
+
+extra_css: [style.css]
 
 markdown_extensions:
   - pymdownx.highlight
