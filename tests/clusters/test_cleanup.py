@@ -1,4 +1,4 @@
-"""What a killed command left running is cleaned up; what somebody still uses is not touched."""
+"""Cleanup stops the processes that a killed command left running, and leaves clusters that are still in use alone."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def own_state_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def sleeper() -> Iterator[Callable[[], Sleeper]]:
-    """Starts processes that do nothing, in sessions of their own like replicas."""
+    """Return a function that starts an idle process in a separate session, as replicas are started."""
     started: list[Sleeper] = []
 
     def start() -> Sleeper:
@@ -242,7 +242,7 @@ def test_a_process_is_itself_until_it_ends(sleeper: Callable[[], Sleeper]) -> No
     assert is_alive(identity)
     assert identify(process.pid) == identity
     assert kill(identity)
-    wait_for(lambda: not is_alive(identity))  # dead, although nobody has asked for its exit code so far
+    wait_for(lambda: not is_alive(identity))  # dead, although its exit code has not been collected yet
     assert not kill(identity)
     process.wait(10)
     assert identify(process.pid) is None

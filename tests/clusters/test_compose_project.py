@@ -1,4 +1,4 @@
-"""What is made of a compose file, without an engine."""
+"""Tests how a user's Compose file is rewritten for a run. No Docker engine is needed."""
 
 from __future__ import annotations
 

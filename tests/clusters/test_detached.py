@@ -1,4 +1,4 @@
-"""Clusters that `rashomon up` left running: each belongs to the folder in which it was started."""
+"""A cluster that `rashomon up` left running belongs to the directory in which it was started."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ Start = Callable[[str], ClusterRecord]
 
 @pytest.fixture
 def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
-    """Goes to a folder of this name, and starts a cluster there: a process that does nothing, with a log."""
+    """Return a function that changes to the named directory and starts a fake cluster there: an idle process with a log."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.setattr(detached_kinds, "_directories_of_containers", list)
     processes = []

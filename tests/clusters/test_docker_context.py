@@ -1,4 +1,4 @@
-"""Clusters of containers, `rashomon doctor` and docker-compose speak to the engine that `docker` speaks to."""
+"""Container clusters, `rashomon doctor` and docker-compose use the same engine as the `docker` command."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The docker kind without an engine: what its files say, and what people are told."""
+"""Tests the files and error messages of the `docker` cluster kind. No Docker engine is needed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Logs of starts that failed: kept for `rashomon logs`, but not for ever."""
+"""The logs of a failed start are kept for `rashomon logs`, and are eventually removed."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def test_logs_that_a_program_keeps_itself_are_kept_too(here: Path, monkeypatch: 
 
 
 def fail_elsewhere(folder: Path, times: int = 1) -> None:
-    """Let another process keep starts of a folder."""
+    """Record failed starts for a directory from another process."""
     code = f"""
 from pathlib import Path
 from rashomon.harness.clusters.failed_starts import keep

@@ -1,4 +1,4 @@
-"""Ports: no two clusters get the same one, and a dead holder's come back."""
+"""No two clusters get the same port, and the ports of a dead process become free again."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A loss of power for any program: small ones run under strace, and their files go back to their last syncs."""
+"""Power loss for arbitrary programs: small programs run under strace, and their files revert to the last sync."""
 
 from __future__ import annotations
 

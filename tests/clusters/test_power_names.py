@@ -87,7 +87,7 @@ def test_files_that_an_untraced_program_made_are_kept_and_named(replica: Replica
     program = "write(open('opened', O_WRONLY), b'xxxx')"
     if born_at := birth_time(replica.folder / "opened with O_CREAT"):
         program += "; write(new('opened with O_CREAT'), b'xxxx')"
-        time.sleep(max(0.0, born_at + 0.06 - time.time()))  # until the clock of the file system can tell the difference
+        time.sleep(max(0.0, born_at + 0.06 - time.time()))  # wait until file timestamps would differ
     loss = replica.run(program)
     assert (loss.lost_bytes, sorted(loss.kept)) == (0, ["opened", "opened with O_CREAT", "untouched"])
 

@@ -1,4 +1,4 @@
-"""What clusters of real replicas say when they don't come up."""
+"""Tests the error messages of real clusters that fail to start."""
 
 from __future__ import annotations
 

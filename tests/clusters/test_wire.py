@@ -123,7 +123,10 @@ def test_the_packets_of_the_members_are_counted_by_link_and_pings_are_not(wire: 
 
 @pytest.fixture
 def as_ordinary_user() -> Iterator[Callable[..., list[str]]]:
-    """Return what runs a Python script as somebody who isn't root. Opens /dev/net/tun to all, as it is on most machines."""
+    """Return the command that runs a Python script as a non-root user.
+
+    Makes /dev/net/tun accessible to all users, as it is on most machines.
+    """
     require_networks()
     if os.geteuid() != 0:
         yield lambda *command: ["/usr/bin/python3", *command]
@@ -142,7 +145,7 @@ def as_ordinary_user() -> Iterator[Callable[..., list[str]]]:
 
 
 def test_an_ordinary_user_can_have_one(as_ordinary_user: Callable[..., list[str]]) -> None:
-    # The script is read from here, since the user may have no access to its folder.
+    # The script is read here, because the user may have no access to its directory.
     with network(*as_ordinary_user("-I", "-c", WIRE.read_text("utf-8"), ADDRESSES)) as created:
         assert created.ping(THERE, 10.0).outcome == "ok"
         created.apply({THERE: Condition(Mode.REFUSE)})
@@ -181,6 +184,6 @@ def test_connections_to_a_replica_that_runs_elsewhere_are_handed_over(
                 with connection:
                     connection.send(b"from outside")
             assert process.communicate(timeout=10)[0] == "from outside\n"
-        # Without the forwarder nobody would accept connections: then the network ends, which a run notices.
+        # Without the forwarder, no connection would be accepted. So the network shuts down, which a run detects.
         ours.close()
         assert network.wait(10) == 1

@@ -1,4 +1,4 @@
-"""Systems that are described by a compose file: etcd in containers, started, broken, judged, and gone afterwards."""
+"""Systems defined by a Compose file: etcd is started in containers, tested under faults, and removed afterwards."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def trial(tmp_path: Path, image: None) -> Iterator[Trial]:
 
 
 def left_in_docker() -> dict[str, str]:
-    """What the engine has of the clusters of a harness with this state folder's kind of name."""
+    """List the Docker resources that belong to clusters started by the harness."""
     ours = "--filter", "name=local-", "--quiet"
     return {kind: docker(*kind.split(), *ours) for kind in ("ps --all", "network ls", "volume ls")}
 
@@ -106,7 +106,7 @@ def test_etcd_is_judged_as_it_is_without_containers(trial: Trial, serializable: 
     lines = read_log_lines(trial.run_folder(), []).lines
     assert {line.replica for line in lines} == {"n1", "n2", "n3"}
     assert min(line.time for line in lines if "leader" in line.text) < 8e9  # the partition, and the kill
-    assert list(mine.parent.iterdir()) == [mine]  # the replica had a copy of the folder
+    assert list(mine.parent.iterdir()) == [mine]  # the replica had a copy of the directory
 
 
 def test_what_init_writes_for_the_file_runs_unchanged(trial: Trial, monkeypatch: pytest.MonkeyPatch) -> None:

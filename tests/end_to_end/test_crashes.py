@@ -1,4 +1,4 @@
-"""A cluster that crashes, or never answers again, is a violation on real replicas too, and every file says so."""
+"""Real replicas that crash or stop responding for good are a violation, and every output file reports it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Systems that are described in a YAML file: started, broken, judged, and gone afterwards."""
+"""External systems with a YAML description are started, tested under faults, and removed afterwards."""
 
 from __future__ import annotations
 
@@ -173,7 +173,7 @@ def test_faults_take_effect(trial: Trial) -> None:
         "these replicas don't talk to one another"
     )
     assert all(re.match(r"\d+ packet", one["packets"]) for one in evidence["injections"][2:8]), evidence["injections"]
-    assert results["verdict"] == "violation"  # each replica has a dictionary of its own
+    assert results["verdict"] == "violation"  # each replica has a separate dictionary
 
 
 def test_the_store_of_the_manual_is_broken_by_its_campaign(trial: Trial) -> None:
@@ -373,7 +373,7 @@ def test_no_client_hides_that_a_store_forgets_everything(trial: Trial, methods: 
 
 @pytest.mark.long
 def test_clients_follow_the_leader_to_the_last_read(trial: Trial) -> None:
-    """The replicas copy nothing from each other: a client that asks another one than the leader gets a wrong answer."""
+    """The replicas share no data, so a client gets a wrong result from any replica except the leader."""
     lead = "from http.client import HTTPConnection as C; C('127.0.0.1', 8000).request('PUT', '/role', '\"leader\"')"
     (trial.folder / "dictionary.yaml").write_text(
         f"""
@@ -659,7 +659,7 @@ def test_a_cluster_that_runs_already_is_judged_and_left_as_it_was(trial: Trial) 
         assert snapshot("the replicas keep running") in wording(trial.run("down")[1])
         assert all(can_write(address) for address in addresses)
 
-        # Without a port, the address leads to the port that the client asks for.
+        # An address without a port leads to the port that the client connects to.
         port = addresses[0].rpartition(":")[2]
         (trial.folder / "there.yaml").write_text(f"addresses: [localhost]\n{HTTP.replace('8000', port)}")
         assert trial.run("up", str(trial.folder / "there.yaml"))[1].startswith("n1  localhost  responding\n")
@@ -711,10 +711,10 @@ def is_open(port: int) -> bool:
 
 ANY = "faults: {tolerated: [partition, kill]}"
 FOLLOWERS = "faults: {tolerated: [partition: {shape: isolate, target: follower}, kill: {target: follower}]}"
-TOLERATED = {  # by system: what it has to survive without a wrong answer
+TOLERATED = {  # the faults that each system must survive without a wrong result
     "consul": ANY,
     "etcd": ANY,
-    # Killed one by one, they may wait for somebody who decides which has the newest data.
+    # If the replicas are killed in turn, they may wait for an operator to decide which has the newest data.
     "galera": "faults: {tolerated: [partition: {shape: isolate, at_seconds: [1, 7], for_seconds: 3}]}",
     "mongodb": ANY,
     "nats": f"{FOLLOWERS}\nworkloads: {{register: {{cas: 0}}}}",  # of two compare-and-sets, NATS 2.9 may execute both
@@ -723,12 +723,12 @@ TOLERATED = {  # by system: what it has to survive without a wrong answer
     "pysyncobj": ANY,
     "redis": FOLLOWERS,
     "tarantool": ANY,
-    # An active server that is cut off may answer reads for a moment, as the manual of Vault says.
+    # Vault's manual says that an isolated active server may briefly continue to serve reads.
     "vault": "faults: {tolerated: [partition: {shape: isolate, target: follower}, kill]}",
     "zookeeper: {majority_reads: true}": ANY,
 }
 ALL_SYSTEMS = "RASHOMON_ALL_SYSTEMS" in os.environ
-"""As set by `make test-systems`. Otherwise the tests of shipped systems take less than five minutes."""
+"""Set by `make test-systems`. Without it, the tests of built-in systems take less than five minutes."""
 
 
 def run_shipped_system(trial: Trial, campaign: str, *options: str) -> str:
@@ -839,7 +839,7 @@ PATRONI = "/opt/rashomon/patroni-4.1.5/bin/patroni"
 @pytest.mark.long
 @pytest.mark.parametrize(("system", "program"), [("etcd", "etcd"), ("{postgresql: {synchronous: true}}", PATRONI)])
 def test_shipped_systems_need_no_root(tmp_path: Path, system: str, program: str) -> None:
-    """PostgreSQL refuses root, and an ordinary user is root in a network of its own."""
+    """PostgreSQL does not run as root, and an ordinary user appears as root inside a private network namespace."""
     require_program(program)
     trial = Trial(tmp_path)
     trial.prefix = as_ordinary_user(tmp_path)

@@ -1,4 +1,4 @@
-"""Services that are described in YAML alone: headers, options, idle connections, and what a failed start says."""
+"""HTTP services that need only a YAML description: headers, options, idle connections, and errors at startup."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Real replicas write what they do, and the invariants of their protocol are judged after the run."""
+"""Real replicas write action logs, and the invariants of their protocol are checked after the run."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The harness is killed at random moments: its processes end within seconds, and the next command removes everything else.
+"""Kills the harness at random times. Its processes must exit within seconds, and the next command removes the rest.
 
 There are few kills by default. For more:
 
@@ -75,19 +75,22 @@ CAMPAIGNS = {
 
 
 def kill_a_run(trial: Trial, campaign: str, phase: str | None, moment: float) -> None:
-    """Start the campaign, and kill the harness `moment` seconds after the phase has begun, or after its start."""
+    """Start the campaign, and kill the harness `delay_seconds` after the phase begins (or after the start, without a
+    phase).
+    """
     with ended(trial.start(campaign)) as process:
         if phase:
             trial.wait_for_phase(process, phase)
-        time.sleep(moment)  # not a wait for anything: the moment is what is drawn
+        time.sleep(moment)  # the random delay is the input of the test
         process.kill()
         process.wait(LIMIT_SECONDS)
 
 
 def check_history(trial: Trial, may_violate: bool = False) -> int:
-    """Return the number of events of the run. All are whole, and `check` judges them; like any command it cleans up first.
+    """Verify that the run's events are complete and that `check` accepts them, and return their number.
 
-    A history that was cut short may prove nothing, but it must not show a violation of a correct protocol.
+    Like any command, `check` cleans up first. A truncated history may prove nothing, but it must not show a violation
+    for a correct protocol.
     """
     history = trial.results / "latest" / "history.jsonl"
     events = [json.loads(line) for line in history.read_text().splitlines()] if history.exists() else []
@@ -131,7 +134,7 @@ def test_no_process_outlives_a_killed_harness_whose_files_are_gone(tmp_path: Pat
 
 
 def containers_networks_and_volumes() -> list[str]:
-    """What the Docker engine has of the harness's own compose project."""
+    """List the Docker resources of the harness's own Compose project."""
     ours = f"label=com.docker.compose.project={PROJECT}"
     commands = (["ps", "--all"], ["network", "ls"], ["volume", "ls"])
     listed = [

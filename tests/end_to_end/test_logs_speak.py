@@ -1,4 +1,4 @@
-"""A real replica that stops serving: the verdict has its log's words, and says whether its data can still be read."""
+"""When a real replica stops serving, the verdict quotes its log and says whether its data can still be read."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A system that knows nothing of Rashomon, attached by the two contracts alone: started, killed, cut off and judged."""
+"""A system that knows nothing of Rashomon is attached through the two contracts alone, and tested under faults."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ ENOUGH_OPERATIONS = 50
 
 
 class WaitForEnoughOperations(NoProgress):
-    """Delays the healing phase, while the clients go on working, until more than `ENOUGH_OPERATIONS` have succeeded."""
+    """Delays the healing phase until more than `ENOUGH_OPERATIONS` have succeeded. The clients keep working meanwhile."""
 
     def __init__(self, history: Path) -> None:
         self._history = history

@@ -1,6 +1,6 @@
-"""The harness never records a wrong outcome, whatever servers and network do: it works on a perfect service behind both.
+"""The harness never records a wrong outcome, however servers and network fail in front of a perfect service.
 
-Everything is real but the service: clients, proxies, faults and checkers. See `tests.support.perfect_service`.
+Clients, proxies, faults and checkers are real. Only the service is not; see `tests.support.perfect_service`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Real replicas whose power fails: what they had written to files and not synced is gone."""
+"""In a power loss, real replicas lose the data that they wrote but did not sync."""
 
 from __future__ import annotations
 

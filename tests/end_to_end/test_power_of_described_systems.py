@@ -1,4 +1,4 @@
-"""A described system whose power fails: it runs under strace, and loses what it had not synced."""
+"""In a power loss, an external system loses the data that it did not sync. The system runs under strace."""
 
 from __future__ import annotations
 

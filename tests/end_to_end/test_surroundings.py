@@ -1,6 +1,6 @@
-"""What the replicas of a described system and their clients have around them: names, variables and folders.
+"""The environment of an external system's replicas and clients: host names, variables and directories.
 
-The machine and the caller have settings that are right outside, and would keep replicas from working.
+The machine and the caller have settings that are correct on the host but would keep replicas from working.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ def up(trial: Trial, description: str, replicas: int = 2) -> None:
 
 
 def ask(trial: Trial, replica: str, script: str) -> list[str]:
-    """Run a script beside a replica, and return the lines that it prints."""
+    """Run a script in a replica's environment, and return the lines that it prints."""
     code, output = trial.run("exec", replica, "sh", "-euc", script)
     assert code == 0, output
     return output.splitlines()
@@ -76,7 +76,7 @@ def ask(trial: Trial, replica: str, script: str) -> list[str]:
 
 @pytest.fixture
 def web_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let the caller have a web proxy that doesn't answer."""
+    """Give the caller a web proxy that does not respond."""
     for name in ("http_proxy", "HTTP_PROXY", "all_proxy"):
         monkeypatch.setenv(name, "http://127.0.0.1:9")
     for name in ("no_proxy", "NO_PROXY"):
@@ -116,7 +116,7 @@ def test_clients_of_a_cluster_that_runs_already_do_not_use_it_either(trial: Tria
         (trial.folder / "mine.yaml").write_text(f"client: client.py:Client\naddresses: ['{address}']\n")
         system = make_system(str(trial.folder / "mine.yaml"))
         with running_behind_proxies(1, system) as cluster:
-            cluster.begin_run("first", seed=0)  # returns when clients get answers
+            cluster.begin_run("first", seed=0)  # returns when clients get responses
 
 
 def test_a_system_in_python_is_reached_directly(monkeypatch: pytest.MonkeyPatch, web_proxy: None) -> None:
@@ -136,7 +136,7 @@ def test_a_replica_has_a_host_name_that_it_finds(trial: Trial) -> None:
 
 
 def test_replicas_are_found_whatever_the_machine_asks_first(trial: Trial) -> None:
-    """In a mount namespace of its own, this machine has a cache of names (nscd), and never looks into /etc/hosts."""
+    """In a private mount namespace, this machine has a name cache (nscd) and never reads /etc/hosts."""
     (trial.folder / "nsswitch.conf").write_text("passwd: files\nhosts: dns\n")
     replace = f"""
         mount --bind {trial.folder}/nsswitch.conf /etc/nsswitch.conf
@@ -165,7 +165,7 @@ def test_variables_of_the_caller_do_not_lead_another_user_to_closed_folders(
 
 
 def test_another_user_finds_the_files_beside_the_description(trial: Trial) -> None:
-    """Also where the parents of their folder are closed, as `/root` is."""
+    """This also works if the parent directories are inaccessible, as `/root` is."""
     trial.folder.parent.chmod(0o700)
     trial.folder.chmod(0o755)
     (trial.folder / "settings").write_text("mode: strict\n")
@@ -200,7 +200,7 @@ def described_cluster(folder: Path, replicas: int, **keys: object) -> RealCluste
 
 
 def test_scripts_know_whether_the_cluster_is_to_be_founded(folder: Path) -> None:
-    """A replica that comes back with an empty folder joins the others, and founds no second cluster."""
+    """A replica that restarts with an empty directory joins the others instead of bootstrapping a second cluster."""
     notes = folder / "notes"
 
     def note(script: str) -> str:
@@ -229,7 +229,7 @@ def test_scripts_know_whether_the_cluster_is_to_be_founded(folder: Path) -> None
 
 
 def test_a_replica_that_is_killed_while_it_is_prepared_is_prepared_again(folder: Path) -> None:
-    """Half of its files would be there, so its folder would not be empty."""
+    """Half of the replica's files would exist, so its directory would not be empty."""
     prepare = "mkdir first; touch first/file; until [ -e $HERE/go ]; do sleep 0.1; done; touch second"
     with described_cluster(folder, 1, prepare=prepare, run=f"test -e second; {SERVE}") as cluster:
         first = cluster._replicas.places["n1"].folder / "first" / "file"

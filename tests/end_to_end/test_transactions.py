@@ -1,4 +1,4 @@
-"""A store with transactions as a described system: judged, judged again, repeated, and written for other tools."""
+"""A run of an external transactional store is checked, checked again, replayed, and exported for other tools."""
 
 from __future__ import annotations
 

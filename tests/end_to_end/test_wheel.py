@@ -1,4 +1,4 @@
-"""The wheel has one top-level package, and works in a folder and beside packages that know nothing of this repository."""
+"""The wheel has one top-level package, and works outside this repository next to unrelated packages."""
 
 from __future__ import annotations
 
@@ -23,9 +23,10 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def build(folder: Path, links: bool) -> Path:
-    """Return a wheel of the files that git knows: a folder `build/` of an earlier build would put its files into it.
+    """Build a wheel from the files that git tracks, so that a stale `build/` directory cannot add files to it.
 
-    Without `links` each is a text file with its target, as git writes them on Windows, and a ZIP archive has them.
+    Without `links`, each symbolic link is a text file that contains its target, as in a Windows checkout or a ZIP
+    archive.
     """
     source = folder / "source"
     listed = subprocess.run(["git", "ls-files"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
@@ -42,8 +43,10 @@ def build(folder: Path, links: bool) -> Path:
 
 @pytest.fixture(scope="module", params=["wheel", "git"])
 def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder for PYTHONPATH: the package, installed from the wheel or from a git address, and packages of somebody else
-    with the names of our folders."""
+    """A directory for PYTHONPATH with the installed package, and with unrelated packages named like our directories.
+
+    The package is installed from the wheel or from a git address.
+    """
     folder = tmp_path_factory.mktemp("site")
     package = request.getfixturevalue("wheel") if request.param == "wheel" else f"git+{ROOT.as_uri()}"
     pip("install", "--no-deps", "--no-build-isolation", "--target", folder, package)
@@ -91,7 +94,7 @@ def test_a_shipped_campaign_runs_by_its_name_beside_packages_called_like_our_fol
 ) -> None:
     listed = run(site, tmp_path, "-m", "rashomon", "list", "campaigns")
     assert "quickstart" in listed.stdout, listed.stderr
-    # Too short for a verdict on every machine: it is enough that clients got answers.
+    # The run is too short to reach a verdict on every machine. It is enough that clients got responses.
     done = run(site, tmp_path, "-m", "rashomon", "run", "quickstart", "--only", "multi-paxos", "--duration", "3")
     assert done.returncode in (0, 2), done.stdout + done.stderr
     results = json.loads((tmp_path / "results" / "latest" / "results.json").read_text("utf-8"))

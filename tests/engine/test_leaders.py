@@ -1,4 +1,4 @@
-"""The leaders of a described system, which the monitor of the replicas keeps up to date for clients."""
+"""The replica monitor keeps track of an external system's leaders for the clients."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ from tests.support.snapshots import wording
 
 LIMIT_SECONDS = 20.0
 LONG = 600.0
-"""Of a run whose end nobody waits for."""
+"""The duration of a run whose end the test does not wait for."""
 
 
 def at(seconds: float, fault: str, for_seconds: float = LONG, **options: Any) -> FaultStream:

@@ -1,4 +1,4 @@
-"""No operation succeeds after the healing: a system that hangs is accused, unless the machine was too slow for its clients."""
+"""If no operation succeeds after healing, the run is a violation, unless the machine was too slow for the clients."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def run_that_hangs(
     kind: type[FakeClusterWithService] = FakeClusterWithService,
     **changes: Any,
 ) -> dict[str, Any]:
-    """Return the results of a run whose replicas answer nobody once everything is healed."""
+    """Return the results of a run whose replicas stop responding once all faults are healed."""
     cluster = kind(3)
 
     class Hangs(NoProgress):
@@ -139,7 +139,7 @@ def test_replicas_that_run_after_a_kill_and_cannot_be_used_have_no_excuse(
 
 @pytest.mark.slow
 def test_proxies_answer_for_replicas_that_hang() -> None:
-    """Over proxies, replicas answer the usual pings."""
+    """Behind proxies, replicas respond to the usual pings."""
     link = Link(CLIENT, "n1")
     with ProxyProcess() as proxies, socket.create_server(("127.0.0.1", 0)) as silent:
         listen, upstream = f"127.0.0.1:{free_port()}", f"127.0.0.1:{silent.getsockname()[1]}"

@@ -1,4 +1,4 @@
-"""Scenarios in campaigns, the sentence for each mistake in them, and the checker that compares their outcomes."""
+"""Scenarios in campaigns, their validation errors, and the checker that compares their outcomes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Folders of runs that come from somebody else, that were cut, or that another version wrote."""
+"""Run directories that come from another person, are truncated, or were written by another version."""
 
 from __future__ import annotations
 
@@ -255,7 +255,7 @@ class Reads(Workload):
 
 @pytest.mark.long
 def test_own_classes_are_found_beside_the_campaign_and_later_where_they_were(tmp_path: Path) -> None:
-    """From another folder. Without --trust only if they are the same; `check`, `replay` and `shrink` agree on that."""
+    """From another directory, the classes load without --trust only if unchanged. `check`, `replay` and `shrink` agree."""
 
     def call(*arguments: str) -> subprocess.CompletedProcess[str]:
         script = [sys.executable, "-P", "-c", "from rashomon.harness.cli.main import main; main()"]

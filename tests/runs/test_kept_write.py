@@ -1,4 +1,4 @@
-"""Who kept a write: the claim of a report, and its proof."""
+"""Tests a report's claim about which replicas preserved a write, and the proof of that claim."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Campaigns that show what protocols promise and where they fail: each case has its expected verdict when simulated.
+"""Each case of the campaigns that demonstrate the protocols' guarantees has its expected verdict when simulated.
 
-The same files run on local replicas and in containers. The scenarios are short; drawn cases are slow.
+The same files run on local replicas and in containers. Scenarios are short, and randomized cases are slow.
 """
 
 from __future__ import annotations

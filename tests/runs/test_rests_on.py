@@ -1,4 +1,4 @@
-"""What a `valid` rests on: the sentence says how much was tried, and nothing that isn't certain."""
+"""The evidence summary of a `valid` verdict says how much was tested, and states only what is certain."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def test_what_a_run_tries_without_an_injection_counts() -> None:
 
 
 def operations(*times: float) -> list[Event]:
-    """One client asks all the time from 0 to 30 s, and gets answers at these times."""
+    """Return the events of one client that sends requests from 0 to 30 s and gets responses at these times."""
     asked = {"process": 0, "f": "read", "key": "x"}
     events = []
     for begin, end in pairwise([0, *times, 30]):

@@ -1,4 +1,4 @@
-"""A whole run against a fake cluster: however it ends, everything is healed and what was recorded is kept."""
+"""Whole runs against a fake cluster. However a run ends, all faults are healed and the history is kept."""
 
 from __future__ import annotations
 
@@ -361,7 +361,7 @@ def test_bad_input_is_one_sentence(tmp_path: Path, changes: dict[str, Any], word
 
 
 def run_that_does_not_recover(folder: Path, down: tuple[str, ...] = (), **changes: Any) -> dict[str, Any]:
-    """The results of a run whose replicas refuse everything once all is healed, while some of them are down."""
+    """Return the results of a run whose replicas reject every request after healing, while some replicas are down."""
     cluster = FakeClusterWithService(3)
 
     class BreaksDown(NoProgress):

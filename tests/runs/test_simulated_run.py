@@ -1,4 +1,4 @@
-"""Simulated runs by the same commands as real ones: folder, verdict, replay, errors."""
+"""Simulated runs use the same commands as real runs. Tests the run directory, verdict, replay and errors."""
 
 from __future__ import annotations
 
@@ -148,7 +148,7 @@ def test_any_campaign_runs_simulated_and_is_replayed_exactly(tmp_path: Path) -> 
 
 
 class GarbledHeaders(Kill):
-    """A fault of HTTP itself, as far as anybody asks whether it can be injected."""
+    """A stand-in for an HTTP-level fault. It is only used to check whether such a fault can be injected."""
 
     name = "garbled-headers"
 

@@ -1,4 +1,4 @@
-"""Triggers of real replicas: what campaigns may say, and what the watches of logs and folders report."""
+"""Triggers on real replicas: their syntax in campaigns, and the events that log and directory watches report."""
 
 from __future__ import annotations
 

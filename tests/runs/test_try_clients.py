@@ -1,4 +1,4 @@
-"""Which replicas a client asks, and whether it finds what was written through another one: seen by single operations."""
+"""Probes find out which replicas a client contacts, and whether it sees a write made through another replica."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A run that ends at its first violation: the history is judged while it grows."""
+"""A run can end at its first violation, because the history is checked while it grows."""
 
 from __future__ import annotations
 

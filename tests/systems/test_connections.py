@@ -1,4 +1,4 @@
-"""What becomes of an operation when a client raises an error."""
+"""Tests the outcome of an operation when a client raises an exception."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Descriptions of systems, of clusters that run already above all: what a campaign can do with them is known before a start."""
+"""System descriptions, especially of clusters that are already running, are validated before anything starts."""
 
 from __future__ import annotations
 
@@ -319,7 +319,7 @@ def test_what_a_class_lacks_is_not_asked_for_in_the_end_either(tmp_path: Path) -
 
 
 class Store(BaseHTTPRequestHandler):
-    """Closes a connection that is idle for a moment, and needs a token."""
+    """Closes connections after a short idle time, and requires a token."""
 
     protocol_version = "HTTP/1.1"
     timeout = 0.05

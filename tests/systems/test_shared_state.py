@@ -1,4 +1,4 @@
-"""What all clients of a process remember together: it is found by name, and nothing else is accused."""
+"""State that all clients of a process share is detected and named, without false positives."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ HARMLESS = {
 
 @pytest.fixture(autouse=True)
 def modules() -> Iterator[None]:
-    """Forget the modules and folders of a client."""
+    """Forget the modules and directories that a client was imported from."""
     path = sys.path.copy()
     yield
     sys.path[:] = path
@@ -93,7 +93,7 @@ def modules() -> Iterator[None]:
 
 
 def found(folder: Path, body: str) -> list[str]:
-    """What is shared by the objects of a class with this body, after two of them have written."""
+    """Return the state that two objects of a class with this body share after both have written."""
     (folder / "helper_of_client.py").write_text("NEWEST = {}\n")
     (folder / "client.py").write_text(f"{HEAD}import logging.handlers\n{CLASS}{body}\n")
     kind = load_class(f"{folder / 'client.py'}:Store")

@@ -1,4 +1,4 @@
-"""The clients of the systems that come with Rashomon, with stand-ins for the libraries, which need not be installed."""
+"""Tests the clients of the built-in systems. Their libraries are replaced by fakes, and need not be installed."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def test_postgresql_does_not_close_a_connection_that_another_thread_uses(load: A
         client = postgresql(load, None)
         client.timeout = 0.01
         with client.limit(SimpleNamespace(fileno=here.fileno)):  # it has no `close`
-            assert here.recv(1) == b""  # for an answer that never comes
+            assert here.recv(1) == b""  # waits for a response that never comes
 
 
 @pytest.mark.parametrize(

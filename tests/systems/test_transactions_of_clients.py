@@ -1,4 +1,4 @@
-"""What a transaction of a user's client counts as: `fail` only where nothing can have happened."""
+"""A transaction of a user's client is recorded as `fail` only if it cannot have taken effect."""
 
 from __future__ import annotations
 
@@ -100,7 +100,7 @@ def test_reads_are_filled_in(session: Session) -> None:
     ("values", "outcome"),
     [
         ((1, "refuse"), "fail"),  # listed, and rolled back
-        ((1, "lose"), "fail"),  # nobody has sent a COMMIT
+        ((1, "lose"), "fail"),  # no COMMIT was sent
         ((1, "refuse commit"), "fail"),  # the class says that COMMIT has done nothing
         ((1, "lose commit"), "info"),
         ((1, "mistake"), "info"),
