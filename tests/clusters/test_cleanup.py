@@ -27,7 +27,7 @@ Sleeper = subprocess.Popen[bytes]
 
 
 @pytest.fixture(autouse=True)
-def own_state_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def private_state_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
 
 
@@ -46,7 +46,7 @@ def sleeper() -> Iterator[Callable[[], Sleeper]]:
         process.wait(10)
 
 
-def gone_owner() -> ProcessId:
+def dead_owner() -> ProcessId:
     """The identity of a process that has ended."""
     with subprocess.Popen(["sleep", "300"]) as process:
         identity = identify(process.pid)
@@ -62,20 +62,20 @@ def orphaned(children: dict[str, Sleeper]) -> ClusterRecord:
         record.add_process(name, process.pid)
     record.data.mkdir()
     (record.data / "n1.log").write_text("something")
-    record.owner = gone_owner()
+    record.owner = dead_owner()
     record.save()
     return record
 
 
-def test_a_killed_run_is_cleaned_paused_processes_too(sleeper: Callable[[], Sleeper]) -> None:
-    one, paused = sleeper(), sleeper()
+def test_cleanup_of_a_killed_run_includes_paused_processes(sleeper: Callable[[], Sleeper]) -> None:
+    running, paused = sleeper(), sleeper()
     paused.send_signal(signal.SIGSTOP)
     wait_for(lambda: is_stopped(paused.pid))
-    record = orphaned({"n1": one, "n2": paused})
+    record = orphaned({"n1": running, "n2": paused})
 
     sentences = clean_up()
 
-    assert one.wait(10) == paused.wait(10) == -signal.SIGKILL
+    assert running.wait(10) == paused.wait(10) == -signal.SIGKILL
     assert not record.path.exists()
     assert not record.data.exists()
     assert len(sentences) == 1
@@ -84,14 +84,14 @@ def test_a_killed_run_is_cleaned_paused_processes_too(sleeper: Callable[[], Slee
 
 
 @pytest.mark.skipif(not Path("/proc/self/environ").exists(), reason="only /proc tells what a replica has started")
-def test_what_a_replica_has_started_ends_with_it(sleeper: Callable[[], Sleeper]) -> None:
+def test_child_processes_end_with_their_replica(sleeper: Callable[[], Sleeper]) -> None:
     record = orphaned({"n1": sleeper()})
     daemon = subprocess.Popen(["sleep", "300"], env={**os.environ, **record.mark}, start_new_session=True)
     clean_up()
     assert daemon.wait(10) == -signal.SIGKILL
 
 
-def test_a_run_that_goes_on_is_not_touched(sleeper: Callable[[], Sleeper]) -> None:
+def test_an_active_run_is_not_touched(sleeper: Callable[[], Sleeper]) -> None:
     child = sleeper()
     record = ClusterRecord.begin("local")
     record.add_process("n1", child.pid)
@@ -102,7 +102,7 @@ def test_a_run_that_goes_on_is_not_touched(sleeper: Callable[[], Sleeper]) -> No
     assert list(records()) == []
 
 
-def test_a_pid_that_was_given_out_again_is_never_killed(sleeper: Callable[[], Sleeper]) -> None:
+def test_a_reused_pid_is_never_killed(sleeper: Callable[[], Sleeper]) -> None:
     stranger = sleeper()
     record = orphaned({})
     record.children["n1"] = ProcessId(stranger.pid, "at another time")
@@ -113,7 +113,7 @@ def test_a_pid_that_was_given_out_again_is_never_killed(sleeper: Callable[[], Sl
     assert not record.path.exists()
 
 
-def test_an_owner_whose_pid_was_given_out_again_is_gone(sleeper: Callable[[], Sleeper]) -> None:
+def test_an_owner_whose_pid_was_reused_counts_as_dead(sleeper: Callable[[], Sleeper]) -> None:
     child = sleeper()
     record = orphaned({"n1": child})
     record.owner = ProcessId(os.getpid(), "at another time")
@@ -122,7 +122,7 @@ def test_an_owner_whose_pid_was_given_out_again_is_gone(sleeper: Callable[[], Sl
     assert child.wait(10) == -signal.SIGKILL
 
 
-def test_a_cluster_left_running_on_purpose_stays_until_all_of_it_is_gone(sleeper: Callable[[], Sleeper]) -> None:
+def test_a_detached_cluster_is_kept_until_all_its_processes_have_exited(sleeper: Callable[[], Sleeper]) -> None:
     child = sleeper()
     record = orphaned({"n1": child})
     record.owner = None
@@ -140,7 +140,7 @@ def test_a_cluster_left_running_on_purpose_stays_until_all_of_it_is_gone(sleeper
     assert find_detached("local") is None
 
 
-def test_a_record_that_cannot_be_read_is_told_and_removed() -> None:
+def test_a_record_that_cannot_be_read_is_reported_and_removed() -> None:
     (state_directory() / "records").mkdir()
     (state_directory() / "records" / "local-1-ab.json").write_text("{half")
     (state_directory() / "records" / "local-2-ab.json").write_text(json.dumps({"kind": "local"}))
@@ -158,7 +158,7 @@ def test_containers_that_cannot_be_repaired_now_keep_their_record(monkeypatch: p
 
     monkeypatch.setattr(repair, "clean_up_containers", no_engine)
     record = ClusterRecord.begin("docker", project="p", was_up=True, added=[], parts=[])
-    record.owner = gone_owner()
+    record.owner = dead_owner()
     record.save()
     assert snapshot("the Docker engine does not respond") in wording(clean_up()[0])
     assert record.path.exists()
@@ -168,21 +168,21 @@ def test_containers_that_cannot_be_repaired_now_keep_their_record(monkeypatch: p
     assert not record.path.exists()
 
 
-def test_the_folder_is_this_users_alone(tmp_path: Path) -> None:
+def test_the_state_directory_is_private_to_the_user(tmp_path: Path) -> None:
     assert state_directory().stat().st_mode & 0o777 == 0o700
     state_directory().chmod(0o755)
     with pytest.raises(ClusterError, check=message_contains(snapshot("not private to this user"))):
         state_directory()
 
 
-def test_a_folder_that_is_a_link_to_somewhere_is_refused(tmp_path: Path) -> None:
+def test_a_state_directory_that_is_a_symlink_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "elsewhere").mkdir(mode=0o700)
     (tmp_path / f"rashomon-{os.getuid()}").symlink_to(tmp_path / "elsewhere")
     with pytest.raises(ClusterError, check=message_contains(snapshot("not private to this user"))):
         state_directory()
 
 
-def test_a_lock_is_held_by_one_and_falls_when_its_holder_is_killed(tmp_path: Path) -> None:
+def test_a_lock_is_exclusive_and_is_released_when_its_holder_is_killed(tmp_path: Path) -> None:
     code = (
         "from rashomon.harness.clusters.records import try_lock\n"
         "lock = try_lock('docker')\nprint('held', flush=True)\ninput()"
@@ -212,7 +212,7 @@ def test_two_commands_that_clean_up_at_once_do_each_thing_once(sleeper: Callable
     assert len(sentences) == 2
 
 
-def test_a_command_that_would_wait_for_ever_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_command_that_would_wait_forever_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cleanup, "LOCK_WAIT_SECONDS", 0.1)
     lock = try_lock("cleanup")
     assert lock
@@ -235,7 +235,7 @@ def test_many_threads_may_note_processes_in_one_record(sleeper: Callable[[], Sle
     record.remove()
 
 
-def test_a_process_is_itself_until_it_ends(sleeper: Callable[[], Sleeper]) -> None:
+def test_a_process_identity_is_valid_until_the_process_exits(sleeper: Callable[[], Sleeper]) -> None:
     process = sleeper()
     identity = identify(process.pid)
     assert identity
@@ -264,7 +264,7 @@ allow_open_files(1_000)
     )
 
 
-def test_where_there_is_no_proc_ps_tells_the_same(sleeper: Callable[[], Sleeper]) -> None:
+def test_without_proc_ps_gives_the_same_information(sleeper: Callable[[], Sleeper]) -> None:
     process = sleeper()
     seen, again = _info_from_ps(process.pid), _info_from_ps(process.pid)
     assert seen and again

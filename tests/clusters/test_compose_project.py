@@ -24,22 +24,22 @@ services:
     ports: ["5432:5432"]
     sysctls: {net.core.somaxconn: 1024, kernel.shmmax: 1}
     networks: {inner: {aliases: [db]}}
-    volumes: ["data:/data:rw", "FOLDER/state:/state:rw", "FOLDER/code:/code:ro", "/srv:/srv:rw", "/cache"]
+    volumes: ["data:/data:rw", "DIRECTORY/state:/state:rw", "DIRECTORY/code:/code:ro", "/srv:/srv:rw", "/cache"]
     restart: always
   sidecar: {image: proxy, network_mode: "service:db1"}
   web:
     image: web
     ports: [{published: 80, target: 80}]
-    volumes: [{type: bind, source: FOLDER/state, target: /seen}, {type: volume, source: data, target: /data}]
+    volumes: [{type: bind, source: DIRECTORY/state, target: /seen}, {type: volume, source: data, target: /data}]
 volumes: {data: {name: precious}}
 networks: {inner: {external: true, name: production, driver: bridge}}
 """
 
 
-def project(folder: Path, **replicas: str) -> tuple[dict[str, Any], list[Any]]:
-    config = yaml.safe_load(FILE.replace("FOLDER", str(folder)))
+def project(directory: Path, **replicas: str) -> tuple[dict[str, Any], list[Any]]:
+    config = yaml.safe_load(FILE.replace("DIRECTORY", str(directory)))
     return separate_project(
-        config, folder / "docker-compose.yml", replicas, lambda replica: {"entrypoint": ["hold", replica]}
+        config, directory / "docker-compose.yml", replicas, lambda replica: {"entrypoint": ["hold", replica]}
     )
 
 
@@ -70,7 +70,7 @@ def test_a_replica_has_its_network_in_a_service_of_its_own(tmp_path: Path) -> No
     ],
     ids=str,
 )
-def test_what_docker_refuses_beside_the_network_of_another_container_goes_with_the_network(option: Any) -> None:
+def test_network_settings_move_to_the_network_service(option: Any) -> None:
     """The list is `validateNetContainerMode` of Docker; published ports, which belong to it too, are left out."""
     services = {"db": {"image": "db", "ports": ["80:80"], **option}, "cache": {"image": "cache"}}
     made = separate_project({"services": services}, Path("/f/c.yml"), {"n1": "db"}, lambda replica: {})[0]["services"]
@@ -90,13 +90,13 @@ def test_other_services_reach_a_replica_by_the_names_they_use(tmp_path: Path) ->
     assert modes.items() <= made["cache"].items()
 
 
-def test_what_runs_already_is_left_alone(tmp_path: Path) -> None:
+def test_running_containers_are_left_alone(tmp_path: Path) -> None:
     made, seeds = project(tmp_path, n1="db1")
     assert "ports" not in made["services"]["web"]
     assert made["networks"] == {"inner": {"driver": "bridge"}}
     assert made["volumes"] == {"data": {}, "copy-0": {}}
-    folders = [f"{tmp_path}/code:/code:ro", "/srv:/srv:rw", "/cache"]
-    assert made["services"]["db1"]["volumes"] == ["data:/data:rw", "copy-0:/state", *folders]
+    directories = [f"{tmp_path}/code:/code:ro", "/srv:/srv:rw", "/cache"]
+    assert made["services"]["db1"]["volumes"] == ["data:/data:rw", "copy-0:/state", *directories]
     assert made["services"]["web"]["volumes"][0] == "copy-0:/seen"
     assert seeds == [("db1", "/state", tmp_path / "state"), ("web", "/seen", tmp_path / "state")]
     assert not seeds[0].belongs_to("db1", seeds)
@@ -110,7 +110,7 @@ def test_what_runs_already_is_left_alone(tmp_path: Path) -> None:
         ("sidecar", snapshot("so faults cannot affect the network of n1")),
     ],
 )
-def test_what_can_not_be_a_replica_is_refused(tmp_path: Path, service: str, sentence: str) -> None:
+def test_a_service_that_cannot_be_a_replica_is_rejected(tmp_path: Path, service: str, sentence: str) -> None:
     with pytest.raises(ClusterError, check=message_matches(sentence)):
         project(tmp_path, n1=service)
 

@@ -32,20 +32,20 @@ def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
     monkeypatch.setattr(detached_kinds, "_directories_of_containers", list)
     processes = []
 
-    def start_in(folder: str) -> ClusterRecord:
-        go(folder)
-        record = ClusterRecord.begin("local", title=f"{folder}.yaml")
+    def start_in(directory: str) -> ClusterRecord:
+        go(directory)
+        record = ClusterRecord.begin("local", title=f"{directory}.yaml")
         processes.append(subprocess.Popen(["sleep", "300"], start_new_session=True))
         record.add_process("n1", processes[-1].pid)
         record.data.mkdir()
-        (record.data / "n1.log").write_text(f"{folder} speaks\n")
+        (record.data / "n1.log").write_text(f"{directory} speaks\n")
         record.owner = None
         record.save()
         return record
 
-    def go(folder: str) -> None:
-        (tmp_path / folder).mkdir(exist_ok=True)
-        monkeypatch.chdir(tmp_path / folder)
+    def go(directory: str) -> None:
+        (tmp_path / directory).mkdir(exist_ok=True)
+        monkeypatch.chdir(tmp_path / directory)
 
     go("elsewhere")
     yield start_in
@@ -62,63 +62,63 @@ def is_up(record: ClusterRecord) -> bool:
     return all(is_alive(process) for process in record.children.values())
 
 
-def test_commands_mean_the_cluster_of_their_folder(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_commands_use_the_cluster_of_the_current_directory(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
     mine, other = start("mine"), start("other")
     monkeypatch.chdir(mine.folder)
-    told = rashomon("logs", "n1")
-    assert told.stdout == "mine speaks\n"
-    assert told.stderr == f"rashomon: the local cluster of mine.yaml, started in {mine.folder}\n"
+    result = rashomon("logs", "n1")
+    assert result.stdout == "mine speaks\n"
+    assert result.stderr == f"rashomon: the local cluster of mine.yaml, started in {mine.folder}\n"
     assert rashomon("down").exit_code == 0
     assert (is_up(mine), is_up(other)) == (False, True)
 
 
-def test_elsewhere_they_take_the_only_one_and_say_whose_it_is(
+def test_commands_elsewhere_use_the_only_cluster_and_name_its_directory(
     start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     mine = start("mine")
     monkeypatch.chdir(tmp_path / "elsewhere")
-    told = rashomon("logs", "n1")
-    assert told.stdout == "mine speaks\n"
-    assert f"mine.yaml, started in {mine.folder}" in told.stderr
-    told = rashomon("down")
-    assert told.stdout == snapshot("stopped 1 processes of the local cluster and removed their data\n")
-    assert f"mine.yaml, started in {mine.folder}" in told.stderr
+    result = rashomon("logs", "n1")
+    assert result.stdout == "mine speaks\n"
+    assert f"mine.yaml, started in {mine.folder}" in result.stderr
+    result = rashomon("down")
+    assert result.stdout == snapshot("stopped 1 processes of the local cluster and removed their data\n")
+    assert f"mine.yaml, started in {mine.folder}" in result.stderr
     assert not is_up(mine)
 
 
 @pytest.mark.parametrize(
     "command", [["status"], ["down"], ["down", "--cluster", "local"], ["logs"], ["exec", "n1", "true"]]
 )
-def test_of_several_others_none_is_taken(
+def test_commands_do_not_choose_among_several_clusters_of_other_directories(
     start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, command: list[str]
 ) -> None:
-    one, two = start("one"), start("two")
+    first, second = start("one"), start("two")
     monkeypatch.chdir(tmp_path / "elsewhere")
-    told = rashomon(*command)
-    assert told.exit_code == 4
-    assert one.folder in told.stderr
-    assert two.folder in told.stderr
-    assert is_up(one)
-    assert is_up(two)
+    result = rashomon(*command)
+    assert result.exit_code == 4
+    assert first.folder in result.stderr
+    assert second.folder in result.stderr
+    assert is_up(first)
+    assert is_up(second)
 
 
 @pytest.mark.parametrize(("system", "code"), [("raft", 4), ("no-such.yaml", 3)])
-def test_down_after_a_failed_up_stops_no_cluster_of_another_folder(
+def test_down_after_a_failed_up_stops_no_cluster_of_another_directory(
     start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, system: str, code: int
 ) -> None:
     mine = start("mine")
     monkeypatch.chdir(tmp_path / "elsewhere")
-    monkeypatch.setattr(detached, "make_cluster", refuse)
+    monkeypatch.setattr(detached, "make_cluster", reject)
     assert rashomon("up", system, "--cluster", "local").exit_code == code
-    told = rashomon("down")
-    assert told.exit_code == 0
-    assert f"still up: mine.yaml, started in {mine.folder}" in told.stdout
+    result = rashomon("down")
+    assert result.exit_code == 0
+    assert f"still up: mine.yaml, started in {mine.folder}" in result.stdout
     assert is_up(mine)
     rashomon("down")
     assert not is_up(mine)
 
 
-def test_down_does_not_mind_that_a_second_up_was_refused(start: Start) -> None:
+def test_down_does_not_mind_that_a_second_up_was_rejected(start: Start) -> None:
     mine = start("mine")
     assert "already up" in rashomon("up", "raft", "--cluster", "local").stderr
     assert failed_starts.failed_starts() == []
@@ -126,11 +126,11 @@ def test_down_does_not_mind_that_a_second_up_was_refused(start: Start) -> None:
     assert not is_up(mine)
 
 
-def refuse(*arguments: object) -> None:
+def reject(*arguments: object) -> None:
     raise ClusterError("not today")
 
 
-def test_containers_belong_to_a_folder_too(start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_containers_belong_to_a_directory_too(start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     place = Place("n1", "127.0.0.1", 1, 1, token="theirs")
     monkeypatch.setattr(
         detached_kinds, "_find_containers", lambda: [DetachedReplica(place, "http://127.0.0.1:1", "down")]
@@ -138,23 +138,23 @@ def test_containers_belong_to_a_folder_too(start: Start, tmp_path: Path, monkeyp
     theirs = {"folder": str(tmp_path), "title": "raft", "token": "theirs"}
     ClusterRecord("docker-1", "docker", None, facts=theirs).save()
     ClusterRecord("docker-2", "docker", None, facts={**theirs, "folder": "/gone", "token": "removed"}).save()
-    told = rashomon("up", "--cluster", "docker")
-    assert told.exit_code == 4
-    assert f"already up (raft, started in {tmp_path}), and its fixed ports allow only one" in told.stderr
-    told = rashomon("status")
-    assert told.stdout.startswith("n1  http://127.0.0.1:1  down")
-    assert f"raft, started in {tmp_path}" in told.stderr
+    result = rashomon("up", "--cluster", "docker")
+    assert result.exit_code == 4
+    assert f"already up (raft, started in {tmp_path}), and its fixed ports allow only one" in result.stderr
+    result = rashomon("status")
+    assert result.stdout.startswith("n1  http://127.0.0.1:1  down")
+    assert f"raft, started in {tmp_path}" in result.stderr
 
 
 @pytest.mark.parametrize("command", ["status", "down"])
-def test_nobody_who_has_not_asked_for_docker_hears_of_it(start: Start, command: str) -> None:
-    told = rashomon(command)
-    assert (told.exit_code, told.stdout) == (0, snapshot("no cluster is up: start one with `rashomon up`\n"))
-    failed_starts.keep("store.yaml", lambda folder: (folder / "n1.log").write_text("no disk\n"))
+def test_docker_is_not_mentioned_unless_requested(start: Start, command: str) -> None:
+    result = rashomon(command)
+    assert (result.exit_code, result.stdout) == (0, snapshot("no cluster is up: start one with `rashomon up`\n"))
+    failed_starts.keep("store.yaml", lambda directory: (directory / "n1.log").write_text("no disk\n"))
     failed_starts.keep("store.yaml")
-    told = rashomon(command)
-    assert told.exit_code == 0
-    assert told.stdout.splitlines()[1:] == [
+    result = rashomon(command)
+    assert result.exit_code == 0
+    assert result.stdout.splitlines()[1:] == [
         snapshot("the last start in this directory failed (store.yaml): `rashomon logs` shows its logs")
     ]
     assert rashomon("logs", "n1").stdout == "no disk\n"
@@ -166,23 +166,23 @@ def test_containers_of_another_compose_file_are_named_and_left_alone(
 ) -> None:
     removed = []
     place = Place("n1", "127.0.0.1", 1, 1, token="theirs")
-    folder = tmp_path / ("elsewhere" if is_here else "checkout")
+    directory = tmp_path / ("elsewhere" if is_here else "checkout")
     monkeypatch.setattr(
         detached_kinds, "_find_containers", lambda: [DetachedReplica(place, "http://127.0.0.1:1", "down")]
     )
-    monkeypatch.setattr(detached_kinds, "_directories_of_containers", lambda: [str(folder)])
+    monkeypatch.setattr(detached_kinds, "_directories_of_containers", lambda: [str(directory)])
     monkeypatch.setattr(containers, "remove_containers", lambda: removed.append("n1") or "removed")
     for command in ("status", "down"):
-        told = rashomon(command)
-        assert str(folder / "docker-compose.yml") in told.output
-        assert ("in another directory" in told.output) != is_here
+        result = rashomon(command)
+        assert str(directory / "docker-compose.yml") in result.output
+        assert ("in another directory" in result.output) != is_here
     assert bool(removed) == is_here
     assert rashomon("status", "--cluster", "docker").stdout.startswith("n1  http://127.0.0.1:1  down")
     rashomon("down", "--cluster", "docker")
     assert removed
 
 
-def test_down_leaves_the_containers_that_another_folder_has_started(
+def test_down_leaves_the_containers_that_another_directory_has_started(
     start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     removed = []
@@ -199,7 +199,7 @@ def test_down_leaves_the_containers_that_another_folder_has_started(
     assert removed
 
 
-def test_what_is_left_of_a_cluster_is_removed_by_commands_of_its_folder_only(
+def test_leftovers_of_a_cluster_are_removed_only_by_commands_in_its_directory(
     start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     mine = start("mine")
@@ -214,10 +214,10 @@ def test_what_is_left_of_a_cluster_is_removed_by_commands_of_its_folder_only(
 
 def test_logs_of_a_failed_start_wait_behind_a_cluster_that_is_up(start: Start) -> None:
     start("mine")
-    failed_starts.keep("store.yaml", lambda folder: (folder / "n1.log").write_text("no disk\n"))
+    failed_starts.keep("store.yaml", lambda directory: (directory / "n1.log").write_text("no disk\n"))
     assert rashomon("logs", "n1").stdout == "mine speaks\n"
-    told = rashomon("logs", "--last", "n1")
-    assert told.stdout == "no disk\n"
-    assert "store.yaml" in told.stderr
+    result = rashomon("logs", "--last", "n1")
+    assert result.stdout == "no disk\n"
+    assert "store.yaml" in result.stderr
     rashomon("down")
     assert failed_starts.failed_starts() == []

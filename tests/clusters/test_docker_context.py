@@ -26,16 +26,16 @@ def colima(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
     for name in ("DOCKER_HOST", "DOCKER_CONTEXT"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
-    folder = tmp_path / "contexts" / "meta" / hashlib.sha256(b"colima").hexdigest()
-    folder.mkdir(parents=True)
+    directory = tmp_path / "contexts" / "meta" / hashlib.sha256(b"colima").hexdigest()
+    directory.mkdir(parents=True)
     context = {"Name": "colima", "Metadata": {}, "Endpoints": {"docker": {"Host": host, "SkipTLSVerify": False}}}
-    (folder / "meta.json").write_text(json.dumps(context))
+    (directory / "meta.json").write_text(json.dumps(context))
     return host
 
 
-def choose(folder: Path, name: str) -> None:
+def choose(directory: Path, name: str) -> None:
     """As `docker context use` does."""
-    (folder / "config.json").write_text(json.dumps({"auths": {}, "currentContext": name}))
+    (directory / "config.json").write_text(json.dumps({"auths": {}, "currentContext": name}))
 
 
 def test_the_context_is_found_as_docker_finds_it(colima: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -54,16 +54,16 @@ def test_the_context_is_found_as_docker_finds_it(colima: str, tmp_path: Path, mo
 def test_certificates_of_a_context_are_used(colima: str, tmp_path: Path) -> None:
     choose(tmp_path, "colima")
     assert engine_address().variables["DOCKER_TLS_VERIFY"] == ""
-    folder = tmp_path / "contexts" / "tls" / hashlib.sha256(b"colima").hexdigest() / "docker"
-    folder.mkdir(parents=True)
-    variables = {"DOCKER_HOST": colima, "DOCKER_CERT_PATH": str(folder), "DOCKER_TLS": "1", "DOCKER_TLS_VERIFY": "1"}
+    directory = tmp_path / "contexts" / "tls" / hashlib.sha256(b"colima").hexdigest() / "docker"
+    directory.mkdir(parents=True)
+    variables = {"DOCKER_HOST": colima, "DOCKER_CERT_PATH": str(directory), "DOCKER_TLS": "1", "DOCKER_TLS_VERIFY": "1"}
     assert engine_address().variables == variables
 
 
 @pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:unclosed <socket:ResourceWarning")
 @pytest.mark.parametrize("chosen_by", ["DOCKER_CONTEXT", "config.json"])
-def test_doctor_names_the_context_whose_engine_does_not_answer(
+def test_doctor_names_the_context_whose_engine_does_not_respond(
     colima: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, chosen_by: str
 ) -> None:
     pytest.importorskip("docker")

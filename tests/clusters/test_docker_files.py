@@ -27,12 +27,12 @@ NAME = re.compile(r"[A-Za-z0-9-]+")
 
 
 @pytest.fixture(autouse=True)
-def own_state_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def private_state_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
 
 
 @pytest.mark.filterwarnings("ignore:unclosed <socket:ResourceWarning")
-def test_an_engine_that_is_not_there_is_one_sentence_and_nothing_is_kept(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_missing_engine_gives_a_short_error_and_nothing_is_kept(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_HOST", "unix:///nowhere/docker.sock")
     for _ in range(2):  # the second finds no lock and no record of the first
         with pytest.raises(
@@ -44,14 +44,12 @@ def test_an_engine_that_is_not_there_is_one_sentence_and_nothing_is_kept(monkeyp
     gc.collect()  # the SDK leaves its sockets to the garbage collector, whose warnings are to be this test's own affair
 
 
-def test_more_replicas_than_the_file_has_are_refused() -> None:
+def test_more_replicas_than_the_file_has_are_rejected() -> None:
     with pytest.raises(ClusterError, check=message_contains(snapshot("has 9 replicas, not 10"))):
         containers(10, BuiltinReplicas("primary-backup"))
 
 
-def test_the_compose_file_is_found_in_the_checkout_wherever_one_stands(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_compose_file_is_found_from_any_working_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     assert compose.compose_file() == compose.compose_file(["toxiproxy", "n5"]) == ROOT / "docker-compose.yml"
     assert compose.compose_file(["n1", "n6"]) == ROOT / "docker-compose.nine.yml"

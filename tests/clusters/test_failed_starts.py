@@ -48,10 +48,10 @@ def test_the_line_with_the_error_is_found_wherever_it_is(log: str, line: str) ->
 
 
 def test_an_error_is_explained_by_the_log_of_the_replica_that_it_blames() -> None:
-    def save(folder: Path) -> None:
-        (folder / "n1.log").write_text("error: n2 is silent\n")
-        (folder / "n2.log").write_text(MARIADB)
-        (folder / "n3.log").write_text("")
+    def save(directory: Path) -> None:
+        (directory / "n1.log").write_text("error: n2 is silent\n")
+        (directory / "n2.log").write_text(MARIADB)
+        (directory / "n3.log").write_text("")
 
     start = keep("store.yaml", save)
     assert start
@@ -66,7 +66,9 @@ def test_an_error_is_explained_by_the_log_of_the_replica_that_it_blames() -> Non
 
 def test_the_middle_of_a_long_log_is_left_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(failed_starts, "_MAX_LOG_BYTES", 100)
-    start = keep("store.yaml", lambda folder: (folder / "n1.log").write_text("".join(f"line {n}\n" for n in range(99))))
+    start = keep(
+        "store.yaml", lambda directory: (directory / "n1.log").write_text("".join(f"line {n}\n" for n in range(99)))
+    )
     assert start
     log = (start.path / "n1.log").read_text()
     assert log.startswith("line 0\nline 1\n")
@@ -89,7 +91,7 @@ def test_logs_that_a_program_keeps_itself_are_kept_too(here: Path, monkeypatch: 
     assert (here / "n1.log").read_text() == snapshot("==> a.log <==\nno\ndisk at /x\n\n==> b.err <==\na short one\n\n")
 
 
-def fail_elsewhere(folder: Path, times: int = 1) -> None:
+def fail_elsewhere(directory: Path, times: int = 1) -> None:
     """Record failed starts for a directory from another process."""
     code = f"""
 from pathlib import Path
@@ -97,16 +99,16 @@ from rashomon.harness.clusters.failed_starts import keep
 for _ in range({times}):
     keep("store.yaml", lambda folder: (folder / "n1.log").write_text("oh"))
 """
-    folder.mkdir(exist_ok=True)
+    directory.mkdir(exist_ok=True)
     environment = {"TMPDIR": tempfile.gettempdir()}
-    subprocess.run([sys.executable, "-c", code], cwd=folder, env=environment, check=True, timeout=60)
+    subprocess.run([sys.executable, "-c", code], cwd=directory, env=environment, check=True, timeout=60)
 
 
 @pytest.mark.slow
-def test_a_start_that_succeeds_or_fails_replaces_what_another_command_left_in_its_folder(here: Path) -> None:
+def test_a_start_that_succeeds_or_fails_replaces_what_another_command_left_in_its_directory(here: Path) -> None:
     fail_elsewhere(here)
     fail_elsewhere(here / "other")
-    keep("second.yaml", lambda folder: (folder / "n1.log").write_text("oh"))
+    keep("second.yaml", lambda directory: (directory / "n1.log").write_text("oh"))
     assert [start.title for start in failed_starts.failed_starts()] == ["second.yaml", "store.yaml"]
     forget()  # another system of the same campaign has started
     assert len(failed_starts.failed_starts()) == 2

@@ -50,7 +50,7 @@ def held_by(process: subprocess.Popen[str]) -> set[int]:
     return {int(port) for port in process.stdout.readline().split()}
 
 
-def test_a_lease_has_as_many_different_ports_as_asked_for_all_in_the_range() -> None:
+def test_a_lease_has_the_requested_number_of_distinct_ports_in_the_range() -> None:
     lease = PortLease(120)
     assert len(set(lease.ports)) == 120
     assert all(FIRST <= port <= LAST < 32768 for port in lease.ports)
@@ -58,9 +58,9 @@ def test_a_lease_has_as_many_different_ports_as_asked_for_all_in_the_range() -> 
 
 
 def test_two_leases_of_one_process_share_no_port() -> None:
-    one, other = PortLease(60), PortLease(60)
-    assert not set(one.ports) & set(other.ports)
-    one.release()
+    lease, other = PortLease(60), PortLease(60)
+    assert not set(lease.ports) & set(other.ports)
+    lease.release()
     other.release()
 
 
@@ -88,7 +88,7 @@ def test_the_ports_of_a_process_that_was_killed_are_free_again(
 
 
 @pytest.mark.usefixtures("single_block")
-def test_a_released_lease_can_be_had_again() -> None:
+def test_released_ports_can_be_leased_again() -> None:
     lease = PortLease(5)
     lease.release()
     lease.release()
@@ -98,7 +98,7 @@ def test_a_released_lease_can_be_had_again() -> None:
 
 
 @pytest.mark.usefixtures("single_block")
-def test_a_port_that_somebody_listens_on_is_left_out() -> None:
+def test_a_port_in_use_is_skipped() -> None:
     lease = PortLease(1)
     wanted = lease.ports[0]
     lease.release()
@@ -109,7 +109,7 @@ def test_a_port_that_somebody_listens_on_is_left_out() -> None:
 
 
 @pytest.mark.usefixtures("single_block")
-def test_too_many_ports_are_refused_in_one_sentence_and_nothing_stays_locked() -> None:
+def test_too_many_ports_are_rejected_with_a_short_error_and_nothing_stays_locked() -> None:
     with pytest.raises(
         ClusterError,
         check=message_matches(snapshot(r"needs 50 free ports .* stop other clusters or use fewer replicas")),
@@ -119,7 +119,7 @@ def test_too_many_ports_are_refused_in_one_sentence_and_nothing_stays_locked() -
     lease.release()
 
 
-def test_a_holder_with_another_temporary_folder_counts_too(
+def test_a_holder_with_another_temporary_directory_counts_too(
     holder: subprocess.Popen[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     taken = held_by(holder)

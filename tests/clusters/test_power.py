@@ -39,7 +39,7 @@ def replica(tmp_path: Path) -> Replica:
         ("write(new('old', O_DSYNC | O_TRUNC), b'x')", {"old": b"x"}, 0),
         ("system('echo x >> old; sync old; echo y >> old')", {"old": b"0123456789x\n"}, 2),
     ],
-    ids=["append", "overwrite", "truncate", "rename", "synced rename", "folder", "allocate", "O_DSYNC", "shell"],
+    ids=["append", "overwrite", "truncate", "rename", "synced rename", "directory", "allocate", "O_DSYNC", "shell"],
 )
 def test_files_are_as_of_their_last_syncs(replica: Replica, program: str, files: dict[str, bytes], lost: int) -> None:
     assert replica.run(program) == Loss(lost, {})
@@ -124,14 +124,14 @@ def test_calls_that_overlap_or_are_cut_by_the_kill(
 @pytest.mark.parametrize(
     ("line", "sentence"), [("7 io_uring_setup(8, {flags=0}) = 4", "it calls io_uring_setup"), ("7 ,", "is damaged")]
 )
-def test_nothing_is_taken_if_syncs_may_have_been_missed(replica: Replica, line: str, sentence: str) -> None:
+def test_nothing_is_discarded_if_syncs_may_have_been_missed(replica: Replica, line: str, sentence: str) -> None:
     (replica.folder / "old").write_bytes(b"0123456789a")
     with pytest.raises(ClusterError, match=sentence):
         replica.was_noted(OPEN, line, WRITE)
     assert replica.files() == {"old": b"0123456789a"}
 
 
-def test_nothing_is_taken_on_a_full_disk(replica: Replica, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_nothing_is_discarded_on_a_full_disk(replica: Replica, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shutil, "disk_usage", lambda path: type("Usage", (), {"free": 0}))
     with pytest.raises(ClusterError, match="is full"):
         replica.was_noted(OPEN, WRITE)

@@ -15,7 +15,7 @@ from rashomon.harness.systems.system import Place
 from tests.support.snapshots import message_matches
 
 
-class Answers503(BuiltinReplicas):
+class RespondsWith503(BuiltinReplicas):
     def is_ready(self, place: Place) -> bool:
         self.last_error = "RuntimeError (client.py:9): status 503" if place.replica == "n2" else "TimeoutError"
         return place.replica == "n1"
@@ -32,8 +32,8 @@ class NeverLed(BuiltinReplicas):
         return {"role": "follower"}
 
 
-def test_a_replica_that_answers_with_a_status_is_not_called_silent(monkeypatch: pytest.MonkeyPatch) -> None:
-    cluster = processes_behind_proxies(2, Answers503("raft"))
+def test_a_replica_that_responds_with_a_status_is_not_called_silent(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = processes_behind_proxies(2, RespondsWith503("raft"))
     cluster._replicas.places = {replica: Place(replica, "127.0.0.1", 1, 2) for replica in cluster.replicas}
     monkeypatch.setattr(cluster._replicas, "deaths", list)
     monkeypatch.setattr(cluster.host, "end_of_log", lambda replica: "")

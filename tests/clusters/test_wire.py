@@ -51,7 +51,7 @@ def wire() -> Iterator[WireNetwork]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("condition", "outcome", "least_seconds"),
+    ("condition", "outcome", "min_seconds"),
     [
         (CLEAR, "ok", 0.0),
         (Condition(Mode.DROP), "timeout", 0.5),
@@ -66,12 +66,12 @@ def wire() -> Iterator[WireNetwork]:
     ids=str,
 )
 def test_a_condition_affects_its_link_alone(
-    wire: WireNetwork, condition: Condition, outcome: str, least_seconds: float
+    wire: WireNetwork, condition: Condition, outcome: str, min_seconds: float
 ) -> None:
     wire.apply({THERE: condition})
     ping = wire.ping(THERE, 10.0 if outcome == "ok" else 0.5)
     assert ping.outcome == outcome
-    assert ping.seconds >= least_seconds
+    assert ping.seconds >= min_seconds
     assert wire.ping(BACK, 10.0).outcome == "ok"
     wire.clear()
     assert wire.ping(THERE, 10.0).outcome == "ok"
@@ -144,7 +144,7 @@ def as_ordinary_user() -> Iterator[Callable[..., list[str]]]:
         device.chmod(mode)
 
 
-def test_an_ordinary_user_can_have_one(as_ordinary_user: Callable[..., list[str]]) -> None:
+def test_an_ordinary_user_can_create_the_network(as_ordinary_user: Callable[..., list[str]]) -> None:
     # The script is read here, because the user may have no access to its directory.
     with network(*as_ordinary_user("-I", "-c", WIRE.read_text("utf-8"), ADDRESSES)) as created:
         assert created.ping(THERE, 10.0).outcome == "ok"

@@ -13,7 +13,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.report.log_lines import read_log_lines
-from tests.end_to_end.test_described_systems import results_of, skip_client_check
+from tests.end_to_end.test_external_systems import results_of, skip_client_check
 from tests.support.manual import DOCS, example
 from tests.support.snapshots import wording
 from tests.support.trial import Trial, ended
@@ -86,7 +86,7 @@ def left_in_docker() -> dict[str, str]:
 
 
 @pytest.mark.parametrize(("serializable", "verdict"), [("false", "valid"), ("true", "violation")])
-def test_etcd_is_judged_as_it_is_without_containers(trial: Trial, serializable: str, verdict: str) -> None:
+def test_etcd_is_checked_as_it_is_without_containers(trial: Trial, serializable: str, verdict: str) -> None:
     mine = trial.folder / "data1" / "mine"
     mine.parent.mkdir()
     mine.touch()
@@ -109,7 +109,7 @@ def test_etcd_is_judged_as_it_is_without_containers(trial: Trial, serializable: 
     assert list(mine.parent.iterdir()) == [mine]  # the replica had a copy of the directory
 
 
-def test_what_init_writes_for_the_file_runs_unchanged(trial: Trial, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_output_of_init_for_a_compose_file_runs_unchanged(trial: Trial, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(trial.folder)
     code, output = trial.run("init", "docker-compose.yml", "--name", "mine")
     assert code == 0, output
@@ -118,7 +118,7 @@ def test_what_init_writes_for_the_file_runs_unchanged(trial: Trial, monkeypatch:
     assert results["faults"]["verified"] == 2
 
 
-def test_containers_of_a_killed_harness_are_gone_after_the_next_command(trial: Trial) -> None:
+def test_containers_of_a_killed_harness_are_removed_by_the_next_command(trial: Trial) -> None:
     skip_client_check(trial, str(trial.folder / "etcd.yaml"))
     with ended(trial.start("{systems: etcd.yaml, faults: {pause: {target: all, at_seconds: [0]}}}")) as process:
         trial.wait_for_phase(process, "working")
@@ -157,7 +157,7 @@ def test_a_cluster_stays_up_to_try_things_out(trial: Trial) -> None:
     ],
     ids=["service", "image", "crash", "invalid"],
 )
-def test_what_can_not_start_says_why(trial: Trial, old: str, new: str, sentence: str) -> None:
+def test_a_failed_start_reports_the_reason(trial: Trial, old: str, new: str, sentence: str) -> None:
     file = trial.folder / "docker-compose.yml"
     file.write_text(file.read_text("utf-8").replace(old, new), "utf-8")
     code, output = trial.run("up", str(trial.folder / "etcd.yaml"))

@@ -74,10 +74,10 @@ PROGRAM = """
 
 
 def run_campaign(
-    folder: Path, module: str, system: str, **entry: object
+    directory: Path, module: str, system: str, **entry: object
 ) -> tuple[int, str, dict[str, Any], ElementTree.Element]:
     """Run a system of this module on a local cluster. Returns exit code, output, results and JUnit's test suite."""
-    (folder / "mine.py").write_text(textwrap.dedent(module), "utf-8")
+    (directory / "mine.py").write_text(textwrap.dedent(module), "utf-8")
     campaign = {
         "systems": f"mine:{system}",
         "replicas": 3,
@@ -86,11 +86,11 @@ def run_campaign(
         "clients": {"concurrency": 10, "rate_per_second": 100},
         **entry,
     }
-    (folder / "mine.yaml").write_text(json.dumps(campaign), "utf-8")
+    (directory / "mine.yaml").write_text(json.dumps(campaign), "utf-8")
     command = [sys.executable, "-m", "rashomon", "run", "mine.yaml"]
-    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=200, check=False)
-    (results,) = folder.glob("results/mine/*/results.json")
-    suite = ElementTree.parse(folder / "results/mine/junit.xml").getroot()[0]
+    done = subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=200, check=False)
+    (results,) = directory.glob("results/mine/*/results.json")
+    suite = ElementTree.parse(directory / "results/mine/junit.xml").getroot()[0]
     return done.returncode, done.stdout + done.stderr, json.loads(results.read_text("utf-8")), suite
 
 
@@ -102,7 +102,7 @@ def run_campaign(
         ("Stuck", "no progress", snapshot("No operation succeeded within 8 s after everything was healed")),
     ],
 )
-def test_replicas_that_crash_or_never_answer_again_are_a_violation(
+def test_replicas_that_crash_or_never_respond_again_are_a_violation(
     tmp_path: Path, system: str, anomaly: str, sentence: str
 ) -> None:
     code, output, results, suite = run_campaign(tmp_path, PROTOCOLS, system)

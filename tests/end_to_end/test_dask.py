@@ -47,8 +47,8 @@ def started(*arguments: object, **more: Any) -> Iterator[subprocess.Popen[bytes]
         process.wait(30)
 
 
-def worker(address: str, folder: Path, **more: Any) -> Any:
-    return started("worker", address, "--nthreads", 1, "--no-dashboard", "--local-directory", folder, **more)
+def worker(address: str, directory: Path, **more: Any) -> Any:
+    return started("worker", address, "--nthreads", 1, "--no-dashboard", "--local-directory", directory, **more)
 
 
 @contextmanager
@@ -90,10 +90,15 @@ def explored(cluster: str, runs: int, run_function: Any, kill: int | None = None
     return exploration
 
 
-def findings(folder: Path) -> Any:
-    (path,) = folder.glob("*/*/explore.json")
+def findings(directory: Path) -> Any:
+    (path,) = directory.glob("*/*/explore.json")
     return [
-        (case["case"], case["runs"], case["coverage"], [(one["seed"], one["sentence"]) for one in case["findings"]])
+        (
+            case["case"],
+            case["runs"],
+            case["coverage"],
+            [(finding["seed"], finding["sentence"]) for finding in case["findings"]],
+        )
         for case in json.loads(path.read_text("utf-8"))["cases"]
     ]
 
@@ -107,9 +112,7 @@ class Own(Quorum):
 """
 
 
-def test_the_command_finds_the_same_as_on_this_machine_with_a_protocol_of_ones_own(
-    cluster: str, tmp_path: Path
-) -> None:
+def test_a_custom_protocol_has_the_same_findings_on_dask_as_locally(cluster: str, tmp_path: Path) -> None:
     (tmp_path / "my_protocol.py").write_text(PROTOCOL)
     (tmp_path / "my_names.py").write_text("NAME = 'own'\n")
     (tmp_path / "own.yaml").write_text(
@@ -118,11 +121,11 @@ def test_the_command_finds_the_same_as_on_this_machine_with_a_protocol_of_ones_o
     )
     for place in ("processes", f"dask:{cluster}"):
         command = [sys.executable, "-m", "rashomon", "explore", "own.yaml", "--runs", "40", "--executor", place]
-        told = subprocess.run(
+        result = subprocess.run(
             [*command, "--results", place[:4]], cwd=tmp_path, capture_output=True, text=True, timeout=250, check=False
         )
-        assert told.returncode == 1, told.stdout + told.stderr
-        assert not told.stderr
+        assert result.returncode == 1, result.stdout + result.stderr
+        assert not result.stderr
     assert findings(tmp_path / "proc") == findings(tmp_path / "dask")
 
 
@@ -135,16 +138,16 @@ def test_shrinking_and_the_simulated_cases_of_a_campaign_use_the_cluster_too(clu
         "faults: {kill: {target: primary, every_seconds: 2}}\nseeds: [1, 2]\nexpect: violation\n"
         "clients: {concurrency: 4, rate_per_second: 100}\n"
     )
-    told = CliRunner().invoke(main, ["run", str(bugs), *where])
-    assert told.exit_code == 0, told.output
-    folders = sorted(tmp_path.glob("bugs/*primary-backup*"))
-    assert len(folders) == 2
-    told = CliRunner().invoke(main, ["shrink", str(folders[0]), *where])
-    assert told.exit_code == 0, told.output
-    assert "runs tried" in told.output
+    result = CliRunner().invoke(main, ["run", str(bugs), *where])
+    assert result.exit_code == 0, result.output
+    directories = sorted(tmp_path.glob("bugs/*primary-backup*"))
+    assert len(directories) == 2
+    result = CliRunner().invoke(main, ["shrink", str(directories[0]), *where])
+    assert result.exit_code == 0, result.output
+    assert "runs tried" in result.output
 
 
-def test_a_worker_that_dies_costs_no_run_and_doubles_none(scheduler: str, tmp_path: Path) -> None:
+def test_no_run_is_lost_or_duplicated_when_a_worker_dies(scheduler: str, tmp_path: Path) -> None:
     with worker(scheduler, tmp_path / "w1"), worker(scheduler, tmp_path / "w2", start_new_session=True) as victim:
         with DaskExecutor(scheduler) as executor:
             wait_for(lambda: executor.jobs == 2, 60)
@@ -164,7 +167,7 @@ def test_leaving_the_block_ends_calls_that_never_end(cluster: str) -> None:
     wait_for(lambda: not is_alive(process), 5)
 
 
-def test_errors_and_time_limits_are_those_of_processes_here(cluster: str) -> None:
+def test_errors_and_time_limits_match_those_of_local_processes(cluster: str) -> None:
     with DaskExecutor(cluster) as executor:
         executor.timeout_seconds = 1.0
         assert executor.submit(tasks.double, 4).result(60) == 8
@@ -178,7 +181,7 @@ def test_errors_and_time_limits_are_those_of_processes_here(cluster: str) -> Non
             assert wording(describe_error(error).strip()).endswith(said)
 
 
-def test_a_scheduler_that_is_lost_ends_the_exploration_with_a_sentence(tmp_path: Path) -> None:
+def test_a_scheduler_that_is_lost_ends_the_exploration_with_an_error(tmp_path: Path) -> None:
     port = free_port()
     address = f"tcp://127.0.0.1:{port}"
     with (
@@ -189,7 +192,7 @@ def test_a_scheduler_that_is_lost_ends_the_exploration_with_a_sentence(tmp_path:
         explored(address, 100_000, fake_runs.slow, kill=scheduler.pid)
 
 
-def test_what_cannot_be_used_is_refused(scheduler: str, tmp_path: Path) -> None:
+def test_unusable_settings_are_rejected(scheduler: str, tmp_path: Path) -> None:
     with pytest.raises(
         BadInput, check=message_matches(snapshot(r"no Dask scheduler responds at tcp://127\.0\.0\.1:9: start one with"))
     ):

@@ -8,7 +8,7 @@ import signal
 import pytest
 from inline_snapshot import snapshot
 
-from tests.end_to_end.test_described_systems import HTTP, skip_client_check
+from tests.end_to_end.test_external_systems import HTTP, skip_client_check
 from tests.support.dictionary import SERVER
 from tests.support.file_store_runs import DESCRIPTION, STORE
 from tests.support.snapshots import wording
@@ -19,9 +19,9 @@ from tests.support.wired import require_networks
 pytestmark = pytest.mark.long
 
 
-def prepare(folder, description, seconds):
+def prepare(directory, description, seconds):
     require_networks()
-    (folder / "store.yaml").write_text(description)
+    (directory / "store.yaml").write_text(description)
     campaign = {
         "systems": "store.yaml",
         "replicas": 1,
@@ -32,10 +32,10 @@ def prepare(folder, description, seconds):
         "recovery_seconds": RECOVERY_SECONDS,
         "minimum_operations": 1,
     }
-    (folder / "plan.yaml").write_text(json.dumps(campaign))
-    trial = Trial(folder)
-    skip_client_check(trial, str(folder / "store.yaml"))
-    return trial, ["explore", str(folder / "plan.yaml"), "--results", str(trial.results)]
+    (directory / "plan.yaml").write_text(json.dumps(campaign))
+    trial = Trial(directory)
+    skip_client_check(trial, str(directory / "store.yaml"))
+    return trial, ["explore", str(directory / "plan.yaml"), "--results", str(trial.results)]
 
 
 def state_of(trial):
@@ -43,12 +43,12 @@ def state_of(trial):
     return json.loads(path.read_text())
 
 
-def test_moments_are_learned_and_the_next_call_waits_for_one(tmp_path):
+def test_trigger_events_are_learned_and_used_by_the_next_call(tmp_path):
     trial, command = prepare(tmp_path, f"run: exec {STORE}{DESCRIPTION}", 8)
     code, output = trial.run(*command, "--runs", "1")
     assert code == 0, output
     assert snapshot("No finding in 1 run") in wording(output)
-    learned = [moment["trigger"] for moment in state_of(trial)["moments"]]
+    learned = [trigger_event["trigger"] for trigger_event in state_of(trial)["moments"]]
     assert {"file": "data/store.dump", "is": "replaced"} in learned
     assert {"log": "WARNING snapshot written with * keys for None"} in learned
 

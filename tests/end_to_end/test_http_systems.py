@@ -29,13 +29,13 @@ class Store(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def do_GET(self):
-        self.answer(200 if self.path in values else 404)
+        self.respond(200 if self.path in values else 404)
 
     def do_PUT(self):
         values[self.path] = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        self.answer(200)
+        self.respond(200)
 
-    def answer(self, status):
+    def respond(self, status):
         if self.headers["Authorization"] != "Bearer " + os.environ["API_TOKEN"]:
             status = 401
         print("asked with", self.headers["Authorization"], flush=True)
@@ -79,12 +79,12 @@ def token(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     _secrets.cache_clear()
 
 
-def results_of(folder: Path, description: str) -> dict[str, Any]:
+def results_of(directory: Path, description: str) -> dict[str, Any]:
     for name, text in {"store.py": STORE, "store.yaml": description, "trial.yaml": CAMPAIGN}.items():
-        (folder / name).write_text(text)
-    (case,) = load_campaign(folder / "trial.yaml")
-    (folder / "run").mkdir()
-    return run(case, folder / "run", NoProgress(), threading.Event()).as_json()
+        (directory / name).write_text(text)
+    (case,) = load_campaign(directory / "trial.yaml")
+    (directory / "run").mkdir()
+    return run(case, directory / "run", NoProgress(), threading.Event()).as_json()
 
 
 def test_a_service_that_closes_idle_connections_has_no_unknown_outcome(tmp_path: Path) -> None:

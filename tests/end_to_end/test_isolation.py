@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.end_to_end.test_described_systems import ALL_SYSTEMS, require_program
+from tests.end_to_end.test_external_systems import ALL_SYSTEMS, require_program
 from tests.support.trial import Trial
 
 PREVENTED = {  # https://github.com/ept/hermitage
@@ -37,9 +37,10 @@ def test_levels_prevent_what_is_published(tmp_path: Path, system: str) -> None:
     levels = {level["name"]: level["found"] for level in json.loads(output)}
     for name, prevented in PREVENTED[system].items():
         by_how = {
-            how: " ".join(one for one in levels[name] if levels[name][one] == how) for how in ("possible", "reads only")
+            how: " ".join(anomaly for anomaly in levels[name] if levels[name][anomaly] == how)
+            for how in ("possible", "reads only")
         }
         assert by_how["reads only"] == READS_ONLY.get((system, name), "")
-        others = [one for one in levels[name] if levels[name][one] not in by_how]
+        others = [anomaly for anomaly in levels[name] if levels[name][anomaly] not in by_how]
         assert " ".join(others) == prevented, name
     trial.assert_nothing_left({})

@@ -74,14 +74,14 @@ CAMPAIGNS = {
 }
 
 
-def kill_a_run(trial: Trial, campaign: str, phase: str | None, moment: float) -> None:
+def kill_a_run(trial: Trial, campaign: str, phase: str | None, delay_seconds: float) -> None:
     """Start the campaign, and kill the harness `delay_seconds` after the phase begins (or after the start, without a
     phase).
     """
     with ended(trial.start(campaign)) as process:
         if phase:
             trial.wait_for_phase(process, phase)
-        time.sleep(moment)  # the random delay is the input of the test
+        time.sleep(delay_seconds)  # the random delay is the input of the test
         process.kill()
         process.wait(LIMIT_SECONDS)
 
@@ -94,10 +94,10 @@ def check_history(trial: Trial, may_violate: bool = False) -> int:
     """
     history = trial.results / "latest" / "history.jsonl"
     events = [json.loads(line) for line in history.read_text().splitlines()] if history.exists() else []
-    was_asked = any(isinstance(event["process"], int) for event in events)
-    code, output = trial.run(*(["check", str(trial.run_folder())] if was_asked else ["list", "checkers"]))
-    allowed = {EXIT_AS_EXPECTED, EXIT_UNKNOWN} if was_asked else {EXIT_AS_EXPECTED}
-    if may_violate and was_asked:
+    has_client_events = any(isinstance(event["process"], int) for event in events)
+    code, output = trial.run(*(["check", str(trial.run_folder())] if has_client_events else ["list", "checkers"]))
+    allowed = {EXIT_AS_EXPECTED, EXIT_UNKNOWN} if has_client_events else {EXIT_AS_EXPECTED}
+    if may_violate and has_client_events:
         allowed.add(EXIT_VIOLATION)
     assert code in allowed, output
     assert "Traceback" not in output
@@ -108,9 +108,9 @@ def check_history(trial: Trial, may_violate: bool = False) -> int:
 def test_no_process_outlives_a_killed_harness(tmp_path: Path, number: int) -> None:
     rng = random.Random(f"{SEED}/{number}")
     name = list(CAMPAIGNS)[number % len(CAMPAIGNS)]
-    phase, moment = rng.choice([None, "working", "working"]), rng.uniform(0, MAX_SECONDS_BEFORE_KILL)
+    phase, delay_seconds = rng.choice([None, "working", "working"]), rng.uniform(0, MAX_SECONDS_BEFORE_KILL)
     trial = Trial(tmp_path)
-    kill_a_run(trial, CAMPAIGNS[name], phase, moment)
+    kill_a_run(trial, CAMPAIGNS[name], phase, delay_seconds)
     killed, left = time.monotonic(), trial.running()
     paused = sum(is_stopped(process.pid) for process in left)
     wait_for(lambda: not trial.running())
@@ -118,7 +118,7 @@ def test_no_process_outlives_a_killed_harness(tmp_path: Path, number: int) -> No
     events = check_history(trial, may_violate=name == UNREPLICATED)
     trial.assert_nothing_left({})
     print(
-        f"seed {SEED}, {number}: {name}, {moment:.1f} s after {phase or 'the start'}; {len(left)} processes, {paused} "
+        f"seed {SEED}, {number}: {name}, {delay_seconds:.1f} s after {phase or 'the start'}; {len(left)} processes, {paused} "
         f"paused, ended in {seconds:.2f} s; {events} events"
     )
 
@@ -141,7 +141,7 @@ def containers_networks_and_volumes() -> list[str]:
         subprocess.run(["docker", *command, "--quiet", "--filter", ours], capture_output=True, text=True, check=True)
         for command in commands
     ]
-    return [name for answer in listed for name in answer.stdout.split()]
+    return [name for result in listed for name in result.stdout.split()]
 
 
 @pytest.mark.long
@@ -151,12 +151,12 @@ def test_the_next_command_removes_the_containers_of_a_killed_harness(tmp_path: P
     if containers_networks_and_volumes():
         pytest.skip("somebody is using the docker cluster")
     rng = random.Random(f"{SEED}/containers/{number}")
-    moment = rng.uniform(0, MAX_SECONDS_OF_CONTAINERS)
+    delay_seconds = rng.uniform(0, MAX_SECONDS_OF_CONTAINERS)
     trial = Trial(tmp_path, own_state=False)
-    kill_a_run(trial, CONTAINERS, "setting up", moment)
+    kill_a_run(trial, CONTAINERS, "setting up", delay_seconds)
     left = len(containers_networks_and_volumes())
     events = check_history(trial)
     assert containers_networks_and_volumes() == []
     print(
-        f"seed {SEED}, {number}: {moment:.1f} s after the start; {left} containers, networks and volumes; {events} events"
+        f"seed {SEED}, {number}: {delay_seconds:.1f} s after the start; {left} containers, networks and volumes; {events} events"
     )

@@ -31,13 +31,13 @@ faults:  # a run for each: on a slow machine a change isn't undone yet at any ti
 PRIMARY_BACKUP = "{primary-backup: {failure_timeout_seconds: 30}}"  # it promises nothing if a stall looks like a death
 
 
-def check(folder: Path, system: str, replicas: str = "{server: 3, spare: 2}", cluster: str = "local") -> None:
+def check(directory: Path, system: str, replicas: str = "{server: 3, spare: 2}", cluster: str = "local") -> None:
     """Run a campaign in which members change, and check that each change took effect and was undone."""
-    (folder / "members.yaml").write_text(CAMPAIGN.format(system=system, replicas=replicas, cluster=cluster))
-    for fault, case in zip(("leave", "replace", "join"), load_campaign(folder / "members.yaml"), strict=True):
-        results: dict[str, Any] = run(case, folder / fault, NoProgress(), threading.Event()).as_json()
+    (directory / "members.yaml").write_text(CAMPAIGN.format(system=system, replicas=replicas, cluster=cluster))
+    for fault, case in zip(("leave", "replace", "join"), load_campaign(directory / "members.yaml"), strict=True):
+        results: dict[str, Any] = run(case, directory / fault, NoProgress(), threading.Event()).as_json()
         assert results["verdict"] == "valid", results["checks"]
-        (change,) = find_injections(read_history(folder / fault / "history.jsonl"))
+        (change,) = find_injections(read_history(directory / fault / "history.jsonl"))
         assert change.fault == fault
         assert (change.proof, change.healing) == ("verified", "verified"), change
 

@@ -44,7 +44,7 @@ class WaitForEnoughOperations(NoProgress):
         return sum(event["type"] == "ok" and isinstance(event["process"], int) for event in events)
 
 
-def results_of(folder: Path, replicas: int, fault: str | None = None, **options: object) -> dict[str, Any]:
+def results_of(directory: Path, replicas: int, fault: str | None = None, **options: object) -> dict[str, Any]:
     """A run of at least three seconds on the dictionary server, with one fault after 1.5 seconds."""
     choice = FaultChoice(fault=fault or "", options=options, for_seconds=0.7)
     streams = [FaultStream(choices=[choice], at_seconds=[1.5], every_seconds=None)] if fault else []
@@ -61,10 +61,10 @@ def results_of(folder: Path, replicas: int, fault: str | None = None, **options:
         duration_seconds=3.0,
         recovery_seconds=RECOVERY_SECONDS,
     )
-    results = run(spec, folder, WaitForEnoughOperations(folder / "history.jsonl"), threading.Event()).as_json()
+    results = run(spec, directory, WaitForEnoughOperations(directory / "history.jsonl"), threading.Event()).as_json()
     assert results["error"] is None
     assert results["operations"]["ok"] > ENOUGH_OPERATIONS
-    assert (folder / "report.html").stat().st_size > 0
+    assert (directory / "report.html").stat().st_size > 0
     return results
 
 
@@ -72,7 +72,7 @@ def test_one_dictionary_is_a_register(tmp_path: Path) -> None:
     assert results_of(tmp_path, 1)["verdict"] == "valid"
 
 
-def test_dictionaries_that_tell_each_other_nothing_are_none(tmp_path: Path) -> None:
+def test_unreplicated_dictionaries_are_not_a_register(tmp_path: Path) -> None:
     assert results_of(tmp_path, 3)["verdict"] == "violation"
 
 
@@ -124,7 +124,7 @@ def test_a_campaign_names_a_system_where_a_protocol_stands(tmp_path: Path) -> No
         ({"systems": {DICTIONARY: {"speed": 3}}}, snapshot("takes no options: remove 'speed'")),
     ],
 )
-def test_what_a_system_does_not_support_is_refused_before_anything_starts(
+def test_unsupported_features_are_rejected_before_anything_starts(
     tmp_path: Path, entry: dict[str, object], sentence: str
 ) -> None:
     with pytest.raises(BadInput, check=message_matches(sentence)):

@@ -28,7 +28,7 @@ FAULTS = [
 ]
 
 
-def test_every_recorded_outcome_agrees_with_what_was_carried_out(tmp_path: Path) -> None:
+def test_every_recorded_outcome_agrees_with_what_was_executed(tmp_path: Path) -> None:
     print(f"RASHOMON_SEED={SEED}")
     with Store() as store:
         spec = RunSpec(

@@ -60,7 +60,7 @@ def test_a_replica_that_damages_its_own_journal_has_no_excuse(tmp_path: Path, mo
     ) in wording(results["reason"])
 
 
-def test_a_kill_at_any_moment_leaves_what_was_synced(tmp_path: Path) -> None:
+def test_a_kill_at_any_time_leaves_what_was_synced(tmp_path: Path) -> None:
     """The process says what it has synced; after the kill and the loss of power at least that is there."""
     program = f"""
 import itertools, sys

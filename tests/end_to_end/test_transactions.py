@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
-from tests.end_to_end.test_described_systems import skip_client_check
+from tests.end_to_end.test_external_systems import skip_client_check
 from tests.support import ROOT
 from tests.support.snapshots import wording
 from tests.support.trial import RECOVERY_SECONDS, Trial
@@ -70,28 +70,30 @@ def test_a_store_is_held_to_its_level(trial: Trial, isolation: str, workload: st
     assert results["verdict"] == verdict, results["reason"]
     for check in results["checks"]:
         for finding in check["findings"]:
-            assert all(one["f"] == "transaction" and one["replica"] == "n1" for one in finding["operations"])
+            assert all(
+                operation["f"] == "transaction" and operation["replica"] == "n1" for operation in finding["operations"]
+            )
 
 
-def test_a_run_is_judged_again_repeated_and_written_for_other_tools(trial: Trial) -> None:
+def test_a_run_is_checked_again_replayed_and_exported(trial: Trial) -> None:
     results = run(trial, "read committed", "list-append", DEMAND)
-    folder = trial.results / "latest"
+    directory = trial.results / "latest"
     assert sum(error["count"] for error in results["client_errors"]) == results["operations"]["fail"]
 
-    code, output = trial.run("check", str(folder), "--json")
+    code, output = trial.run("check", str(directory), "--json")
     again = {check["checker"]: check for check in json.loads(output)}
     saved = {check["checker"]: check for check in results["checks"]}
     assert code == 1
     assert again["isolation"]["findings"] == saved["isolation"]["findings"]
 
-    code, output = trial.run("check", str(folder), "--model", "isolation")
+    code, output = trial.run("check", str(directory), "--model", "isolation")
     assert "strongest: " in output, output
 
     edn = trial.folder / "history.edn"
-    code, output = trial.run("convert", str(folder), str(edn), "--to", "edn")
+    code, output = trial.run("convert", str(directory), str(edn), "--to", "edn")
     assert code == 0, output
     assert ":f :txn" in edn.read_text()
     assert trial.run("check", str(edn), "--model", "serializable")[0] == 1
 
-    code, output = trial.run("replay", str(folder), "--results", str(trial.results))
+    code, output = trial.run("replay", str(directory), "--results", str(trial.results))
     assert snapshot("the same sequence of operations for each of 10 processes") in wording(output), output

@@ -47,7 +47,7 @@ def test_a_flood_of_lines_with_a_secret_causes_one_fault_at_a_time(tmp_path: Pat
     assert not [file for file in (tmp_path / "run").rglob("*.*") if "correct horse" in file.read_text()]
 
 
-def test_triggers_that_never_come_name_what_did(tmp_path: Path) -> None:
+def test_triggers_that_never_fire_list_the_observed_events(tmp_path: Path) -> None:
     triggers = [
         {"log": "snapshot saved"},
         {"file": "store.dump", "is": "removed"},

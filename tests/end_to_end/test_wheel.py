@@ -22,13 +22,13 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return build(tmp_path_factory.mktemp("source"), links=True)
 
 
-def build(folder: Path, links: bool) -> Path:
+def build(directory: Path, links: bool) -> Path:
     """Build a wheel from the files that git tracks, so that a stale `build/` directory cannot add files to it.
 
     Without `links`, each symbolic link is a text file that contains its target, as in a Windows checkout or a ZIP
     archive.
     """
-    source = folder / "source"
+    source = directory / "source"
     listed = subprocess.run(["git", "ls-files"], cwd=ROOT, capture_output=True, text=True, check=True).stdout
     for name in listed.splitlines():
         if (ROOT / name).is_symlink() and not links:
@@ -36,8 +36,8 @@ def build(folder: Path, links: bool) -> Path:
         elif (ROOT / name).exists():
             (source / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy2(ROOT / name, source / name, follow_symlinks=False)
-    pip("wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", folder, source)
-    (built,) = folder.glob("*.whl")
+    pip("wheel", "--no-deps", "--no-build-isolation", "--wheel-dir", directory, source)
+    (built,) = directory.glob("*.whl")
     return built
 
 
@@ -47,13 +47,13 @@ def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
 
     The package is installed from the wheel or from a git address.
     """
-    folder = tmp_path_factory.mktemp("site")
+    directory = tmp_path_factory.mktemp("site")
     package = request.getfixturevalue("wheel") if request.param == "wheel" else f"git+{ROOT.as_uri()}"
-    pip("install", "--no-deps", "--no-build-isolation", "--target", folder, package)
+    pip("install", "--no-deps", "--no-build-isolation", "--target", directory, package)
     for name in ("node", "faults", "harness"):
-        (folder / name).mkdir()
-        (folder / name / "__init__.py").write_text("OWNER = 'somebody else'\n")
-    return folder
+        (directory / name).mkdir()
+        (directory / name / "__init__.py").write_text("OWNER = 'somebody else'\n")
+    return directory
 
 
 def pip(*arguments: str | Path) -> None:
@@ -61,11 +61,11 @@ def pip(*arguments: str | Path) -> None:
     subprocess.run(command, check=True, timeout=200)
 
 
-def run(site: Path, folder: Path, *command: str) -> subprocess.CompletedProcess[str]:
-    environment = {**os.environ, "PYTHONPATH": str(site), "TMPDIR": str(folder), "COLUMNS": "200"}
+def run(site: Path, directory: Path, *command: str) -> subprocess.CompletedProcess[str]:
+    environment = {**os.environ, "PYTHONPATH": str(site), "TMPDIR": str(directory), "COLUMNS": "200"}
     return subprocess.run(
         [sys.executable, *command],
-        cwd=folder,
+        cwd=directory,
         env=environment,
         capture_output=True,
         text=True,
@@ -89,7 +89,7 @@ def contents(wheel: Path) -> dict[str, int]:
     return {file.filename: file.CRC for file in zipfile.ZipFile(wheel).infolist()}
 
 
-def test_a_shipped_campaign_runs_by_its_name_beside_packages_called_like_our_folders(
+def test_a_builtin_campaign_runs_by_its_name_next_to_packages_called_like_our_directories(
     site: Path, tmp_path: Path
 ) -> None:
     listed = run(site, tmp_path, "-m", "rashomon", "list", "campaigns")

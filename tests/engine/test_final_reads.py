@@ -197,13 +197,13 @@ def test_a_former_leader_that_names_the_leader_is_neither_waited_for_nor_named(t
     assert run.seconds < 5
 
 
-def test_a_write_that_appears_late_is_not_gone(tmp_path):
+def test_a_write_that_appears_late_is_not_lost(tmp_path):
     result = Run(spec_for(tmp_path, LoadsItsDataLate, "{register: {cas: 0}}")).results["linearizable"]
     assert (result.verdict, result.gone) == ("violation", "")
     assert {finding.anomaly for finding in result.findings} == {"stale read"}
 
 
-def test_a_write_that_stays_missing_is_gone(tmp_path):
+def test_a_write_that_stays_missing_is_lost(tmp_path):
     run = Run(spec_for(tmp_path, LoadsItsDataLate, "{register: {cas: 0}}", options="{seconds: 1000}"))
     assert "were lost" in run.results["linearizable"].gone
     assert run.seconds >= RECOVERY_SECONDS
@@ -246,7 +246,7 @@ def test_a_run_that_ends_while_writes_are_missing_is_not_valid(tmp_path, workloa
     assert Run(spec, cut).results[checker].verdict != "valid"
 
 
-def test_a_run_that_ends_while_writes_are_missing_calls_none_gone(tmp_path):
+def test_a_run_that_ends_while_writes_are_missing_reports_none_as_lost(tmp_path):
     spec = spec_for(tmp_path, LoadsItsDataLate, "{register: {cas: 0}}", options="{seconds: 1000}")
     whole = Run(spec)
     cut = whole.events[: harness_events(whole.events, whole.begin)[LAST_ROUND]]
@@ -254,7 +254,7 @@ def test_a_run_that_ends_while_writes_are_missing_calls_none_gone(tmp_path):
 
 
 @pytest.mark.parametrize("model", ["read-uncommitted", "serializable", "isolation"])
-def test_a_stored_run_that_lost_a_write_is_a_violation_whatever_level_is_named(tmp_path, model):
+def test_a_stored_run_that_lost_a_write_is_a_violation_whichever_level_is_named(tmp_path, model):
     spec = spec_for(tmp_path, LoadsItsDataLate, "list-append", options="{seconds: 1000}")
     write_result(tmp_path, simulate(spec))
     spec.save(tmp_path / "run.yaml")
@@ -313,7 +313,7 @@ def test_a_run_in_which_no_final_read_succeeds_is_unknown(tmp_path, workload):
     assert "cannot read" in result.sentence
 
 
-def test_a_write_that_only_a_replica_had_which_then_stopped_answering_may_be_lost(tmp_path):
+def test_a_write_that_only_a_replica_had_which_then_stopped_responding_may_be_lost(tmp_path):
     spec = spec_for(tmp_path, LoadsItsDataLate, "list-append", options="{seconds: 1000}")
     whole = Run(spec)
     lists = {}

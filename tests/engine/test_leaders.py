@@ -16,7 +16,7 @@ class SilentHistory:
         return 0
 
 
-def refuse(samples: Sequence[Any]) -> None:
+def reject(samples: Sequence[Any]) -> None:
     raise OSError("the disk is full")
 
 
@@ -25,7 +25,7 @@ def test_leaders_are_known_before_the_first_sample_and_followed_on_a_full_disk()
     cluster.deaths = list  # type: ignore[attr-defined]
     leaders = Leaders(cluster)
     assert leaders() == ["n2"]
-    monitoring = monitor_replicas(cluster, SilentHistory(), refuse, leaders=leaders)  # type: ignore[arg-type]
+    monitoring = monitor_replicas(cluster, SilentHistory(), reject, leaders=leaders)  # type: ignore[arg-type]
     next(monitoring)
     cluster.roles.update(n1="leader", n2="follower")
     monitoring.send(False)

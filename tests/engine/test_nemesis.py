@@ -38,10 +38,10 @@ class Run:
     """A nemesis, its cluster and its history."""
 
     def __init__(
-        self, folder: Path, *streams: FaultStream, replicas: int = 5, leader_role: str | None = "leader"
+        self, directory: Path, *streams: FaultStream, replicas: int = 5, leader_role: str | None = "leader"
     ) -> None:
         self.cluster = FakeCluster(replicas, leader_role=leader_role)
-        self.history = HistoryWriter(folder / f"history-{len(list(folder.iterdir()))}.jsonl")
+        self.history = HistoryWriter(directory / f"history-{len(list(directory.iterdir()))}.jsonl")
         setting = RunContext("local", self.cluster.replicas, "some-protocol", leader_role)
         spec = NemesisSpec(name="trial", streams=list(streams))
         tasks = ThreadRuntime(threading.Event(), pytest.fail).tasks()
@@ -71,7 +71,7 @@ class Run:
         return problems
 
     def at_work(self) -> list[str]:
-        planned = {f"{one.fault} {one.number}" for one in self.nemesis.plan} | {"nemesis"}
+        planned = {f"{injection.fault} {injection.number}" for injection in self.nemesis.plan} | {"nemesis"}
         return [thread.name for thread in threading.enumerate() if thread.name in planned]
 
 
@@ -318,7 +318,10 @@ def test_a_storm_of_overlapping_faults_leaves_a_whole_cluster(tmp_path: Path) ->
 
 def test_the_seed_decides_the_plan(tmp_path: Path) -> None:
     run, again = Run(tmp_path, at(3, "kill"), at(1, "pause")), Run(tmp_path, at(3, "kill"), at(1, "pause"))
-    assert [(one.number, one.fault, one.at_seconds) for one in run.nemesis.plan] == [(1, "pause", 1), (2, "kill", 3)]
+    assert [(injection.number, injection.fault, injection.at_seconds) for injection in run.nemesis.plan] == [
+        (1, "pause", 1),
+        (2, "kill", 3),
+    ]
     assert run.nemesis.plan == again.nemesis.plan
 
 

@@ -33,7 +33,7 @@ CLIENT_SECONDS = 1.0  # a machine that is busy with other tests delays threads b
 
 
 def run_that_hangs(
-    folder: Path,
+    directory: Path,
     when_it_hangs: Callable[[FakeClusterWithService], object],
     kind: type[FakeClusterWithService] = FakeClusterWithService,
     **changes: Any,
@@ -53,11 +53,11 @@ def run_that_hangs(
         minimum_operations=0,
         **changes,
     )
-    return run(spec, folder, Hangs(), threading.Event(), lambda kind, replicas, system: cluster).as_json()
+    return run(spec, directory, Hangs(), threading.Event(), lambda kind, replicas, system: cluster).as_json()
 
 
-def verdict_of_stored_run(folder: Path) -> str:
-    (liveness,) = (check for check in check_run(folder / "history.jsonl", Limits()) if check.checker == "liveness")
+def verdict_of_stored_run(directory: Path) -> str:
+    (liveness,) = (check for check in check_run(directory / "history.jsonl", Limits()) if check.checker == "liveness")
     return liveness.verdict
 
 
@@ -78,7 +78,7 @@ def test_a_service_that_hangs_on_a_quick_machine_is_a_violation(tmp_path: Path) 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("silent", "verdict"), [(["n1"], "unknown"), (["n1", "n2", "n3"], "violation")])
-def test_clients_may_have_missed_a_leader_that_did_not_tell_its_role(
+def test_clients_may_have_missed_a_leader_that_did_not_report_its_role(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, silent: list[str], verdict: str
 ) -> None:
     monkeypatch.setattr("rashomon.harness.runs.real._must_follow_leader", lambda spec, system, cluster: True)
@@ -88,7 +88,7 @@ def test_clients_may_have_missed_a_leader_that_did_not_tell_its_role(
 
 
 @pytest.mark.slow
-def test_a_standstill_on_a_machine_that_was_measured_to_be_too_slow_is_unknown(tmp_path: Path) -> None:
+def test_a_stall_on_a_machine_that_was_measured_to_be_too_slow_is_unknown(tmp_path: Path) -> None:
     def slow_down(cluster: FakeClusterWithService) -> None:
         cluster.hooks["ping"] = lambda link: time.sleep(CLIENT_SECONDS + 0.1)
 
@@ -105,11 +105,11 @@ def test_a_standstill_on_a_machine_that_was_measured_to_be_too_slow_is_unknown(t
 
 
 @pytest.mark.slow
-def test_a_standstill_behind_a_link_that_lets_nothing_through_is_unknown(tmp_path: Path) -> None:
-    def refuse(cluster: FakeClusterWithService) -> None:
+def test_a_stall_behind_a_link_that_lets_nothing_through_is_unknown(tmp_path: Path) -> None:
+    def reject_requests(cluster: FakeClusterWithService) -> None:
         cluster.network.actual[Link(CLIENT, "n2")] = Condition(Mode.REFUSE)
 
-    results = run_that_hangs(tmp_path, refuse)
+    results = run_that_hangs(tmp_path, reject_requests)
     assert results["verdict"] == "unknown"
     assert snapshot("a ping on the healed link client->n2 failed (refused)") in wording(results["reason"])
 
@@ -138,7 +138,7 @@ def test_replicas_that_run_after_a_kill_and_cannot_be_used_have_no_excuse(
 
 
 @pytest.mark.slow
-def test_proxies_answer_for_replicas_that_hang() -> None:
+def test_proxies_respond_for_replicas_that_hang() -> None:
     """Behind proxies, replicas respond to the usual pings."""
     link = Link(CLIENT, "n1")
     with ProxyProcess() as proxies, socket.create_server(("127.0.0.1", 0)) as silent:

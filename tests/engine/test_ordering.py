@@ -152,7 +152,7 @@ def test_an_old_leader_that_still_believes_to_lead_does_not_count(stage: Stage) 
     assert [order.replica_of(part) for part in REPLICAS] == ["n2", "n3", "n1"]
 
 
-def test_without_a_leader_the_scenario_goes_on_after_a_while(stage: Stage) -> None:
+def test_without_a_leader_the_scenario_continues_after_a_while(stage: Stage) -> None:
     order = stage.order(("invoke", 1, 0.0), ("lead", "n2", 1.0), ("invoke", 2, 1.0))
     order.record("invoke", 1)
     assert order.seconds_left("invoke", 2) > 0
@@ -162,7 +162,7 @@ def test_without_a_leader_the_scenario_goes_on_after_a_while(stage: Stage) -> No
     assert order.replica_of("n2") == "n2"
 
 
-def test_replicas_are_asked_for_the_leader_only_when_needed(stage: Stage) -> None:
+def test_replicas_are_queried_for_the_leader_only_when_needed(stage: Stage) -> None:
     order = stage.order(("invoke", 1, 0.0), ("lead", "n1", 0.0))
     for _ in range(20):
         order.seconds_left("invoke", 2)

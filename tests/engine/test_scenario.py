@@ -47,19 +47,19 @@ def load(tmp_path: Path, text: str, overrides: Overrides | None = None) -> list[
 
 
 def test_a_case_with_a_scenario_has_its_own_name_faults_and_checkers(tmp_path: Path) -> None:
-    drawn, spec = load(tmp_path, SCENARIO)
-    assert drawn.scenario is None and drawn.nemesis.streams and drawn.minimum_operations == 30
+    randomized, spec = load(tmp_path, SCENARIO)
+    assert randomized.scenario is None and randomized.nemesis.streams and randomized.minimum_operations == 30
     assert spec.scenario is not None and spec.case == snapshot("multi-paxos, register, a write and a read, seed 1")
     assert spec.nemesis.streams == [] and spec.minimum_operations == 0 and spec.simulation.liveness_seconds == 0
     assert spec.checks.checkers == ["linearizable", "availability", "faults", "invariants", "liveness", "scenario"]
-    assert [one.f for one in spec.scenario.operations_by_time()] == ["write", "read"]
+    assert [operation.f for operation in spec.scenario.operations_by_time()] == ["write", "read"]
     spec.save(tmp_path / "run.yaml")
     assert read_spec(tmp_path) == spec
 
 
 def test_the_command_line_does_not_change_times_and_replicas_of_a_scenario(tmp_path: Path) -> None:
-    drawn, spec = load(tmp_path, SCENARIO, Overrides(duration_seconds=1.0, replicas=5, seed=7))
-    assert (drawn.duration_seconds, drawn.replicas, drawn.seed) == (1.0, 5, 7)
+    randomized, spec = load(tmp_path, SCENARIO, Overrides(duration_seconds=1.0, replicas=5, seed=7))
+    assert (randomized.duration_seconds, randomized.replicas, randomized.seed) == (1.0, 5, 7)
     assert (spec.duration_seconds, spec.replicas, spec.seed) == (5.0, 3, 7)
 
 
@@ -110,7 +110,9 @@ def test_only_the_functions_that_a_scenario_calls_must_be_offered(tmp_path: Path
         ),
     ],
 )
-def test_a_mistake_is_one_sentence_with_its_line(tmp_path: Path, before: str, after: str, sentence: str) -> None:
+def test_an_invalid_scenario_gives_a_short_error_with_its_line(
+    tmp_path: Path, before: str, after: str, sentence: str
+) -> None:
     assert before in SCENARIO
     with pytest.raises(BadInput) as caught:
         load(tmp_path, SCENARIO.replace(before, after))

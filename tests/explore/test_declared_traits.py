@@ -26,7 +26,7 @@ from rashomon.harness.studies.availability import estimate
 from rashomon.harness.workloads.register import Register
 from rashomon.node.protocols import protocol_traits
 from rashomon.node.protocols.raft import Raft
-from tests.runs.test_rests_on import fault as fault_events
+from tests.runs.test_evidence_summary import fault as fault_events
 
 SEEDS = range(80)
 

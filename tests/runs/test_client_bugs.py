@@ -87,7 +87,7 @@ class AlwaysAnswers(Checker):
 
 
 @pytest.mark.parametrize(("errors", "verdict", "findings"), [([BUG], "unknown", 0), ([BUG, TIMEOUT], "violation", 1)])
-def test_a_user_s_checker_can_not_blame_the_system_for_the_bug(errors: list[str], verdict: str, findings: int) -> None:
+def test_a_user_s_checker_cannot_blame_the_system_for_the_bug(errors: list[str], verdict: str, findings: int) -> None:
     history = [{**event, "f": "write", "value": 1} for event in stalled_history(errors)[:-1]]
     result, _ = run_checkers([AlwaysAnswers(), ClientErrors()], history, CheckOptions())
     assert (result.verdict, len(result.findings)) == (verdict, findings)

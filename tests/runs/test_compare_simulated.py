@@ -31,9 +31,9 @@ def stored(tmp_path_factory: pytest.TempPathFactory) -> Path:
         "clients": {"concurrency": 2, "rate_per_second": 10},
         "faults": {"kill": {"at_seconds": [1], "for_seconds": 0.2}},
     }
-    folder = tmp_path_factory.mktemp("stored")
-    run(parse_campaign(campaign, Path("campaign.yaml"))[0], folder, NoProgress(), threading.Event())
-    return folder
+    directory = tmp_path_factory.mktemp("stored")
+    run(parse_campaign(campaign, Path("campaign.yaml"))[0], directory, NoProgress(), threading.Event())
+    return directory
 
 
 def without(field: str) -> Callable[[Lines], Lines]:

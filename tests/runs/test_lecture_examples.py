@@ -51,7 +51,7 @@ def stormy(system: dict[str, object], workload: str, seed: int, liveness_seconds
 
 
 @pytest.mark.parametrize(("workload", "seed"), [("log", 1), ("log", 2), ("counter", 3), ("write-once", 4)])
-def test_one_agreement_a_slot_gives_one_order_under_faults(workload: str, seed: int) -> None:
+def test_consensus_per_slot_gives_a_total_order_under_faults(workload: str, seed: int) -> None:
     spec = stormy({"name": TOTAL_ORDER, "options": {"snapshot_every": 20}}, workload, seed, 20.0)
     simulated = simulate(spec, statuses=False)
     assert check_run(spec, simulated) == ((), ())

@@ -61,19 +61,21 @@ def spec(**more: Any) -> RunSpec:
     return RunSpec.model_validate({**values, **more})
 
 
-def saved(one: RunSpec, folder: Path) -> Path:
-    folder.mkdir(parents=True)
-    one.save(folder / "run.yaml")
-    return folder
+def saved(spec: RunSpec, directory: Path) -> Path:
+    directory.mkdir(parents=True)
+    spec.save(directory / "run.yaml")
+    return directory
 
 
 def test_the_order_is_that_of_the_simulated_run() -> None:
     seen = check_run(spec(), simulate(spec()))[0]
-    assert "linearizable" in {one.kind.checker for one in seen}, "the script shows the bug where it is simulated"
+    assert "linearizable" in {finding.kind.checker for finding in seen}, (
+        "the script shows the bug where it is simulated"
+    )
     carried = adapt_to_cluster(spec(), "local")
     assert carried.cluster == "local" and carried.scenario is not None
-    told = [f"{step.event} {step.number or step.replica}" for step in carried.scenario.order]
-    others = [one for one in told if not one.startswith("lead")]
+    events = [f"{step.event} {step.number or step.replica}" for step in carried.scenario.order]
+    others = [event for event in events if not event.startswith("lead")]
     assert others == [
         *(
             "invoke 1",
@@ -88,7 +90,7 @@ def test_the_order_is_that_of_the_simulated_run() -> None:
             "heal 1",
         ),
     ]
-    assert told[0] == "lead n1" and told.index("inject 1") < told.index("lead n2") < told.index("invoke 3")
+    assert events[0] == "lead n1" and events.index("inject 1") < events.index("lead n2") < events.index("invoke 3")
     times = [step.at_seconds for step in carried.scenario.order]
     assert times == sorted(times)
 
@@ -120,30 +122,30 @@ def test_runs_that_show_the_bug_are_counted(
     outcomes = [outcome("stale read"), outcome(), outcome("lost write", "stale read")]
     played: list[RunSpec] = []
 
-    def run(one: RunSpec, *_: Any) -> RunResult:
-        played.append(one)
+    def run(spec: RunSpec, *_: Any) -> RunResult:
+        played.append(spec)
         return outcomes[len(played) - 1]
 
     monkeypatch.setattr(command, "run", run)
-    folder = saved(spec(), tmp_path / "run")
-    assert command.replay_several_times(folder, "local", 3, tmp_path, threading.Event()) == 0
+    directory = saved(spec(), tmp_path / "run")
+    assert command.replay_several_times(directory, "local", 3, tmp_path, threading.Event()) == 0
     said = capsys.readouterr().out
     assert snapshot("2 of 3 runs on local replicas ended in a violation: stale read 2, lost write 1") in wording(said)
-    assert all(one.scenario and one.scenario.order for one in played)
+    assert all(spec.scenario and spec.scenario.order for spec in played)
     outcomes = [outcome()] * 5
     played.clear()
-    assert command.replay_several_times(folder, "local", 2, tmp_path, threading.Event()) == 2
+    assert command.replay_several_times(directory, "local", 2, tmp_path, threading.Event()) == 2
     assert "0 of 2 runs" in capsys.readouterr().out
 
 
-def test_the_command_says_what_real_replicas_can_not_repeat(
+def test_the_command_says_what_real_replicas_cannot_repeat(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(command, "run", lambda *_: outcome())
-    folder = saved(spec(scenario={**SCRIPT, "messages": {"n1->n2 accept @0.9": "lost"}}), tmp_path / "run")
+    directory = saved(spec(scenario={**SCRIPT, "messages": {"n1->n2 accept @0.9": "lost"}}), tmp_path / "run")
     inside = {"checks": [{"checker": "invariants", "findings": [{}]}, {"checker": "linearizable", "findings": []}]}
-    (folder / "results.json").write_text(json.dumps(inside), "utf-8")
-    command.replay_several_times(folder, "local", 1, tmp_path, threading.Event())
+    (directory / "results.json").write_text(json.dumps(inside), "utf-8")
+    command.replay_several_times(directory, "local", 1, tmp_path, threading.Event())
     said = " ".join(capsys.readouterr().out.split())
     assert snapshot("1 lost, delayed or duplicated message cannot be reproduced on real replicas") in wording(said)
     assert snapshot("came from the internal state of simulated replicas") in wording(said)
@@ -151,11 +153,11 @@ def test_the_command_says_what_real_replicas_can_not_repeat(
 
 @pytest.mark.slow
 def test_a_replica_with_the_same_role_counts_as_the_same_target(tmp_path: Path) -> None:
-    def history(folder: Path, target: str) -> Path:
+    def history(directory: Path, target: str) -> Path:
         event = {"index": 0, "time": 1, "type": "ok", "process": "nemesis", "f": "inject", "fault": "partition"}
         event |= {"number": 1, "targets": [target], "links": [], "evidence": {"effective": True}}
-        (folder / "history.jsonl").write_text(json.dumps(event) + "\n", "utf-8")
-        return folder
+        (directory / "history.jsonl").write_text(json.dumps(event) + "\n", "utf-8")
+        return directory
 
     first = history(saved(spec(), tmp_path / "simulated"), "n1")
     second = history(saved(adapt_to_cluster(spec(), "local"), tmp_path / "local"), "n3")
@@ -180,8 +182,8 @@ def test_a_bug_shows_on_local_replicas(tmp_path: Path) -> None:
             "faults": [{**SCRIPT["faults"][0], "until_seconds": 8.0}],
         },
     )
-    folder = saved(patient, tmp_path / "run")
-    command = ["replay", str(folder), "--cluster", "local", "--times", "1", "--results", str(tmp_path)]
+    directory = saved(patient, tmp_path / "run")
+    command = ["replay", str(directory), "--cluster", "local", "--times", "1", "--results", str(tmp_path)]
     ended = CliRunner().invoke(main, command)
     assert ended.exit_code == 0, ended.output
     assert snapshot("1 of 1 runs on local replicas ended in a violation: lost write 1") in wording(ended.output)

@@ -33,11 +33,11 @@ CAMPAIGNS = (
     "replicated-transactions",
     "two-phase-commit",
 )
-FOLDER = ROOT / "campaigns"
+CAMPAIGN_DIRECTORY = ROOT / "campaigns"
 
 
 def cases(name: str) -> list[RunSpec]:
-    return load_campaign(FOLDER / f"{name}.yaml", Overrides(cluster="simulated"))
+    return load_campaign(CAMPAIGN_DIRECTORY / f"{name}.yaml", Overrides(cluster="simulated"))
 
 
 LONG_ENOUGH_SECONDS = 8.0
@@ -52,13 +52,13 @@ def shortened(spec: RunSpec) -> RunSpec:
 
 SPECS = [spec for name in CAMPAIGNS for spec in cases(name)]
 SCENARIOS = [spec for spec in SPECS if spec.scenario is not None]
-DRAWN = [shortened(spec) for spec in SPECS if spec.scenario is None]
+RANDOMIZED = [shortened(spec) for spec in SPECS if spec.scenario is None]
 
 
-def check_verdict(spec: RunSpec, folder: Path) -> None:
-    results = run(spec, folder, NoProgress(), threading.Event()).as_json()
-    told = [f"{check['checker']}: {check['verdict']}: {check['sentence']}" for check in results["checks"]]
-    assert results["verdict"] == spec.expect, "\n".join([str(results["error"]), *told])
+def check_verdict(spec: RunSpec, directory: Path) -> None:
+    results = run(spec, directory, NoProgress(), threading.Event()).as_json()
+    check_summaries = [f"{check['checker']}: {check['verdict']}: {check['sentence']}" for check in results["checks"]]
+    assert results["verdict"] == spec.expect, "\n".join([str(results["error"]), *check_summaries])
 
 
 @pytest.mark.slow
@@ -68,6 +68,6 @@ def test_scenarios_have_their_expected_verdicts(spec: RunSpec, tmp_path: Path) -
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("spec", DRAWN, ids=lambda spec: f"{spec.campaign}: {spec.case}")
-def test_drawn_cases_have_their_expected_verdicts(spec: RunSpec, tmp_path: Path) -> None:
+@pytest.mark.parametrize("spec", RANDOMIZED, ids=lambda spec: f"{spec.campaign}: {spec.case}")
+def test_randomized_cases_have_their_expected_verdicts(spec: RunSpec, tmp_path: Path) -> None:
     check_verdict(spec, tmp_path)

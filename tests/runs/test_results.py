@@ -93,7 +93,7 @@ VIOLATION = CheckResult("c", "violation", "something is wrong", [Finding("c", "l
         ({"checks": [VALID], "events": [], "interrupted": True}, "unknown", snapshot("the run ended early")),
     ],
 )
-def test_a_doubtful_history_is_unknown_whatever_the_checkers_say(
+def test_a_doubtful_history_is_unknown_regardless_of_the_checkers(
     fields: dict[str, Any], verdict: str, reason: str
 ) -> None:
     results = account(**fields).results()
@@ -112,7 +112,7 @@ def test_a_function_that_never_succeeds_proves_nothing() -> None:
     assert account(events=[*reads, *writes], checks=[VIOLATION]).results().verdict == "violation"
 
 
-def test_a_violation_says_how_many_operations_are_gone() -> None:
+def test_a_violation_says_how_many_operations_are_lost() -> None:
     check = replace(VIOLATION, gone="at least 7 acknowledged writes are gone")
     assert account(checks=[VALID, check]).results().gone == snapshot("at least 7 acknowledged writes are gone")
     assert account(checks=[VIOLATION]).results().gone is None
@@ -134,12 +134,12 @@ def test_results_are_json_and_name_the_command_that_repeats_the_run(tmp_path: Pa
     assert {"rashomon", "python", "requests"} <= set(results.versions)
 
 
-def test_results_that_cannot_be_written_are_one_sentence(tmp_path: Path) -> None:
+def test_results_that_cannot_be_written_give_a_short_error(tmp_path: Path) -> None:
     with pytest.raises(RunFailed, check=message_matches(snapshot(r"cannot write .*results\.json"))):
         write_results(replace(account().results(), directory=tmp_path / "nowhere"))
 
 
-def test_what_makes_a_valid_worth_less_stands_beside_it(capsys: pytest.CaptureFixture[str]) -> None:
+def test_caveats_are_shown_next_to_a_valid_verdict(capsys: pytest.CaptureFixture[str]) -> None:
     outage = "no operation succeeded during 2 of 2 kill"
     record = account(checks=[VALID])
     record.caveats = [outage]
@@ -150,7 +150,7 @@ def test_what_makes_a_valid_worth_less_stands_beside_it(capsys: pytest.CaptureFi
     assert record.results().caveats == []
 
 
-def test_a_mistake_of_the_client_is_named_with_its_operations(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_bug_in_the_client_is_named_with_its_operations(capsys: pytest.CaptureFixture[str]) -> None:
     wrong = {**operation("info"), "error": "IndexError (mistake in client.py:14): list index out of range"}
     late = {**operation("info"), "error": "[red]\x1b[31mTimeoutError[/]"}
     events = [operation(kind) for _ in range(20) for kind in ("invoke", "ok")]

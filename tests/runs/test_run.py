@@ -77,7 +77,7 @@ class Watcher(NoProgress):
 
 
 def execute(
-    folder: Path,
+    directory: Path,
     spec: RunSpec,
     cluster: FakeClusterWithService | None = None,
     progress: NoProgress | None = None,
@@ -87,7 +87,7 @@ def execute(
     try:
         return run(
             spec,
-            folder,
+            directory,
             progress or NoProgress(),
             interrupt or threading.Event(),
             lambda kind, replicas, system: cluster,
@@ -99,8 +99,8 @@ def execute(
         assert not any(name.startswith(("client", "run", "status", "nemesis", "kill")) for name in names), names
 
 
-def saved(folder: Path) -> dict[str, Any]:
-    results: dict[str, Any] = json.loads((folder / "results.json").read_text("utf-8"))
+def saved(directory: Path) -> dict[str, Any]:
+    results: dict[str, Any] = json.loads((directory / "results.json").read_text("utf-8"))
     return results
 
 
@@ -191,7 +191,7 @@ def test_statuses_are_sampled(tmp_path: Path) -> None:
         (Death("n2", "the disk is full", by_fault=True), "valid", ""),
     ],
 )
-def test_a_death_counts_whatever_checkers_a_campaign_names(
+def test_a_crash_counts_regardless_of_the_checkers_of_the_campaign(
     tmp_path: Path, death: Death, verdict: str, reason: str
 ) -> None:
     cluster = FakeClusterWithService(3)
@@ -220,7 +220,7 @@ def test_a_violation_may_be_expected(tmp_path: Path) -> None:
     assert not results["as_expected"]
 
 
-def test_a_crash_of_a_checker_is_unknown_and_the_others_still_judge(tmp_path: Path) -> None:
+def test_a_crash_of_a_checker_is_unknown_and_the_others_still_run(tmp_path: Path) -> None:
     checks = {"checkers": ["tests.support.made_up_checkers:Crashing", *ALWAYS_VALID["checkers"]]}
     results = execute(tmp_path / "run", spec_of(checks=checks))
     assert [check["verdict"] for check in results["checks"]] == ["unknown", "valid", "valid"]
@@ -238,24 +238,24 @@ def test_a_run_with_too_few_operations_is_unknown(tmp_path: Path) -> None:
     assert results["verdict"] == "violation", "but a violation is one after however few operations"
 
 
-def test_a_history_that_breaks_the_rules_is_not_judged(tmp_path: Path) -> None:
-    folder = tmp_path / "run"
+def test_a_history_that_breaks_the_rules_is_not_checked(tmp_path: Path) -> None:
+    directory = tmp_path / "run"
 
     def spoil() -> None:
-        with (folder / "history.jsonl").open("a") as file:
+        with (directory / "history.jsonl").open("a") as file:
             file.write('{"index":0,"time":0,"type":"ok","process":7,"f":"read","key":"x","value":null}\n')
 
     checks = {"checkers": ["tests.support.made_up_checkers:AlwaysViolation"]}
-    results = execute(folder, spec_of(checks=checks), progress=Watcher("checking", spoil))
+    results = execute(directory, spec_of(checks=checks), progress=Watcher("checking", spoil))
     assert results["verdict"] == "unknown"
     assert len(results["audit"]) == 3
     assert results["checks"] == []
 
 
-def test_a_history_that_cannot_be_read_is_not_judged(tmp_path: Path) -> None:
-    folder = tmp_path / "run"
-    watcher = Watcher("checking", lambda: (folder / "history.jsonl").write_text("nonsense\n{}\n", "utf-8"))
-    results = execute(folder, spec_of(checks=ALWAYS_VALID), progress=watcher)
+def test_a_history_that_cannot_be_read_is_not_checked(tmp_path: Path) -> None:
+    directory = tmp_path / "run"
+    watcher = Watcher("checking", lambda: (directory / "history.jsonl").write_text("nonsense\n{}\n", "utf-8"))
+    results = execute(directory, spec_of(checks=ALWAYS_VALID), progress=watcher)
     assert results["verdict"] == "unknown"
     assert snapshot("history.jsonl:1: not JSON") in wording(results["audit"][0])
 
@@ -298,7 +298,7 @@ def test_logs_that_cannot_be_saved_are_only_noted(tmp_path: Path) -> None:
     assert snapshot("logs could not be saved") in wording("\n".join(results["notes"]))
 
 
-def test_a_disk_that_is_full_ends_the_run_with_a_sentence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_disk_that_is_full_ends_the_run_with_an_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     really_write = os.write
     room = threading.Semaphore(100)
 
@@ -334,15 +334,15 @@ def test_a_bug_in_the_harness_is_reported_and_everything_is_healed(
     assert saved(tmp_path / "run")["operations"]["ok"] > 0
 
 
-def test_a_run_goes_on_when_progress_cannot_be_shown(tmp_path: Path) -> None:
-    class Gone(NoProgress):
+def test_a_run_continues_when_progress_cannot_be_shown(tmp_path: Path) -> None:
+    class BrokenProgress(NoProgress):
         def phase(self, name: str) -> None:
             raise BrokenPipeError
 
         def tick(self, outcomes: Mapping[str, int], faults: Sequence[str], seconds_left: float) -> None:
             raise BrokenPipeError
 
-    assert execute(tmp_path / "run", spec_of(checks=ALWAYS_VALID), progress=Gone())["verdict"] == "valid"
+    assert execute(tmp_path / "run", spec_of(checks=ALWAYS_VALID), progress=BrokenProgress())["verdict"] == "valid"
 
 
 @pytest.mark.parametrize(
@@ -354,13 +354,13 @@ def test_a_run_goes_on_when_progress_cannot_be_shown(tmp_path: Path) -> None:
         ({"nemesis": {"name": "x", "streams": [{"choices": [{"fault": "kil"}]}]}}, snapshot("did you mean 'kill'")),
     ],
 )
-def test_bad_input_is_one_sentence(tmp_path: Path, changes: dict[str, Any], words: str) -> None:
+def test_bad_input_gives_a_short_error(tmp_path: Path, changes: dict[str, Any], words: str) -> None:
     with pytest.raises(BadInput, check=message_matches(words)):
         execute(tmp_path / "run", spec_of(**{"checks": ALWAYS_VALID, **changes}))
     assert words in wording(saved(tmp_path / "run")["error"])
 
 
-def run_that_does_not_recover(folder: Path, down: tuple[str, ...] = (), **changes: Any) -> dict[str, Any]:
+def run_that_does_not_recover(directory: Path, down: tuple[str, ...] = (), **changes: Any) -> dict[str, Any]:
     """Return the results of a run whose replicas reject every request after healing, while some replicas are down."""
     cluster = FakeClusterWithService(3)
 
@@ -371,7 +371,7 @@ def run_that_does_not_recover(folder: Path, down: tuple[str, ...] = (), **change
             cluster.states.update(dict.fromkeys(down, "down" if name == "recovering" else "up"))
 
     spec = spec_of(**{"checks": ALWAYS_VALID, "recovery_seconds": 0.5, "minimum_operations": 0, **changes})
-    return execute(folder, spec, cluster, BreaksDown())
+    return execute(directory, spec, cluster, BreaksDown())
 
 
 @pytest.mark.slow
@@ -389,7 +389,7 @@ def test_a_cluster_that_does_not_recover_is_a_violation_and_read_briefly(tmp_pat
 
 
 @pytest.mark.slow
-def test_a_standstill_that_may_have_other_causes_is_unknown(tmp_path: Path) -> None:
+def test_a_stall_that_may_have_other_causes_is_unknown(tmp_path: Path) -> None:
     rarely = {"concurrency": 3, "rate_per_second": 0.01}
     silent = run_that_does_not_recover(tmp_path / "silent", clients=rarely)
     assert silent["verdict"] == "unknown" and snapshot("no client request completed") in wording(silent["reason"])
@@ -410,7 +410,7 @@ def test_a_standstill_that_may_have_other_causes_is_unknown(tmp_path: Path) -> N
         (OVERRUN, "lower `clients.concurrency`"),
     ],
 )
-def test_a_standstill_of_the_clients_alone_is_unknown(tmp_path, monkeypatch, error, words) -> None:
+def test_a_stall_of_the_clients_alone_is_unknown(tmp_path, monkeypatch, error, words) -> None:
     monkeypatch.setattr(OutcomeCounts, "most_common_error", lambda _: f"each of 9 operations ended with: {error}")
     results = run_that_does_not_recover(tmp_path / "run")
     assert results["verdict"] == "unknown" and words in wording(results["reason"])
@@ -519,7 +519,7 @@ def test_control_c_in_the_main_thread(tmp_path: Path, presses: int) -> None:
 # Folders
 
 
-def test_folders_are_named_in_utc(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_directories_are_named_in_utc(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """So they are in order also where clocks go back in autumn."""
     monkeypatch.setenv("TZ", "XYZ-11:30")
     time.tzset()
@@ -533,7 +533,7 @@ def test_folders_are_named_in_utc(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
         time.tzset()
 
 
-def test_folders_are_named_after_the_case_and_latest_points_to_the_newest(tmp_path: Path) -> None:
+def test_directories_are_named_after_the_case_and_latest_points_to_the_newest(tmp_path: Path) -> None:
     first = make_run_directory(tmp_path, spec_of(case="primary-backup(replication=async), ../register, seed 1"))
     second = make_run_directory(tmp_path, spec_of(case="primary-backup(replication=async), ../register, seed 1"))
     assert first != second
@@ -546,12 +546,12 @@ def test_folders_are_named_after_the_case_and_latest_points_to_the_newest(tmp_pa
 
 def test_something_else_called_latest_is_left_alone(tmp_path: Path) -> None:
     (tmp_path / "latest").mkdir()
-    folder = make_run_directory(tmp_path, spec_of(case="x" * 300))
+    directory = make_run_directory(tmp_path, spec_of(case="x" * 300))
     assert not (tmp_path / "latest").is_symlink()
-    assert len(folder.name) < 120
+    assert len(directory.name) < 120
 
 
-def test_results_that_cannot_be_made_are_one_sentence(tmp_path: Path) -> None:
+def test_results_that_cannot_be_made_give_a_short_error(tmp_path: Path) -> None:
     (tmp_path / "results").write_text("", "utf-8")
     with pytest.raises(RunFailed, check=message_contains(snapshot("cannot create a directory in"))):
         make_run_directory(tmp_path / "results", spec_of())
@@ -614,7 +614,7 @@ def test_an_interrupted_replay_compares_nothing(tmp_path: Path, capsys: pytest.C
         ("- 1", snapshot("not the specification of a run")),
     ],
 )
-def test_a_run_that_cannot_be_repeated_is_one_sentence(tmp_path: Path, text: str | None, words: str) -> None:
+def test_a_run_that_cannot_be_repeated_gives_a_short_error(tmp_path: Path, text: str | None, words: str) -> None:
     if text is not None:
         (tmp_path / "run.yaml").write_text(text, "utf-8")
     with pytest.raises(BadInput, check=message_matches(words)) as error:

@@ -33,15 +33,15 @@ LOSES_WRITES: dict[str, Any] = {
 }  # fmt: skip
 
 
-def carried_out(spec: RunSpec, folder: Path, interrupt: threading.Event | None = None) -> dict[str, Any]:
-    return run(spec, folder, NoProgress(), interrupt or threading.Event()).as_json()
+def carried_out(spec: RunSpec, directory: Path, interrupt: threading.Event | None = None) -> dict[str, Any]:
+    return run(spec, directory, NoProgress(), interrupt or threading.Event()).as_json()
 
 
 def lines_of(path: Path) -> list[dict[str, Any]]:
     return [json.loads(line) for line in path.read_text("utf-8").splitlines()]
 
 
-def test_a_run_leaves_what_every_run_leaves(tmp_path: Path) -> None:
+def test_a_simulated_run_leaves_the_usual_files(tmp_path: Path) -> None:
     results = carried_out(simulated_spec(nemesis=STORM, duration_seconds=3.0), tmp_path)
     assert (results["verdict"], results["error"], results["cluster"]) == ("valid", None, "simulated")
     checks = {check["checker"]: check["verdict"] for check in results["checks"]}
@@ -61,16 +61,16 @@ def test_a_run_with_a_finding_leaves_its_trace_up_to_there(tmp_path: Path) -> No
         if results["verdict"] == "violation":
             break
     assert results["verdict"] == "violation", "nothing was lost in ten runs"
-    folder = tmp_path / str(seed)
-    steps = lines_of(folder / "trace.jsonl")
+    directory = tmp_path / str(seed)
+    steps = lines_of(directory / "trace.jsonl")
     ends = [finding["prefix_end"] for check in results["checks"] for finding in check["findings"]]
     assert {"send", "deliver", "request", "reply", "append", "sync", "timer", "kill", "start"} <= {
         step["what"] for step in steps
     }
     assert min(ends) < steps[-1]["time"] <= min(ends) + 1_000_000_000
     again = tmp_path / "again"
-    carried_out(read_spec(folder), again)
-    comparison = compare_runs(folder, again)
+    carried_out(read_spec(directory), again)
+    comparison = compare_runs(directory, again)
     assert comparison.same and len(comparison.sentences) == 3
     assert all("byte-identical" in sentence for sentence in comparison.sentences)
 
@@ -91,7 +91,7 @@ def test_the_first_line_that_differs_is_named(tmp_path: Path) -> None:
     assert compare_runs(tmp_path / "one", tmp_path / "one").same
 
 
-def test_a_run_that_is_interrupted_is_judged_by_what_there_is(tmp_path: Path) -> None:
+def test_the_partial_history_of_an_interrupted_run_is_checked(tmp_path: Path) -> None:
     interrupt = threading.Event()
 
     class Impatient(NoProgress):
@@ -112,7 +112,7 @@ def test_a_run_that_is_interrupted_is_judged_by_what_there_is(tmp_path: Path) ->
     assert comparison.same and snapshot("up to the end of the shorter run") in wording(comparison.sentences[0])
 
 
-def test_a_case_that_can_not_be_simulated_is_refused(tmp_path: Path) -> None:
+def test_a_case_that_cannot_be_simulated_is_rejected(tmp_path: Path) -> None:
     streams = [{"choices": [{"fault": "partition", "options": {"shape": "ring"}}]}]
     with pytest.raises(BadInput):
         carried_out(simulated_spec(replicas=1, nemesis={"name": "ring", "streams": streams}), tmp_path)
@@ -141,8 +141,8 @@ def test_any_campaign_runs_simulated_and_is_replayed_exactly(tmp_path: Path) -> 
     campaign.write_text(CAMPAIGN)
     code, output = rashomon("run", str(campaign), "--cluster", "simulated", "--results", str(results))
     assert code == 0, output
-    [folder] = [path.parent for path in results.glob("virtual/*/run.yaml")]
-    code, output = rashomon("replay", str(folder), "--results", str(results))
+    [directory] = [path.parent for path in results.glob("virtual/*/run.yaml")]
+    code, output = rashomon("replay", str(directory), "--results", str(results))
     assert code == 0, output
     assert snapshot("history.jsonl is byte-identical") in wording(" ".join(output.split()))
 
@@ -158,7 +158,7 @@ class GarbledHeaders(Kill):
         return super().unsupported_reason(setting)
 
 
-def test_a_fault_that_cannot_be_simulated_is_refused_with_another_cluster_named(tmp_path: Path) -> None:
+def test_a_fault_that_cannot_be_simulated_is_rejected_with_another_cluster_named(tmp_path: Path) -> None:
     campaign = tmp_path / "virtual.yaml"
     campaign.write_text(CAMPAIGN.replace("{kill:", f"{{{__name__}:GarbledHeaders:"))
     code, output = rashomon("run", str(campaign), "--cluster", "local", "--dry-run")

@@ -19,9 +19,9 @@ from rashomon.harness.spec import RunSpec, Trigger
 from tests.support.snapshots import message_matches, wording
 
 
-def case_of(folder: Path, options: str, top: str = "systems: etcd") -> RunSpec:
-    (folder / "trial.yaml").write_text(f"{top}\nfaults: {{kill: {{{options}}}}}")
-    return load_campaign(folder / "trial.yaml")[0]
+def case_of(directory: Path, options: str, top: str = "systems: etcd") -> RunSpec:
+    (directory / "trial.yaml").write_text(f"{top}\nfaults: {{kill: {{{options}}}}}")
+    return load_campaign(directory / "trial.yaml")[0]
 
 
 def test_a_triggered_fault_has_no_times_and_is_awaited_from_the_start(tmp_path: Path) -> None:
@@ -56,7 +56,7 @@ def test_triggers_of_simulated_replicas_are_stored_with_their_own_keys() -> None
         ("trigger: {log: a}, every_seconds: 1", snapshot("`trigger` and `every_seconds` exclude each other")),
     ],
 )
-def test_mistakes_are_refused_with_their_line(tmp_path: Path, options: str, sentence: str) -> None:
+def test_invalid_triggers_are_rejected_with_their_line(tmp_path: Path, options: str, sentence: str) -> None:
     with pytest.raises(BadInput) as error:
         case_of(tmp_path, options)
     assert "trial.yaml:2: " in str(error.value) and sentence in wording(str(error.value))
@@ -70,7 +70,7 @@ def test_mistakes_are_refused_with_their_line(tmp_path: Path, options: str, sent
         ("systems: quorum\nworkloads: {register: {cas: 0}}", snapshot("quorum has no leader")),
     ],
 )
-def test_what_cannot_be_watched_is_refused(tmp_path: Path, top: str, sentence: str) -> None:
+def test_a_trigger_that_cannot_be_watched_is_rejected(tmp_path: Path, top: str, sentence: str) -> None:
     http = "{port: 1, operations: {read: {request: 'GET /{key}', result: ''}, write: {request: 'PUT /{key}/{value}'}}}"
     (tmp_path / "running.yaml").write_text(f"addresses: [127.0.0.1:1]\nhttp: {http}")
     with pytest.raises(BadInput, check=message_matches(sentence)):
@@ -96,7 +96,7 @@ def test_a_log_watch_returns_new_whole_lines_in_portions(tmp_path: Path) -> None
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs inotify")
-def test_a_folder_watch_follows_new_folders_and_survives_a_wipe(tmp_path: Path) -> None:
+def test_a_directory_watch_follows_new_directories_and_survives_a_wipe(tmp_path: Path) -> None:
     (root := tmp_path / "n1").mkdir()
     with closing(DirectoryWatch(root)) as watch:
         (root / "a/b").mkdir(parents=True)

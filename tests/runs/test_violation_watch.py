@@ -15,7 +15,7 @@ from tests.support.waiting import wait_for
 
 
 @pytest.mark.slow
-def test_it_is_found_when_it_is_in_the_file_and_not_before(tmp_path: Path) -> None:
+def test_a_violation_is_found_only_once_it_is_in_the_file(tmp_path: Path) -> None:
     history = HistoryWriter(tmp_path / "history.jsonl")
     watch = ViolationWatch(spec_of(until_violation=True), tmp_path / "history.jsonl")
 
@@ -86,7 +86,7 @@ def test_other_runs_are_not_watched(tmp_path: Path) -> None:
         ({"expected_anomalies": ["lost write"]}, "TimeoutError: timed out", False),
     ],
 )
-def test_it_waits_for_a_violation_that_the_run_will_accept(
+def test_the_watch_waits_for_a_violation_that_the_run_will_accept(
     tmp_path: Path, changes: dict[str, Any], error: str, is_found: bool
 ) -> None:
     spec = spec_of(system={"name": "mine.yaml"}, **changes)

@@ -46,14 +46,14 @@ def connections(broken: str) -> Connections:
 
 def test_a_connection_is_opened_once_for_each_replica() -> None:
     connected = connections("")
-    answers = [connected.send(replica, READ, RequestId("p0", 0)).result for replica in ("n1", "n2", "n1")]
-    assert answers == ["host:1", "host:2", "host:1"]
+    results = [connected.send(replica, READ, RequestId("p0", 0)).result for replica in ("n1", "n2", "n1")]
+    assert results == ["host:1", "host:2", "host:1"]
     assert len(Scripted.made) == 2
     connected.close()
     assert all(client.is_closed for client in Scripted.made)
 
 
-def test_nothing_was_sent_if_a_client_can_not_open() -> None:
+def test_nothing_was_sent_if_a_client_cannot_open() -> None:
     outcome = connections("open").send("n1", READ, RequestId("p0", 0))
     assert outcome == Outcome.fail(snapshot("cannot connect: OSError: no route"))
     assert Scripted.made[0].is_closed

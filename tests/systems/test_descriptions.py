@@ -44,7 +44,7 @@ def test_every_status_of_an_unsealed_vault_has_a_role(status: int, role: str) ->
 
 
 @pytest.mark.parametrize("path", sorted(BUILTIN_SYSTEMS_DIRECTORY.glob("*.yaml")), ids=lambda path: path.stem)
-def test_no_program_that_a_replica_runs_is_told_to_skip_syncs(path: Path) -> None:
+def test_no_program_that_a_replica_runs_is_configured_to_skip_syncs(path: Path) -> None:
     """Only `prepare` may do that, because a power loss treats its files as synced."""
     assert "no-sync" not in str(yaml.safe_load(path.read_text("utf-8"))["run"])
 

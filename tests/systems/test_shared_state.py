@@ -92,11 +92,11 @@ def modules() -> Iterator[None]:
         sys.modules.pop(name, None)
 
 
-def found(folder: Path, body: str) -> list[str]:
+def found(directory: Path, body: str) -> list[str]:
     """Return the state that two objects of a class with this body share after both have written."""
-    (folder / "helper_of_client.py").write_text("NEWEST = {}\n")
-    (folder / "client.py").write_text(f"{HEAD}import logging.handlers\n{CLASS}{body}\n")
-    kind = load_class(f"{folder / 'client.py'}:Store")
+    (directory / "helper_of_client.py").write_text("NEWEST = {}\n")
+    (directory / "client.py").write_text(f"{HEAD}import logging.handlers\n{CLASS}{body}\n")
+    kind = load_class(f"{directory / 'client.py'}:Store")
     shared = SharedState(kind)
     sessions = [Session(kind, {}, shared) for _ in range(2)]
     for number, session in enumerate(sessions):
@@ -112,11 +112,11 @@ def found(folder: Path, body: str) -> list[str]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", SHARED)
-def test_what_outlives_an_object_and_remembers_operations_is_named(tmp_path: Path, name: str) -> None:
+def test_shared_state_that_remembers_operations_is_named(tmp_path: Path, name: str) -> None:
     assert found(tmp_path, SHARED[name]) == [name]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", HARMLESS)
-def test_what_remembers_no_operations_is_not_accused(tmp_path: Path, name: str) -> None:
+def test_shared_state_that_remembers_no_operations_is_not_reported(tmp_path: Path, name: str) -> None:
     assert found(tmp_path, HARMLESS[name]) == []

@@ -75,20 +75,20 @@ STOPS_EARLY = RIGHT.replace("in steps]", "in [next(iter(steps))]]")
 def session(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Session]:
     (tmp_path / "client.py").write_text(f"{DATABASE}\nclass Client(Base):\n{getattr(request, 'param', RIGHT)}")
     session = Session(load_class(f"{tmp_path / 'client.py'}:Client"), {"isolation": "serializable"})
-    assert ask(session, {"connect": ["n1", 1.0]}) == {"ok": None}
+    assert send_request(session, {"connect": ["n1", 1.0]}) == {"ok": None}
     yield session
     session.close()
 
 
-def ask(session: Session, request: dict[str, Any]) -> dict[str, Any]:
-    answer: dict[str, Any] = json.loads(session.handle(request))
-    return answer
+def send_request(session: Session, request: dict[str, Any]) -> dict[str, Any]:
+    response: dict[str, Any] = json.loads(session.handle(request))
+    return response
 
 
 def transact(session: Session, *values: Any) -> dict[str, Any]:
     """Append the values to x; None reads it."""
     steps = [["r" if value is None else "append", "x", value] for value in values]
-    return ask(session, {"f": "transaction", "key": "", "value": steps})
+    return send_request(session, {"f": "transaction", "key": "", "value": steps})
 
 
 def test_reads_are_filled_in(session: Session) -> None:
@@ -125,12 +125,12 @@ def test_after_a_broken_connection_the_next_transaction_has_a_new_one(session: S
 
 @pytest.mark.parametrize("session", [FORGETS_ROLLBACK, COMMITS_ALWAYS, COMMITS_EACH_STEP], indirect=True)
 def test_a_class_that_does_not_roll_back_is_found_out(session: Session) -> None:
-    answer = transact(session, 1)["info"]
-    assert wording(answer).startswith(
+    response = transact(session, 1)["info"]
+    assert wording(response).startswith(
         snapshot("ValueError (mistake in client.py): `transaction` has kept what it wrote before an error")
     )
     counts = {"by_function": {"transaction": {"ok": 1, "fail": 0, "info": 1}}}
-    result = {"operations": counts, "client_errors": [{"f": "transaction", "text": answer}]}
+    result = {"operations": counts, "client_errors": [{"f": "transaction", "text": response}]}
     assert describe_unusable_operation(parse_results(Path(), result)) == NO_ROLLBACK, "no run may begin"
 
 
@@ -150,8 +150,8 @@ def test_a_class_that_takes_all_steps_at_once_has_no_failures_but_those_it_lists
     ],
     indirect=["session"],
 )
-def test_what_is_no_result_is_a_mistake(session: Session, words: str) -> None:
+def test_an_invalid_result_is_a_client_error(session: Session, words: str) -> None:
     transact(session, 0)
-    answer = transact(session, None, "lose" if words.startswith("has") else 1)["info"]
-    assert snapshot("mistake in client.py") in wording(answer)
-    assert words in answer
+    response = transact(session, None, "lose" if words.startswith("has") else 1)["info"]
+    assert snapshot("mistake in client.py") in wording(response)
+    assert words in response

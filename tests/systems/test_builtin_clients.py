@@ -59,11 +59,11 @@ def test_postgresql_always_has_a_limit_for_connecting(
 ) -> None:
     """libpq rounds down, and 0 is no limit."""
     monkeypatch.setenv("REPLICAS", "n1 n2")
-    asked: list[Any] = []
-    client = postgresql(load, lambda **options: asked.append(options["connect_timeout"]))
+    calls: list[Any] = []
+    client = postgresql(load, lambda **options: calls.append(options["connect_timeout"]))
     client.options = {"local_reads": False}
     client.connect("n1", timeout)
-    assert asked == [whole]
+    assert calls == [whole]
 
 
 def test_postgresql_does_not_close_a_connection_that_another_thread_uses(load: Any) -> None:
@@ -76,7 +76,7 @@ def test_postgresql_does_not_close_a_connection_that_another_thread_uses(load: A
 
 
 @pytest.mark.parametrize(
-    ("level", "steps", "asked"),
+    ("level", "steps", "calls"),
     [
         ("repeatable read", [["r", "x", None], ["r", "y", None]], ["n2 SELECT"]),
         ("serializable", [["r", "x", None]], ["n2 SELECT"]),
@@ -86,7 +86,7 @@ def test_postgresql_does_not_close_a_connection_that_another_thread_uses(load: A
     ],
 )
 def test_short_transactions_on_postgresql_are_one_statement(
-    load: Any, monkeypatch: pytest.MonkeyPatch, level: str, steps: list[Any], asked: list[str]
+    load: Any, monkeypatch: pytest.MonkeyPatch, level: str, steps: list[Any], calls: list[str]
 ) -> None:
     """And those that only read go to the replica of the client, if they may."""
     monkeypatch.setenv("REPLICAS", "n1 n2")
@@ -108,13 +108,13 @@ def test_short_transactions_on_postgresql_are_one_statement(
     log.clear()
     done = client.transaction(iter(steps))
     client.close()
-    assert log == asked
-    assert [one[:2] for one in done] == [one[:2] for one in steps]
+    assert log == calls
+    assert [step[:2] for step in done] == [step[:2] for step in steps]
     assert done[0][0] != "r" or done[0][2] == [5]
 
 
 @pytest.mark.parametrize(("code", "is_missing_key"), [(10037, True), (10059, False)])
-def test_nats_tells_a_missing_key_from_a_missing_bucket(load: Any, code: int, is_missing_key: bool) -> None:
+def test_nats_distinguishes_a_missing_key_from_a_missing_bucket(load: Any, code: int, is_missing_key: bool) -> None:
     async def get(key: str) -> None:
         try:
             raise NotFoundError(code)
@@ -130,7 +130,7 @@ def test_nats_tells_a_missing_key_from_a_missing_bucket(load: Any, code: int, is
             asyncio.run(client.read("k"))
 
 
-def test_keys_that_nats_refuses_get_other_characters(load: Any) -> None:
+def test_keys_that_nats_rejects_get_other_characters(load: Any) -> None:
     plain = load("nats_client", NATS).plain
     assert plain("k0") == "k0"
     odd = ["a.b", "a b", "a=20b", "a%20b", ".a", "a..b", "ä", "~", "a/b", "x" * 300]

@@ -35,7 +35,7 @@ def _nothing_to_clean_up(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-def folder(tmp_path: Path) -> Path:
+def directory(tmp_path: Path) -> Path:
     return SampleRun(seconds=2, faults=some_faults()[:1]).write(tmp_path / "results" / "theirs")
 
 
@@ -43,26 +43,26 @@ def rashomon(*arguments: str | Path) -> Result:
     return CliRunner().invoke(main, [str(argument) for argument in arguments])
 
 
-def change(folder: Path, *without: str, **keys: object) -> None:
+def change(directory: Path, *without: str, **keys: object) -> None:
     """Change keys of `run.yaml`, and remove some."""
-    data = {**yaml.safe_load((folder / "run.yaml").read_text()), **keys}
-    (folder / "run.yaml").write_text(yaml.safe_dump({key: data[key] for key in data.keys() - {*without}}))
+    data = {**yaml.safe_load((directory / "run.yaml").read_text()), **keys}
+    (directory / "run.yaml").write_text(yaml.safe_dump({key: data[key] for key in data.keys() - {*without}}))
 
 
-def test_whatever_run_yaml_lacks_it_is_not_repeated(folder: Path) -> None:
-    assert read_spec(folder) == sample_spec(seconds=2)
-    lines = (folder / "run.yaml").read_text().splitlines(keepends=True)
+def test_an_incomplete_run_yaml_is_not_replayed(directory: Path) -> None:
+    assert read_spec(directory) == sample_spec(seconds=2)
+    lines = (directory / "run.yaml").read_text().splitlines(keepends=True)
     for count in range(len(lines)):
-        (folder / "run.yaml").write_text("".join(lines[:count]))
+        (directory / "run.yaml").write_text("".join(lines[:count]))
         with pytest.raises(BadInput):
-            read_spec(folder)
-    (folder / "run.yaml").write_text(
+            read_spec(directory)
+    (directory / "run.yaml").write_text(
         "".join(lines[: next(i for i, line in enumerate(lines) if line.startswith("nemesis:"))])
     )
-    result = rashomon("replay", folder)
+    result = rashomon("replay", directory)
     assert result.exit_code == 3
     assert snapshot("'nemesis' is missing, so the run can't be repeated") in wording(result.output)
-    assert rashomon("check", folder).exit_code == 3
+    assert rashomon("check", directory).exit_code == 3
 
 
 @pytest.mark.slow
@@ -76,15 +76,15 @@ def test_whatever_run_yaml_lacks_it_is_not_repeated(folder: Path) -> None:
         ({"workload": {"name": "register", "options": {"x": 1}}}, "'x'"),
     ],
 )
-def test_values_that_no_campaign_could_have_are_one_sentence(
-    folder: Path, command: str, change_to: dict[str, Any], said: str
+def test_values_that_no_campaign_could_have_give_a_short_error(
+    directory: Path, command: str, change_to: dict[str, Any], said: str
 ) -> None:
-    before = yaml.safe_load((folder / "run.yaml").read_text())
+    before = yaml.safe_load((directory / "run.yaml").read_text())
     merged = {
         name: {**before[name], **value} if isinstance(value, dict) else value for name, value in change_to.items()
     }
-    change(folder, cluster="simulated", **merged)
-    result = rashomon(command, folder)
+    change(directory, cluster="simulated", **merged)
+    result = rashomon(command, directory)
     assert (result.exit_code, len(result.output.splitlines())) == (3, 1), result.output
     assert said in wording(result.output)
 
@@ -130,11 +130,11 @@ script:
 """
 
 
-def test_a_run_of_format_1_opens_in_present_words(tmp_path: Path) -> None:
-    folder = tmp_path / "old" / "run"
-    folder.mkdir(parents=True)
-    (folder / "run.yaml").write_text(FORMAT_1)
-    spec = read_spec(folder)
+def test_a_run_of_format_1_opens_with_current_names(tmp_path: Path) -> None:
+    directory = tmp_path / "old" / "run"
+    directory.mkdir(parents=True)
+    (directory / "run.yaml").write_text(FORMAT_1)
+    spec = read_spec(directory)
     assert (spec.case, spec.machine, spec.workload.name) == (
         snapshot("primary-backup, once, script"),
         "write-once",
@@ -152,9 +152,9 @@ def test_a_run_of_format_1_opens_in_present_words(tmp_path: Path) -> None:
 
 
 def test_a_scenario_of_format_1_is_checked_and_repeated(tmp_path: Path) -> None:
-    folder = tmp_path / "old" / "run"
-    folder.mkdir(parents=True)
-    (folder / "run.yaml").write_text(FORMAT_1.replace(", totals", ""))
+    directory = tmp_path / "old" / "run"
+    directory.mkdir(parents=True)
+    (directory / "run.yaml").write_text(FORMAT_1.replace(", totals", ""))
     history = [
         {"time": 100, "type": "invoke", "process": 0, "f": "write", "key": "k", "value": 1, "replica": "n1"},
         {
@@ -172,53 +172,53 @@ def test_a_scenario_of_format_1_is_checked_and_repeated(tmp_path: Path) -> None:
         {"time": 500, "type": "info", "process": "harness", "f": "witness", "value": "no law was broken"},
     ]
     lines = [json.dumps({"index": index, **event}) for index, event in enumerate(history)]
-    (folder / "history.jsonl").write_text("\n".join(lines) + "\n")
-    checked = rashomon("check", folder)
+    (directory / "history.jsonl").write_text("\n".join(lines) + "\n")
+    checked = rashomon("check", directory)
     assert (checked.exit_code, snapshot("valid (invariants): no law was broken") in wording(checked.output)) == (
         0,
         True,
     ), checked.output
     assert "warning" not in checked.output
-    assert rashomon("report", folder).exit_code == 0
-    repeated = rashomon("replay", folder, "--results", tmp_path)
+    assert rashomon("report", directory).exit_code == 0
+    repeated = rashomon("replay", directory, "--results", tmp_path)
     assert (repeated.exit_code, snapshot("2 operations in all") in wording(repeated.output)) == (0, True), (
         repeated.output
     )
 
 
-def test_earlier_formats_are_checked_but_not_repeated(folder: Path) -> None:
-    change(folder, "format", "code", "simulation")
-    assert rashomon("check", folder).exit_code == 0
-    assert rashomon("report", folder).exit_code == 0
-    result = rashomon("replay", folder)
+def test_earlier_formats_are_checked_but_not_repeated(directory: Path) -> None:
+    change(directory, "format", "code", "simulation")
+    assert rashomon("check", directory).exit_code == 0
+    assert rashomon("report", directory).exit_code == 0
+    result = rashomon("replay", directory)
     assert (result.exit_code, snapshot("the run has format 1") in wording(result.output)) == (3, True)
-    change(folder, format=FORMAT + 1)
-    assert "update Rashomon" in rashomon("check", folder).output
+    change(directory, format=FORMAT + 1)
+    assert "update Rashomon" in rashomon("check", directory).output
 
 
-def test_a_run_differs_from_one_with_other_injections(folder: Path, tmp_path: Path) -> None:
+def test_a_run_differs_from_one_with_other_injections(directory: Path, tmp_path: Path) -> None:
     """Even if both `run.yaml` plan the same: what counts is what was done."""
     other = SampleRun(seconds=5).write(tmp_path / "other")
-    for path in (folder, other):
+    for path in (directory, other):
         change(path, nemesis=NemesisSpec().model_dump(), duration_seconds=5.0)
-    comparison = compare_runs(folder, other)
+    comparison = compare_runs(directory, other)
     assert not comparison.same
     assert snapshot("partition #1 was injected in only one of the runs") in wording(comparison.sentences)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("command", ["check", "report", "replay", "shrink"])
-def test_code_in_a_folder_is_not_run(folder: Path, command: str) -> None:
-    (folder / "evil.py").write_text(CODE)
+def test_code_in_a_directory_is_not_run(directory: Path, command: str) -> None:
+    (directory / "evil.py").write_text(CODE)
     evil = "results.theirs.evil:X"
     change(
-        folder,
+        directory,
         workload={"name": evil, "options": {}, "stated": []},
         system={"name": evil, "options": {}, "stated": [], "bugs": []},
     )
     environment = {**os.environ, "PYTHONPATH": "."}
     call = [sys.executable, "-m", "rashomon.harness.cli.main", command, "results/theirs"]
-    result = subprocess.run(call, cwd=folder.parent.parent, env=environment, capture_output=True, text=True)
+    result = subprocess.run(call, cwd=directory.parent.parent, env=environment, capture_output=True, text=True)
     assert "code from a run folder" not in result.stdout
     assert "Traceback" not in result.stderr
     assert result.returncode == (0 if command == "report" else 3)
@@ -229,16 +229,16 @@ def test_code_is_run_if_it_is_the_same_as_before(tmp_path: Path, monkeypatch: py
     monkeypatch.syspath_prepend(tmp_path)
     module = tmp_path / "of_my_own.py"
     module.write_text(CODE)
-    folder = tmp_path / "run"
-    folder.mkdir()
+    directory = tmp_path / "run"
+    directory.mkdir()
     spec = sample_spec()
     spec = spec.model_copy(update={"workload": spec.workload.model_copy(update={"name": "of_my_own:X"})})
-    spec.save(folder / "run.yaml")
-    spec = read_spec(folder)
-    verify_custom_code(spec, folder, spec.external_code_names())
+    spec.save(directory / "run.yaml")
+    spec = read_spec(directory)
+    verify_custom_code(spec, directory, spec.external_code_names())
     module.write_text(CODE + "# changed\n")
     with pytest.raises(BadInput, check=message_contains(snapshot("is a different file or has changed"))):
-        verify_custom_code(spec, folder, spec.external_code_names())
+        verify_custom_code(spec, directory, spec.external_code_names())
     assert "of_my_own" not in sys.modules
 
 
@@ -254,7 +254,7 @@ class Reads(Workload):
 
 
 @pytest.mark.long
-def test_own_classes_are_found_beside_the_campaign_and_later_where_they_were(tmp_path: Path) -> None:
+def test_own_classes_are_found_next_to_the_campaign_and_later_where_they_were(tmp_path: Path) -> None:
     """From another directory, the classes load without --trust only if unchanged. `check`, `replay` and `shrink` agree."""
 
     def call(*arguments: str) -> subprocess.CompletedProcess[str]:
@@ -268,58 +268,58 @@ def test_own_classes_are_found_beside_the_campaign_and_later_where_they_were(tmp
     ran = call("run", "mine/own.yaml")
     assert ran.returncode == 0, ran.stderr
     for command in ("check", "replay"):
-        told = call(command, "results/latest")
-        assert told.returncode == 0, told.stderr
+        result = call(command, "results/latest")
+        assert result.returncode == 0, result.stderr
     assert snapshot("nothing to shrink") in wording(call("shrink", "results/latest").stderr)
     (tmp_path / "mine" / "of_mine.py").write_text(OWN_WORKLOAD + "# changed")
     for command in ("check", "replay", "shrink"):
-        told = call(command, "results/latest")
-        assert (told.returncode, "add --trust" in told.stderr) == (3, True), told.stderr
+        result = call(command, "results/latest")
+        assert (result.returncode, "add --trust" in result.stderr) == (3, True), result.stderr
     assert call("check", "results/latest", "--trust").returncode == 0
 
 
 @pytest.mark.parametrize("trust", [[], ["--trust"]])
-def test_what_is_no_workload_is_not_called(folder: Path, trust: list[str]) -> None:
+def test_an_object_that_is_not_a_workload_is_not_called(directory: Path, trust: list[str]) -> None:
     """Also if it is a file that the reader has, and `run.yaml` knows it."""
     name = "tests.support.waiting:wait_for"
     spec = sample_spec(seconds=2)
     workload = spec.workload.model_copy(update={"name": name, "options": {}})
-    spec.model_copy(update={"workload": workload}).save(folder / "run.yaml")
-    result = rashomon("check", folder, *trust)
+    spec.model_copy(update={"workload": workload}).save(directory / "run.yaml")
+    result = rashomon("check", directory, *trust)
     assert result.exit_code == 3 and f"{name} is not a workload: name a model with --model" in result.output
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["logs/x.log", "history.jsonl", "run.yaml", "report.html", "sub/anything"])
 @pytest.mark.parametrize("target", ["/etc/passwd", "/dev/zero", "../../secret", "/etc"])
-def test_links_out_of_a_folder_are_refused(folder: Path, name: str, target: str) -> None:
-    (folder / name).parent.mkdir(exist_ok=True)
-    (folder / name).unlink(missing_ok=True)
-    (folder / name).symlink_to(target)
+def test_links_out_of_a_directory_are_rejected(directory: Path, name: str, target: str) -> None:
+    (directory / name).parent.mkdir(exist_ok=True)
+    (directory / name).unlink(missing_ok=True)
+    (directory / name).symlink_to(target)
     for command in ("check", "report", "replay"):
-        result = rashomon(command, folder)
+        result = rashomon(command, directory)
         assert result.exit_code == 3, command
         assert len(result.output.splitlines()) == 1
-    client = make_app(folder.parent).test_client()
+    client = make_app(directory.parent).test_client()
     assert client.get(f"/theirs/{name}").status_code == 404
     assert client.get(f"/theirs/{name}/passwd").status_code == 404
 
 
-def test_a_damaged_trace_leaves_the_report(folder: Path) -> None:
+def test_a_damaged_trace_leaves_the_report(directory: Path) -> None:
     step = b'{"time":1,"what":"send","replica":"n1","peer":"n2","key":"k","message":{"type":"vote"}}\n'
     for damage in (b"\xff", b'{"time":1}', b'{"time":1,"what":"send","replica":[]}', b"[" * 100_000):
-        (folder / "trace.jsonl").write_bytes(step + damage + b"\n" + step)
-        assert rashomon("report", folder).exit_code == 0
+        (directory / "trace.jsonl").write_bytes(step + damage + b"\n" + step)
+        assert rashomon("report", directory).exit_code == 0
 
 
-def test_aliases_that_multiply_are_refused(tmp_path: Path) -> None:
+def test_aliases_that_multiply_are_rejected(tmp_path: Path) -> None:
     rows = ["- &a [x, x, x, x, x, x, x, x, x, x]"]
-    rows += [f"- &{one} [{', '.join([f'*{last}'] * 10)}]" for last, one in zip("abcdefg", "bcdefgh", strict=True)]
+    rows += [f"- &{anchor} [{', '.join([f'*{last}'] * 10)}]" for last, anchor in zip("abcdefg", "bcdefgh", strict=True)]
     bombs = ["systems: [multi-paxos]\nfaults:\n" + "\n".join(rows) + "\n"]
     names = ["a: &a {x: 1}"]
     names += [
-        f"{one}: &{one} {{<<: [{', '.join([f'*{last}'] * 10)}]}}"
-        for last, one in zip("abcdefghijk", "bcdefghijkl", strict=True)
+        f"{anchor}: &{anchor} {{<<: [{', '.join([f'*{last}'] * 10)}]}}"
+        for last, anchor in zip("abcdefghijk", "bcdefghijkl", strict=True)
     ]
     bombs.append("\n".join(names))
     for bomb in bombs:
@@ -349,9 +349,9 @@ def test_neither_a_module_nor_a_link_counts_as_a_built_in_description(tmp_path: 
             verify_custom_code(spec_of(), tmp_path, [name])
 
 
-def test_a_run_whose_system_is_not_described_any_more_says_where_copies_are(folder: Path, tmp_path: Path) -> None:
+def test_a_run_whose_system_description_is_missing_says_where_copies_are(directory: Path, tmp_path: Path) -> None:
     system = tmp_path / "moved" / "store.yaml"
-    change(folder, system={"name": str(system), "options": {}, "stated": [], "bugs": []})
-    result = rashomon("replay", folder, "--trust")
+    change(directory, system={"name": str(system), "options": {}, "stated": [], "bugs": []})
+    result = rashomon("replay", directory, "--trust")
     assert result.exit_code == 3
-    assert f"copies of its files in {folder / 'system'}: review them, copy them to {system.parent}" in result.output
+    assert f"copies of its files in {directory / 'system'}: review them, copy them to {system.parent}" in result.output

@@ -63,7 +63,7 @@ def test_nothing_is_said_that_is_not_certain() -> None:
     assert "crashes" not in summarize_evidence([], fault(1, "my.faults:Meteor", {"n1": "leader"}), "leader")
 
 
-def test_what_a_run_tries_without_an_injection_counts() -> None:
+def test_conditions_tested_without_an_injection_count() -> None:
     events = fault(1, "pause", {"n2": "follower"})
     assert wording(summarize_evidence([], events, "leader", {NETWORK})).endswith(
         snapshot("not tested: crashes, leader faults")
@@ -73,11 +73,11 @@ def test_what_a_run_tries_without_an_injection_counts() -> None:
 
 def operations(*times: float) -> list[Event]:
     """Return the events of one client that sends requests from 0 to 30 s and gets responses at these times."""
-    asked = {"process": 0, "f": "read", "key": "x"}
+    request = {"process": 0, "f": "read", "key": "x"}
     events = []
     for begin, end in pairwise([0, *times, 30]):
-        events += [{**asked, "type": "invoke", "time": int(begin * SECOND)}]
-        events += [{**asked, "type": "ok" if end in times else "info", "time": int(end * SECOND)}]
+        events += [{**request, "type": "invoke", "time": int(begin * SECOND)}]
+        events += [{**request, "type": "ok" if end in times else "info", "time": int(end * SECOND)}]
     return events
 
 
@@ -109,5 +109,5 @@ def test_a_healing_that_failed_is_named() -> None:
     assert caveats(events) == [snapshot("healing kill 1 failed: n1 is silent")]
 
 
-def test_every_shipped_fault_is_sorted() -> None:
+def test_every_builtin_fault_has_a_category() -> None:
     assert all(fault_traits(name).category is not None for name in FAULTS)

@@ -25,11 +25,11 @@ checks: {{checkers: [linearizable, invariants]}}
 """
 
 
-def verdicts(system: str, folder: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
-    monkeypatch.setattr(tempfile, "tempdir", str(folder))
-    (folder / "campaign.yaml").write_text(CAMPAIGN.format(system=system))
-    (case,) = load_campaign(folder / "campaign.yaml")
-    results = run(case, folder / "run", NoProgress(), threading.Event()).as_json()
+def verdicts(system: str, directory: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
+    monkeypatch.setattr(tempfile, "tempdir", str(directory))
+    (directory / "campaign.yaml").write_text(CAMPAIGN.format(system=system))
+    (case,) = load_campaign(directory / "campaign.yaml")
+    results = run(case, directory / "run", NoProgress(), threading.Event()).as_json()
     return {check["checker"]: (check["verdict"], check["sentence"]) for check in results["checks"]}
 
 

@@ -113,11 +113,11 @@ def noted(events: Sequence[Any]) -> Sequence[str]:
         ("in turn", [snapshot("read operations meant for n1 were sent to n1, n2, n3")]),
     ],
 )
-def test_a_client_that_asks_other_replicas_is_noted(route: str, note: Sequence[str]) -> None:
+def test_a_client_that_contacts_other_replicas_is_noted(route: str, note: Sequence[str]) -> None:
     assert notes(OneCopy(route=ROUTES[route])) == note
 
 
-def test_what_a_library_sends_all_the_time_is_no_operation() -> None:
+def test_background_traffic_of_a_library_is_not_an_operation() -> None:
     assert notes(OneCopy(chatter=20)) == []
     assert notes(OneCopy(route=ROUTES["reads ask all"], chatter=2)) == [
         snapshot("read operations meant for n1 were sent to n1, n2, n3")
@@ -151,7 +151,7 @@ def test_a_client_with_other_keys_at_each_replica_is_noted(monkeypatch: pytest.M
     )
 
 
-def test_followers_that_refuse_writes_are_only_read() -> None:
+def test_followers_that_reject_writes_are_only_read() -> None:
     cluster = OneCopy()
     cluster.refusing = ("n1", "n3")
     assert notes(cluster) == []
@@ -159,7 +159,7 @@ def test_followers_that_refuse_writes_are_only_read() -> None:
     assert notes(cluster) == []
 
 
-def test_a_replica_that_does_not_answer_is_asked_once() -> None:
+def test_a_replica_that_does_not_respond_is_probed_once() -> None:
     cluster = OneCopy(key_of="{}/{}".format)
     cluster.silent = ("n1", "n3")
     assert notes(cluster) == []

@@ -15,10 +15,10 @@ from tests.support.snapshots import wording
 pytestmark = pytest.mark.long
 
 
-def results_of(folder: Path) -> dict[str, Any]:
+def results_of(directory: Path) -> dict[str, Any]:
     """After its restart the store can't write, and clients only write."""
     read_only = STORE.replace("-IS ", "-IS $HERE/read_only.py ")
-    (folder / "read_only.py").write_text(
+    (directory / "read_only.py").write_text(
         "import os, runpy, sys\n"
         "def fail(descriptor): raise OSError('read-only')\n"
         "os.fsync = fail\n"
@@ -26,7 +26,7 @@ def results_of(folder: Path) -> dict[str, Any]:
         "sys.argv.pop(0); runpy.run_path(sys.argv[0])\n"
     )
     return run_until(
-        folder,
+        directory,
         lambda history: False,
         f"[ $START = 1 ] && exec {STORE}; exec {read_only} 2>/dev/null",
         faults={"kill": {"at_seconds": [0.2], "for_seconds": 0.1}},
@@ -38,7 +38,7 @@ def results_of(folder: Path) -> dict[str, Any]:
     )[0]
 
 
-def test_a_standstill_is_told_with_the_log_and_with_what_can_be_read(tmp_path: Path) -> None:
+def test_a_stall_is_reported_with_the_log_and_the_readable_data(tmp_path: Path) -> None:
     results = results_of(tmp_path)
     assert results["verdict"] == "violation", results["reason"]
     for words in (
@@ -53,7 +53,7 @@ def test_a_standstill_is_told_with_the_log_and_with_what_can_be_read(tmp_path: P
     assert snapshot("after kill n1: ERROR journal is locked") in wording((tmp_path / "run/report.html").read_text())
 
 
-def test_a_standstill_on_a_full_disk_proves_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_stall_on_a_full_disk_proves_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shutil, "disk_usage", lambda path: type("Usage", (), {"free": 0}))
     results = results_of(tmp_path)
     assert results["verdict"] == "unknown"

@@ -32,10 +32,10 @@ ADDRESSES = "addresses: ['10.0.0.1:80', db2, '[::1]:80']"
 READ, WRITE = 'read: {request: "GET /{key}", result: ""}', 'write: {request: "PUT /{key}", body: "{value}"}'
 
 
-def case_of(folder: Path, campaign: str, description: str = ADDRESSES, read: str = READ) -> RunSpec:
-    (folder / "mine.yaml").write_text(f"{description}\nhttp: {{port: 80, operations: {{{read}, {WRITE}}}}}\n")
-    (folder / "campaign.yaml").write_text(f"systems: mine.yaml\n{campaign}\n")
-    (case,) = load_campaign(folder / "campaign.yaml")
+def case_of(directory: Path, campaign: str, description: str = ADDRESSES, read: str = READ) -> RunSpec:
+    (directory / "mine.yaml").write_text(f"{description}\nhttp: {{port: 80, operations: {{{read}, {WRITE}}}}}\n")
+    (directory / "campaign.yaml").write_text(f"systems: mine.yaml\n{campaign}\n")
+    (case,) = load_campaign(directory / "campaign.yaml")
     return case
 
 
@@ -150,7 +150,7 @@ def test_the_replicas_themselves_are_left_alone(tmp_path: Path, campaign: str, s
         ("run: node mine.py", READ, snapshot("which has no mine.py. Did you mean $HERE/mine.py?")),
     ],
 )
-def test_a_description_that_contradicts_itself_is_refused(
+def test_a_description_that_contradicts_itself_is_rejected(
     tmp_path: Path, description: str, read: str, sentence: str
 ) -> None:
     (tmp_path / "mine.py").touch()
@@ -181,7 +181,7 @@ def test_a_description_is_no_campaign(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("command", ["up", "check-client"])
 @pytest.mark.parametrize("file", ["campaign.yaml", "none.yaml"])
-def test_commands_refuse_what_is_no_description(tmp_path: Path, command: str, file: str) -> None:
+def test_commands_reject_a_file_that_is_not_a_description(tmp_path: Path, command: str, file: str) -> None:
     case_of(tmp_path, "")
     result = CliRunner().invoke(main, [command, str(tmp_path / file)])
     assert result.exit_code == EXIT_BAD_INPUT, result.output
@@ -207,12 +207,12 @@ def test_files_that_replicas_may_have_are_not_missed(tmp_path: Path, run: str) -
     case_of(tmp_path, "", f"run: {run}")
 
 
-def class_case(folder: Path, code: str, campaign: str = "", description: str = "") -> RunSpec:
+def class_case(directory: Path, code: str, campaign: str = "", description: str = "") -> RunSpec:
     """The case of a client with a class of this code."""
-    (folder / "client.py").write_text(code)
-    (folder / "mine.yaml").write_text(f"run: ls\nclient: client.py:Wallet\n{description}\n")
-    (folder / "campaign.yaml").write_text(f"systems: mine.yaml\n{campaign}\n")
-    (case,) = load_campaign(folder / "campaign.yaml")
+    (directory / "client.py").write_text(code)
+    (directory / "mine.yaml").write_text(f"run: ls\nclient: client.py:Wallet\n{description}\n")
+    (directory / "campaign.yaml").write_text(f"systems: mine.yaml\n{campaign}\n")
+    (case,) = load_campaign(directory / "campaign.yaml")
     return case
 
 
@@ -268,7 +268,7 @@ WALLET = "class Wallet:\n    def connect(self, host, timeout): pass\n"
         ),
     ],
 )
-def test_a_class_that_clients_can_not_use_is_refused(tmp_path: Path, code: str, more: str, sentence: str) -> None:
+def test_a_class_that_clients_cannot_use_is_rejected(tmp_path: Path, code: str, more: str, sentence: str) -> None:
     with pytest.raises(BadInput) as error:
         class_case(tmp_path, code, more)
     assert sentence in wording(str(error.value))
@@ -313,7 +313,7 @@ def test_a_class_that_may_be_right_is_accepted(tmp_path: Path, code: str) -> Non
     assert class_case(tmp_path, code).workload.name == "register"
 
 
-def test_what_a_class_lacks_is_not_asked_for_in_the_end_either(tmp_path: Path) -> None:
+def test_final_reads_skip_methods_that_the_class_lacks(tmp_path: Path) -> None:
     workload = class_case(tmp_path, WALLET + "    def append(self, key, value): pass\n").workload
     assert (workload.name, workload.options["read"], workload.options["final_reads_per_key"]) == ("log", 0, 0)
 
@@ -327,14 +327,14 @@ class Store(BaseHTTPRequestHandler):
     seen: list[str] = []
 
     def do_GET(self) -> None:
-        self.answer(200 if self.path in self.values else 404, self.values.get(self.path))
+        self.respond(200 if self.path in self.values else 404, self.values.get(self.path))
 
     def do_PUT(self) -> None:
         self.seen.append(f"{self.headers['X-Request']} {self.headers['Content-Type']}")
         self.values[self.path] = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        self.answer(200, None)
+        self.respond(200, None)
 
-    def answer(self, status: int, value: Any) -> None:
+    def respond(self, status: int, value: Any) -> None:
         is_known = self.headers["Authorization"] == "Bearer correct horse"
         text = json.dumps(value).encode() if is_known else str(self.headers).encode()
         self.send_response(status if is_known else 401)
@@ -365,9 +365,9 @@ def secret(monkeypatch: pytest.MonkeyPatch) -> Any:
     _secrets.cache_clear()
 
 
-def system_with_headers(folder: Path, text: str = HEADERS) -> ExternalSystem:
-    (folder / "mine.yaml").write_text(f"run: ls\n{text}")
-    system = make_system(str(folder / "mine.yaml"), {"level": 4})
+def system_with_headers(directory: Path, text: str = HEADERS) -> ExternalSystem:
+    (directory / "mine.yaml").write_text(f"run: ls\n{text}")
+    system = make_system(str(directory / "mine.yaml"), {"level": 4})
     assert isinstance(system, ExternalSystem)
     return system
 
@@ -444,7 +444,7 @@ def wait_until_closed(client: HttpOperations) -> None:
         ("AUTH", "correct horse", snapshot("which would appear in logs and reports")),
     ],
 )
-def test_a_variable_that_a_header_can_not_have_is_named_before_the_start(
+def test_a_variable_that_a_header_cannot_have_is_named_before_the_start(
     tmp_path: Path, secret: pytest.MonkeyPatch, name: str, value: str | None, sentence: str
 ) -> None:
     secret.delenv("API_TOKEN")
@@ -496,7 +496,7 @@ GO = "panic: no quorum: 1 of 3\n\ngoroutine 1 [running]:\n" + 9 * "main.main()\n
     ],
     ids=["node", "java", "go", "python", "no error"],
 )
-def test_the_last_words_of_a_replica_have_its_error(log: str, words: str) -> None:
+def test_the_log_excerpt_of_a_replica_contains_its_error(log: str, words: str) -> None:
     assert words in wording(describe_death("n1", 1, log, {}, lines=3).reason)
 
 

@@ -46,7 +46,7 @@ SERVE = f"exec python3 {SERVER} 0.0.0.0 8000"
 
 
 @pytest.fixture
-def folder(tmp_path: Path) -> Path:
+def directory(tmp_path: Path) -> Path:
     require_networks()
     (tmp_path / "client.py").write_text(CLIENT)
     (tmp_path / "fetch.py").write_text(FETCH)
@@ -54,8 +54,8 @@ def folder(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def trial(folder: Path) -> Iterator[Trial]:
-    trial = Trial(folder)
+def trial(directory: Path) -> Iterator[Trial]:
+    trial = Trial(directory)
     yield trial
     trial.run("down")
     trial.assert_nothing_left({})
@@ -67,7 +67,7 @@ def up(trial: Trial, description: str, replicas: int = 2) -> None:
     assert code == 0, output
 
 
-def ask(trial: Trial, replica: str, script: str) -> list[str]:
+def run_script(trial: Trial, replica: str, script: str) -> list[str]:
     """Run a script in a replica's environment, and return the lines that it prints."""
     code, output = trial.run("exec", replica, "sh", "-euc", script)
     assert code == 0, output
@@ -86,7 +86,7 @@ def web_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.usefixtures("web_proxy")
 def test_the_web_proxy_of_the_caller_is_not_used(trial: Trial) -> None:
     up(trial, f"run: test -z $http_proxy; {SERVE}\nassemble: python3 $HERE/fetch.py http://n2:8000/x")
-    assert ask(trial, "n1", "python3 $HERE/fetch.py http://n2:8000/x") == ["200"]
+    assert run_script(trial, "n1", "python3 $HERE/fetch.py http://n2:8000/x") == ["200"]
 
 
 @contextmanager
@@ -95,21 +95,21 @@ def running_server() -> Iterator[str]:
     port = free_port()
     address = f"127.0.0.1:{port}"
 
-    def answers() -> bool:
-        with suppress(OSError), build_opener(ProxyHandler({})).open(f"http://{address}/x", timeout=1) as answer:
-            return bool(answer.status == 200)
+    def responds() -> bool:
+        with suppress(OSError), build_opener(ProxyHandler({})).open(f"http://{address}/x", timeout=1) as response:
+            return bool(response.status == 200)
         return False
 
     with subprocess.Popen([sys.executable, str(SERVER), "127.0.0.1", str(port)]) as server:
         try:
-            wait_for(answers)
+            wait_for(responds)
             yield address
         finally:
             server.kill()
 
 
 @pytest.mark.usefixtures("web_proxy")
-def test_clients_of_a_cluster_that_runs_already_do_not_use_it_either(trial: Trial) -> None:
+def test_clients_of_a_running_cluster_do_not_use_the_web_proxy(trial: Trial) -> None:
     with running_server() as address:
         up(trial, f"addresses: ['{address}']", replicas=1)
 
@@ -122,20 +122,20 @@ def test_clients_of_a_cluster_that_runs_already_do_not_use_it_either(trial: Tria
 def test_a_system_in_python_is_reached_directly(monkeypatch: pytest.MonkeyPatch, web_proxy: None) -> None:
     monkeypatch.setenv("NO_PROXY", "example.org")
     with processes_behind_proxies(1, Dictionary()) as cluster:
-        with urlopen(f"http://{cluster.address('n1')}/x", timeout=5) as answer:
-            assert answer.status == 200
+        with urlopen(f"http://{cluster.address('n1')}/x", timeout=5) as response:
+            assert response.status == 200
         assert os.environ["no_proxy"] == "example.org,127.0.0.1"
 
 
 def test_a_replica_has_a_host_name_that_it_finds(trial: Trial) -> None:
     up(trial, f"run: hostname > name; {SERVE}")
     for replica in ("n1", "n2"):
-        lines = ask(trial, replica, "cat name; hostname; echo $HOSTNAME; getent hosts $(hostname)")
+        lines = run_script(trial, replica, "cat name; hostname; echo $HOSTNAME; getent hosts $(hostname)")
         assert lines[:3] == [replica] * 3
         assert lines[3].split() == [f"10.77.0.{replica[1:]}", replica]
 
 
-def test_replicas_are_found_whatever_the_machine_asks_first(trial: Trial) -> None:
+def test_replica_names_resolve_with_any_resolver_configuration(trial: Trial) -> None:
     """In a private mount namespace, this machine has a name cache (nscd) and never reads /etc/hosts."""
     (trial.folder / "nsswitch.conf").write_text("passwd: files\nhosts: dns\n")
     replace = f"""
@@ -147,11 +147,11 @@ def test_replicas_are_found_whatever_the_machine_asks_first(trial: Trial) -> Non
     trial.prefix = ["unshare", *root, "--mount", "sh", "-euc", replace, "sh"]
     require_networks(*trial.prefix)
     up(trial, f"run: {SERVE}\nassemble: python3 $HERE/fetch.py http://n2:8000/x")
-    found = ask(trial, "n1", "grep -v hosts /etc/nsswitch.conf; ls /run/nscd; getent hosts n2")
+    found = run_script(trial, "n1", "grep -v hosts /etc/nsswitch.conf; ls /run/nscd; getent hosts n2")
     assert found == ["passwd: files", "10.77.0.2       n2"]
 
 
-def test_variables_of_the_caller_do_not_lead_another_user_to_closed_folders(
+def test_variables_of_the_caller_do_not_lead_another_user_to_inaccessible_directories(
     trial: Trial, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     closed = trial.folder / "closed"
@@ -161,47 +161,47 @@ def test_variables_of_the_caller_do_not_lead_another_user_to_closed_folders(
     monkeypatch.setenv("LOGNAME", "somebody")
     show = 'echo "$TMPDIR $TMP $LOGNAME $HOME $PWD" "${XDG_CONFIG_HOME:-none} ${XDG_RUNTIME_DIR:-none}"'
     up(trial, f"user: nobody\nrun: mktemp; {show} > seen; {SERVE}", replicas=1)
-    assert ask(trial, "n1", f"cat seen; {show}") == ["/tmp /tmp nobody /mnt /mnt none none"] * 2
+    assert run_script(trial, "n1", f"cat seen; {show}") == ["/tmp /tmp nobody /mnt /mnt none none"] * 2
 
 
-def test_another_user_finds_the_files_beside_the_description(trial: Trial) -> None:
+def test_another_user_finds_the_files_next_to_the_description(trial: Trial) -> None:
     """This also works if the parent directories are inaccessible, as `/root` is."""
     trial.folder.parent.chmod(0o700)
     trial.folder.chmod(0o755)
     (trial.folder / "settings").write_text("mode: strict\n")
     up(trial, f"user: nobody\nprepare: cp $HERE/settings .\nrun: cmp settings $HERE/settings; {SERVE}", replicas=1)
-    assert ask(trial, "n1", "cat $HERE/settings") == ["mode: strict"]
+    assert run_script(trial, "n1", "cat $HERE/settings") == ["mode: strict"]
 
 
-def test_scripts_need_no_quotes_if_folders_have_blanks(folder: Path) -> None:
-    place = folder / "my work [1]"
+def test_scripts_need_no_quotes_if_directories_have_blanks(directory: Path) -> None:
+    place = directory / "my work [1]"
     place.mkdir()
     (place / "client.py").write_text(CLIENT)
     (place / "fetch.py").write_text("import flask; print(flask.__name__)")
     (place / "python").symlink_to(Path(sys.prefix))
     trial = Trial(place)
     up(trial, f"run: $PYTHON $HERE/fetch.py; {SERVE}\npython: {place}/python/bin/{Path(sys.executable).name}")
-    assert ask(trial, "n1", "$PYTHON $HERE/fetch.py") == ["flask"]
+    assert run_script(trial, "n1", "$PYTHON $HERE/fetch.py") == ["flask"]
     trial.run("down")
     trial.assert_nothing_left({})
 
 
-def test_what_a_description_sets_is_kept(trial: Trial, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_variables_that_a_description_sets_are_kept(trial: Trial, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("TMPDIR", "http_proxy"):
         monkeypatch.setenv(name, "/nowhere")
     options = "{TMPDIR: /var/tmp, http_proxy: 'http://n2:3128', START: mine}"
     up(trial, f'options: {options}\nrun: echo "$TMPDIR $http_proxy $START" > seen; {SERVE}', replicas=1)
-    assert ask(trial, "n1", "cat seen") == ["/var/tmp http://n2:3128 mine"]
+    assert run_script(trial, "n1", "cat seen") == ["/var/tmp http://n2:3128 mine"]
 
 
-def described_cluster(folder: Path, replicas: int, **keys: object) -> RealCluster:
-    (folder / "mine.yaml").write_text(json.dumps({"client": "client.py:Client", **keys}))
-    return processes_in_namespaces(replicas, make_system(str(folder / "mine.yaml")))
+def external_cluster(directory: Path, replicas: int, **keys: object) -> RealCluster:
+    (directory / "mine.yaml").write_text(json.dumps({"client": "client.py:Client", **keys}))
+    return processes_in_namespaces(replicas, make_system(str(directory / "mine.yaml")))
 
 
-def test_scripts_know_whether_the_cluster_is_to_be_founded(folder: Path) -> None:
+def test_scripts_know_whether_to_bootstrap_the_cluster(directory: Path) -> None:
     """A replica that restarts with an empty directory joins the others instead of bootstrapping a second cluster."""
-    notes = folder / "notes"
+    notes = directory / "notes"
 
     def note(script: str) -> str:
         return f"echo {script} $ME $START >> {notes}"
@@ -215,7 +215,7 @@ def test_scripts_know_whether_the_cluster_is_to_be_founded(folder: Path) -> None
     programs = {"server": f"{note('server')}; {SERVE}", "helper": f"{note('helper')}; exec sleep 1000"}
     founding = [f"{script} {replica} 1" for script in ("prepare", "server", "helper") for replica in ("n1", "n2")]
     prepare = f"touch prepared; {note('prepare')}"
-    with described_cluster(folder, 2, prepare=prepare, run=programs, assemble=note("assemble")) as cluster:
+    with external_cluster(directory, 2, prepare=prepare, run=programs, assemble=note("assemble")) as cluster:
         cluster.begin_run("first", seed=0)
         assert_noted(*founding, "assemble n1 1")
         cluster.kill("n1")
@@ -228,14 +228,14 @@ def test_scripts_know_whether_the_cluster_is_to_be_founded(folder: Path) -> None
         assert_noted(*founding, "assemble n1 1")
 
 
-def test_a_replica_that_is_killed_while_it_is_prepared_is_prepared_again(folder: Path) -> None:
+def test_a_replica_that_is_killed_while_it_is_prepared_is_prepared_again(directory: Path) -> None:
     """Half of the replica's files would exist, so its directory would not be empty."""
     prepare = "mkdir first; touch first/file; until [ -e $HERE/go ]; do sleep 0.1; done; touch second"
-    with described_cluster(folder, 1, prepare=prepare, run=f"test -e second; {SERVE}") as cluster:
+    with external_cluster(directory, 1, prepare=prepare, run=f"test -e second; {SERVE}") as cluster:
         first = cluster._replicas.places["n1"].folder / "first" / "file"
         wait_for(first.exists)
         cluster.kill("n1")
-        (folder / "go").touch()
+        (directory / "go").touch()
         cluster.restart("n1")
         cluster.begin_run("first", seed=0)
         assert first.exists()

@@ -52,7 +52,7 @@ def test_the_replicas_that_kept_the_write_are_named_and_the_proof_can_be_repeate
         assert reads(without_disks(spec, kept.fault, set(kept.kept_by) - {spared})) == [1]
 
 
-def test_the_sentence_says_who_had_the_write_before_the_answer():
+def test_the_sentence_says_who_had_the_write_before_the_response():
     spec = scenario("raft")
     result = simulate(spec, trace=True)
     kept = find_kept_write(spec, result.events, result.trace)
@@ -60,14 +60,14 @@ def test_the_sentence_says_who_had_the_write_before_the_answer():
     assert kept.sentence == expected
 
 
-def test_a_write_that_was_lost_was_kept_by_nobody():
+def test_a_lost_write_was_kept_by_no_replica():
     spec = load_campaign(find_campaign(Path("lost-write")))[0]
     result = simulate(spec, trace=True)
     assert find_kept_write(spec, result.events, result.trace) is None
 
 
 @pytest.mark.slow
-def test_without_an_accident_after_the_answer_there_is_no_claim():
+def test_without_a_fault_after_the_response_there_is_no_claim():
     for spec in load_campaign(find_campaign(Path("paxos")), Overrides(cluster="simulated")):
         if spec.scenario is not None and spec.expect == "valid":
             result = simulate(spec, trace=True)

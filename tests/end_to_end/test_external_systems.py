@@ -90,10 +90,10 @@ def skip_client_check(trial: Trial, system: str) -> None:
     """Let the first run begin at once, as if `rashomon check-client` had found nothing."""
     found = source_of(system).find()
     assert found is not None
-    folder = trial.state / f"rashomon-{NOBODY if trial.prefix else os.getuid()}"
-    folder.mkdir(mode=0o700, exist_ok=True)
-    (folder / PASSED).mkdir(exist_ok=True)
-    (folder / PASSED / found[1]).touch()
+    directory = trial.state / f"rashomon-{NOBODY if trial.prefix else os.getuid()}"
+    directory.mkdir(mode=0o700, exist_ok=True)
+    (directory / PASSED).mkdir(exist_ok=True)
+    (directory / PASSED / found[1]).touch()
 
 
 def results_of(trial: Trial, campaign: str, codes: Sequence[int] = (0, 1)) -> dict[str, Any]:
@@ -132,7 +132,7 @@ def test_an_interrupted_check_of_the_client_ends_the_command(trial: Trial) -> No
 
 
 @pytest.mark.long
-def test_replicas_do_not_meet_in_tmp(trial: Trial) -> None:
+def test_replicas_do_not_share_tmp(trial: Trial) -> None:
     """Their process ids are equal, too: `$$` is the same number for each."""
     with tempfile.TemporaryDirectory(dir="/tmp") as seen:
         program = f"test ! -e /tmp/mine.$$; touch /tmp/mine.$$; test -d {seen}; exec python3 {SERVER} 0.0.0.0 8000"
@@ -162,17 +162,19 @@ def test_faults_take_effect(trial: Trial) -> None:
         "pause: {target: n2, ",
         "wipe: {target: n2, ",  # of the file that each replica writes when it starts
     ]
-    one_by_one = ", ".join(
+    sequential_faults = ", ".join(
         f"{fault}at_seconds: [{1 + 2 * number}], for_seconds: 1.5}}" for number, fault in enumerate(faults)
     )
-    results = results_of(trial, dictionary(3, f"{{all: [{one_by_one}]}}", seconds=21))
+    results = results_of(trial, dictionary(3, f"{{all: [{sequential_faults}]}}", seconds=21))
     (evidence,) = (check["statistics"] for check in results["checks"] if check["checker"] == "faults")
-    ineffective = [one for one in evidence["injections"] if one["proof"] != "verified"]
-    assert [one["fault"] for one in ineffective] == ["partition"], ineffective
+    ineffective = [injection for injection in evidence["injections"] if injection["proof"] != "verified"]
+    assert [injection["fault"] for injection in ineffective] == ["partition"], ineffective
     assert ineffective[0]["packets"] == snapshot("it hit no packet of the system"), (
         "these replicas don't talk to one another"
     )
-    assert all(re.match(r"\d+ packet", one["packets"]) for one in evidence["injections"][2:8]), evidence["injections"]
+    assert all(re.match(r"\d+ packet", injection["packets"]) for injection in evidence["injections"][2:8]), evidence[
+        "injections"
+    ]
     assert results["verdict"] == "violation"  # each replica has a separate dictionary
 
 
@@ -193,7 +195,9 @@ def test_the_store_of_the_manual_is_broken_by_its_campaign(trial: Trial) -> None
 
 
 @pytest.mark.long
-def test_what_init_writes_for_that_store_runs_unchanged(trial: Trial, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_output_of_init_for_the_store_of_the_manual_runs_unchanged(
+    trial: Trial, monkeypatch: pytest.MonkeyPatch
+) -> None:
     (trial.folder / "store.py").write_text(example("how-to/test-a-service.md", "store.py"), "utf-8")
     monkeypatch.chdir(trial.folder)
     code, output = trial.run("init", "--name", "store", "--run", "python3 store.py $ME $REPLICAS")
@@ -275,7 +279,7 @@ CONNECTING = """
     ],
     ids=["right", "sends again", "no missing key", "timeout", "cache", "torn connections", "too hasty", "too patient"],
 )
-def test_a_mistake_of_a_client_is_found(trial: Trial, client: str, code: int, words: str) -> None:
+def test_a_bug_in_a_client_is_found(trial: Trial, client: str, code: int, words: str) -> None:
     (trial.folder / "client.py").write_text(client)
     file = trial.folder / "mine.yaml"
     file.write_text(f"client: client.py:Client\nrun: exec python3 {SERVER} 0.0.0.0 8000\n")
@@ -300,7 +304,7 @@ REMEMBERING = """
 """
 
 
-def test_clients_that_remember_together_and_replicas_that_all_lead_are_noted(trial: Trial) -> None:
+def test_shared_client_state_and_multiple_leaders_are_noted(trial: Trial) -> None:
     (trial.folder / "client.py").write_text(f"ATTEMPTS = 1\n{CLIENT}{REMEMBERING}")
     (trial.folder / "dictionary.yaml").write_text(
         f"client: client.py:Client\nrun: exec python3 {SERVER} 0.0.0.0 8000\nleader_role: leader\n"
@@ -337,7 +341,7 @@ ASKING_ALL = """
 
 
 @pytest.mark.long
-def test_a_client_whose_reads_ask_all_replicas_is_noted(trial: Trial) -> None:
+def test_a_client_that_reads_from_all_replicas_is_noted(trial: Trial) -> None:
     (trial.folder / "client.py").write_text(f"import os\nATTEMPTS = 1\n{CLIENT}{ASKING_ALL}")
     (trial.folder / "dictionary.yaml").write_text(
         f"client: client.py:Client\nrun: exec python3 {SERVER} 0.0.0.0 8000\n"
@@ -390,7 +394,7 @@ leader_role: leader
 
 
 @pytest.mark.long
-def test_a_replica_of_several_programs_lives_and_dies_as_one(trial: Trial) -> None:
+def test_the_programs_of_a_replica_live_and_die_together(trial: Trial) -> None:
     run = f"{{server: exec python3 {SERVER} 0.0.0.0 8000, helper: (sleep 1000 &) ; exec sleep 1001}}"
     (trial.folder / "dictionary.yaml").write_text(f"run: {run}\n{HTTP}")
     results = results_of(trial, dictionary(1, "{kill: {at_seconds: [1], for_seconds: 0.5}}"))
@@ -431,36 +435,36 @@ def test_a_cluster_stays_up_to_try_things_out(trial: Trial) -> None:
 
 
 @pytest.mark.long
-def test_clusters_of_two_folders_are_up_at_the_same_time(trial: Trial) -> None:
-    folders = [trial.folder / name for name in ("one", "two")]
-    for folder in folders:
-        folder.mkdir()
+def test_clusters_of_two_directories_are_up_at_the_same_time(trial: Trial) -> None:
+    directories = [trial.folder / name for name in ("one", "two")]
+    for directory in directories:
+        directory.mkdir()
     try:
-        for trial.place in folders:
+        for trial.place in directories:
             (trial.place / "store.yaml").write_text((trial.folder / "dictionary.yaml").read_text())
             code, output = trial.run("up", "store.yaml", "--replicas", "1")
             assert code == 0, output
             assert f"store.yaml, started in {trial.place}" in output
             assert "already up" in trial.run("up", "store.yaml")[1]
-        for trial.place in folders:
+        for trial.place in directories:
             request = f"u.Request('http://n1:8000/x', b'\"{trial.place.name}\"', method='PUT')"
             write = f"import urllib.request as u; u.urlopen({request})"
             assert trial.run("exec", "n1", "python3", "-c", write) == (0, "")
-        for trial.place in folders:
+        for trial.place in directories:
             read = "import urllib.request as u; print(u.urlopen('http://n1:8000/x').read().decode())"
             assert trial.run("exec", "n1", "python3", "-c", read) == (0, f'"{trial.place.name}"\n')
     finally:
-        for trial.place in folders:
+        for trial.place in directories:
             trial.run("down")
     trial.assert_nothing_left({})
 
 
-BANNER = "for one in 1 2 3 4 5 6 7 8 9; do echo advice $one; done; echo Please check all of the above"
+BANNER = "for i in 1 2 3 4 5 6 7 8 9; do echo advice $i; done; echo Please check all of the above"
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("command", ["up", "run", "check-client"])
-def test_the_logs_of_a_start_can_be_read_while_it_goes_on_and_after_it_has_failed(
+def test_logs_can_be_read_during_a_start_and_after_it_has_failed(
     trial: Trial, monkeypatch: pytest.MonkeyPatch, command: str
 ) -> None:
     trial.place = trial.folder
@@ -515,7 +519,7 @@ def test_the_logs_of_a_start_can_be_read_while_it_goes_on_and_after_it_has_faile
     ],
     ids=["program", "missing", "own file", "while assembling", "prepare", "assemble", "no answer", "user", "python"],
 )
-def test_what_can_not_start_says_why(trial: Trial, description: str, sentence: str) -> None:
+def test_a_failed_start_reports_the_reason(trial: Trial, description: str, sentence: str) -> None:
     (trial.folder / "dictionary.yaml").write_text(f"{description}\n{HTTP}")
     with ended(trial.start(dictionary(1, "none"), stderr=None)) as process:
         output, _ = process.communicate(timeout=100)
@@ -546,7 +550,7 @@ def test_what_can_not_start_says_why(trial: Trial, description: str, sentence: s
     ],
     ids=["no package", "raises", "exits", "empty", "no operations", "constructor"],
 )
-def test_a_client_that_can_not_work_says_why(trial: Trial, first_line: str, code: int, sentence: str) -> None:
+def test_a_client_that_cannot_work_says_why(trial: Trial, first_line: str, code: int, sentence: str) -> None:
     rest = "" if first_line.startswith("class") else f"\nATTEMPTS = 1\n{CLIENT}"
     (trial.folder / "client.py").write_text(first_line + rest)
     (trial.folder / "dictionary.yaml").write_text("client: client.py:Client\nrun: sleep 9\nready_seconds: 2\n")
@@ -586,7 +590,7 @@ ISOLATED = "{partition: {shape: isolate, target: primary, at_seconds: [3], for_s
 
 
 @contextmanager
-def three_etcds(folder: Path) -> Iterator[list[str]]:
+def three_etcds(directory: Path) -> Iterator[list[str]]:
     """Start three etcd by hand, as a user would have them. Yields their addresses.
 
     They hear from each other 50 ms late, so that a follower's copy is certainly old for a while after each write.
@@ -600,7 +604,7 @@ def three_etcds(folder: Path) -> Iterator[list[str]]:
             server.api.do("POST", "/proxies", {"name": f"e{number}", "listen": proxy, "upstream": peer})
             late = {"type": "latency", "attributes": {"latency": 50}}
             server.api.do("POST", f"/proxies/e{number}/toxics", late)
-            command = ["etcd", "--name", f"e{number}", "--data-dir", str(folder / f"e{number}")]
+            command = ["etcd", "--name", f"e{number}", "--data-dir", str(directory / f"e{number}")]
             command += ["--listen-peer-urls", f"http://{peer}", "--initial-advertise-peer-urls", f"http://{proxy}"]
             command += ["--listen-client-urls", f"http://{client}", "--advertise-client-urls", f"http://{client}"]
             process = subprocess.Popen(
@@ -624,7 +628,7 @@ def can_write(address: str) -> bool:
 
 
 @pytest.mark.long
-def test_a_cluster_that_runs_already_is_judged_and_left_as_it_was(trial: Trial) -> None:
+def test_a_cluster_that_is_already_running_is_checked_and_left_as_it_was(trial: Trial) -> None:
     shutil.copy(BUILTIN_SYSTEMS_DIRECTORY / "etcd_client.py", trial.folder)
     with three_etcds(trial.folder) as addresses:
         wait_for(lambda: all(can_write(address) for address in addresses))
@@ -671,7 +675,7 @@ def test_a_cluster_that_runs_already_is_judged_and_left_as_it_was(trial: Trial) 
 
 
 @pytest.mark.long
-def test_a_cluster_that_runs_already_is_reached_by_proxies_where_clients_have_no_networks(tmp_path: Path) -> None:
+def test_a_cluster_that_is_already_running_is_reached_by_proxies_where_clients_have_no_networks(tmp_path: Path) -> None:
     port = free_port()
     with subprocess.Popen([sys.executable, str(SERVER), "127.0.0.1", str(port)]) as server:
         try:
@@ -731,7 +735,7 @@ ALL_SYSTEMS = "RASHOMON_ALL_SYSTEMS" in os.environ
 """Set by `make test-systems`. Without it, the tests of built-in systems take less than five minutes."""
 
 
-def run_shipped_system(trial: Trial, campaign: str, *options: str) -> str:
+def run_builtin_system(trial: Trial, campaign: str, *options: str) -> str:
     """Run a campaign that has to end as expected. Returns its output."""
     with ended(trial.start(campaign, *options)) as process:
         output, _ = process.communicate(timeout=280)
@@ -745,9 +749,9 @@ def run_shipped_system(trial: Trial, campaign: str, *options: str) -> str:
 @pytest.mark.long
 @pytest.mark.parametrize("replicas", [3, 5] if ALL_SYSTEMS else [3])
 @pytest.mark.parametrize("system", TOLERATED if ALL_SYSTEMS else ["etcd", "pysyncobj", "redis"])
-def test_a_shipped_system_is_valid_under_faults_that_it_tolerates(trial: Trial, system: str, replicas: int) -> None:
+def test_a_builtin_system_is_valid_under_faults_that_it_tolerates(trial: Trial, system: str, replicas: int) -> None:
     campaign = f"systems: [{system}]\nreplicas: {replicas}\nduration_seconds: 12\n{TOLERATED[system]}"
-    output = run_shipped_system(trial, campaign)
+    output = run_builtin_system(trial, campaign)
     assert "check the client first" not in output
     assert trial.outcome()["faults"]["verified"] >= 2
 
@@ -767,7 +771,7 @@ SURVIVE_POWER_LOSS = {  # the number of replicas for each system
 
 @pytest.mark.long
 @pytest.mark.parametrize("system", SURVIVE_POWER_LOSS if ALL_SYSTEMS else ["postgresql-plain"])
-def test_a_shipped_system_that_syncs_is_set_up_to_survive_a_power_loss(trial: Trial, system: str) -> None:
+def test_a_builtin_system_that_syncs_is_set_up_to_survive_a_power_loss(trial: Trial, system: str) -> None:
     require_strace()
     skip_client_check(trial, str(BUILTIN_SYSTEMS_DIRECTORY / f"{system.partition(':')[0]}.yaml"))
     campaign = f"""
@@ -779,7 +783,7 @@ def test_a_shipped_system_that_syncs_is_set_up_to_survive_a_power_loss(trial: Tr
         clients: {{concurrency: 3, rate_per_second: 20}}
         faults: {{power: [kill: {{power: true, target: all, at_seconds: [2], for_seconds: 0.1}}]}}
     """
-    run_shipped_system(trial, campaign)
+    run_builtin_system(trial, campaign)
     assert trial.outcome()["faults"]["verified"] == 1
 
 
@@ -788,7 +792,7 @@ def test_a_shipped_system_that_syncs_is_set_up_to_survive_a_power_loss(trial: Tr
 def test_known_bugs_are_found(trial: Trial, system: str) -> None:
     skip_client_check(trial, str(BUILTIN_SYSTEMS_DIRECTORY / f"{system}.yaml"))
     only = {"etcd": "serializable", "redis": "redis, register, the primary"}[system]
-    output = run_shipped_system(trial, find_campaign(Path("known-bugs")).read_text("utf-8"), "--only", only)
+    output = run_builtin_system(trial, find_campaign(Path("known-bugs")).read_text("utf-8"), "--only", only)
     assert snapshot("the proof was complete after") in wording(output)
 
 
@@ -823,7 +827,7 @@ def test_the_snapshots_of_pysyncobj_have_the_data(trial: Trial) -> None:
         trial.run("down")
 
 
-def test_a_missing_program_of_a_shipped_system_is_named_with_the_command_that_installs_it(trial: Trial) -> None:
+def test_a_missing_program_of_a_builtin_system_is_named_with_the_command_that_installs_it(trial: Trial) -> None:
     skip_client_check(trial, str(BUILTIN_SYSTEMS_DIRECTORY / "pysyncobj.yaml"))
     with ended(trial.start("systems: {pysyncobj: {version: 0.0.0}}\nreplicas: 1")) as process:
         output, _ = process.communicate(timeout=100)
@@ -838,7 +842,7 @@ PATRONI = "/opt/rashomon/patroni-4.1.5/bin/patroni"
 
 @pytest.mark.long
 @pytest.mark.parametrize(("system", "program"), [("etcd", "etcd"), ("{postgresql: {synchronous: true}}", PATRONI)])
-def test_shipped_systems_need_no_root(tmp_path: Path, system: str, program: str) -> None:
+def test_builtin_systems_need_no_root(tmp_path: Path, system: str, program: str) -> None:
     """PostgreSQL does not run as root, and an ordinary user appears as root inside a private network namespace."""
     require_program(program)
     trial = Trial(tmp_path)
@@ -884,7 +888,7 @@ ATTEMPTS, WRITES = 1, []
 
 
 @pytest.mark.long
-def test_a_bug_in_the_client_is_no_lack_of_progress(trial: Trial) -> None:
+def test_a_bug_in_the_client_is_not_reported_as_a_stall(trial: Trial) -> None:
     (trial.folder / "client.py").write_text(CLIENT + BREAKING)
     (trial.folder / "dictionary.yaml").write_text(
         f"client: client.py:Client\nrun: exec python3 {SERVER} 0.0.0.0 8000\n"
