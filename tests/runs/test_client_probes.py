@@ -58,7 +58,7 @@ class OneCopy:
     def connect(self, timeout_seconds: float) -> Connections:
         return Connections(lambda: ClientOfOneCopy(self), {name: name for name in REPLICAS}, timeout_seconds)
 
-    def most_requests(self) -> Mapping[str, int]:
+    def max_requests(self) -> Mapping[str, int]:
         self.requests.update(dict.fromkeys(REPLICAS, self.chatter))  # as heartbeats do since the last look
         return self.requests.copy()
 
