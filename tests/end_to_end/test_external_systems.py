@@ -650,7 +650,7 @@ def test_a_cluster_that_is_already_running_is_checked_and_left_as_it_was(trial: 
             )
             assert results["verdict"] == verdict, json.dumps(results["reason"])
             assert results["faults"]["verified"] == 2, results["faults"]
-            assert not notes_on_client(parse_results(Path(), results)), "each client asks its own replica"
+            assert not notes_on_client(parse_results(Path(), results)), "each client uses only its assigned replica"
         assert call_etcd(addresses[0], "range", key="k0.0")["kvs"] == own_data
 
         code, output = trial.run("up", str(trial.folder / "mine.yaml"))

@@ -40,7 +40,7 @@ class Store(BaseHTTPRequestHandler):
             status = 401
         print("asked with", self.headers["Authorization"], flush=True)
         text = json.dumps(values.get(self.path)).encode()
-        # The end of the connection leaves in one packet with the answer: no request is on its way meanwhile.
+        # The end of the connection leaves in one packet with the response: no request is on its way meanwhile.
         self.connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
         self.send_response(status)
         self.send_header("Content-Length", str(len(text)))

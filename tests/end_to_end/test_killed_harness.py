@@ -25,7 +25,7 @@ from tests.support.waiting import wait_for
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(not Path("/proc/self/environ").exists(), reason="only /proc tells which processes are left"),
+    pytest.mark.skipif(not Path("/proc/self/environ").exists(), reason="/proc is needed to find leftover processes"),
 ]
 
 KILLS = int(os.environ.get("RASHOMON_KILLS", "3"))
@@ -149,7 +149,7 @@ def containers_networks_and_volumes() -> list[str]:
 @pytest.mark.parametrize("number", range(max(1, KILLS // 10)))
 def test_the_next_command_removes_the_containers_of_a_killed_harness(tmp_path: Path, number: int) -> None:
     if containers_networks_and_volumes():
-        pytest.skip("somebody is using the docker cluster")
+        pytest.skip("the docker cluster is in use")
     rng = random.Random(f"{SEED}/containers/{number}")
     delay_seconds = rng.uniform(0, MAX_SECONDS_OF_CONTAINERS)
     trial = Trial(tmp_path, own_state=False)

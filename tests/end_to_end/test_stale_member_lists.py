@@ -67,7 +67,7 @@ JOINED = Path(__file__).with_name("joined")
 
 
 class Client:
-    '''n1 acts like a former leader that is cut off: it changes nothing, and reports the members of the past.'''
+    '''n1 behaves like a former leader that is cut off: it changes nothing, and reports the members of the past.'''
 
     def connect(self, host, timeout):
         self.host = host

@@ -120,7 +120,7 @@ def test_active_faults_are_listed_and_healed_at_the_end(tmp_path: Path) -> None:
     assert run.nemesis.active() == []
     assert {kind for kind in run.kinds() if kind[0] != "invoke"} == {
         ("ok", function, number) for function in ("inject", "heal") for number in (1, 2)
-    }, "what was not injected is not in the history"
+    }, "faults that were not injected are not in the history"
 
 
 def test_stopping_twice_or_before_the_start_is_harmless(tmp_path: Path) -> None:

@@ -54,7 +54,7 @@ def test_later_events_wait_for_all_earlier_ones_and_then_for_their_gap(stage: St
     order = stage.order(("invoke", 1, 0.0), ("complete", 1, 0.1), ("inject", 1, 0.3), ("invoke", 2, 0.4))
     order.record("invoke", 1)
     stage.seconds += 60
-    assert order.seconds_left("inject", 1) > 0, "the answer has not come yet"
+    assert order.seconds_left("inject", 1) > 0, "the response has not arrived yet"
     order.record("complete", 1)
     assert order.seconds_left("inject", 1) == pytest.approx(0.2)
     assert order.seconds_left("invoke", 2) > 0, "nothing is broken yet"
@@ -145,7 +145,7 @@ def test_an_old_leader_that_still_believes_to_lead_does_not_count(stage: Stage) 
     assert order.seconds_left("inject", 1) == 0
     order.record("inject", 1)
     stage.seconds += 1
-    assert order.seconds_left("invoke", 1) > 0, "nobody else leads yet"
+    assert order.seconds_left("invoke", 1) > 0, "no other replica leads yet"
     stage.leading = ["n2", "n3"]
     stage.seconds += 1
     assert order.seconds_left("invoke", 1) == pytest.approx(0.5)

@@ -24,8 +24,8 @@ from tests.support.broken_stores import (
 
 _OVERWRITE = "writing the same value again at once changes nothing"
 UNOBSERVABLE = {
-    ("auction", AppliesWritesTwice): "the auction house refuses a repeated operation",
-    ("auction", AppliesWritesAgainLater): "the auction house refuses a repeated operation",
+    ("auction", AppliesWritesTwice): "the auction house rejects a repeated operation",
+    ("auction", AppliesWritesAgainLater): "the auction house rejects a repeated operation",
     ("causal", AppliesWritesTwice): _OVERWRITE,
     ("causal", AppliesWritesAgainLater): "causal consistency lets the earlier of two concurrent writes win",
     ("lock", AppliesWritesTwice): "a held lock is not granted again, and a free one is not released",
@@ -34,8 +34,8 @@ UNOBSERVABLE = {
     ("register", AppliesWritesTwice): _OVERWRITE,
     ("rw-register", AppliesWritesTwice): _OVERWRITE,
     ("set", AppliesWritesTwice): "adding or removing an element again at once changes nothing",
-    ("write-once", AppliesWritesTwice): "the register refuses every write after the first",
-    ("write-once", AppliesWritesAgainLater): "the register refuses every write after the first",
+    ("write-once", AppliesWritesTwice): "the register rejects every write after the first",
+    ("write-once", AppliesWritesAgainLater): "the register rejects every write after the first",
 }
 
 

@@ -27,7 +27,7 @@ REPLICAS = ("n1", "n2", "n3")
 TURNS = itertools.cycle(REPLICAS)
 ROUTES = {  # whom a client sends an operation to that is meant for `host`
     "its own": lambda f, host: [host],
-    "reads ask all": lambda f, host: REPLICAS if f == "read" else [host],
+    "reads go to all": lambda f, host: REPLICAS if f == "read" else [host],
     "writes go to all": lambda f, host: [host] if f == "read" else REPLICAS,
     "the leader": lambda f, host: ["n1"],
     "writes go to the leader": lambda f, host: [host] if f == "read" else ["n1"],
@@ -106,7 +106,7 @@ def noted(events: Sequence[Any]) -> Sequence[str]:
     ("route", "note"),
     [
         ("its own", []),
-        ("reads ask all", [snapshot("read operations meant for n1 were sent to n1, n2, n3")]),
+        ("reads go to all", [snapshot("read operations meant for n1 were sent to n1, n2, n3")]),
         ("writes go to all", [snapshot("write operations meant for n1 were sent to n1, n2, n3")]),
         ("the leader", [snapshot("read operations meant for n2 were sent to n1")]),
         ("writes go to the leader", []),
@@ -119,7 +119,7 @@ def test_a_client_that_contacts_other_replicas_is_noted(route: str, note: Sequen
 
 def test_background_traffic_of_a_library_is_not_an_operation() -> None:
     assert notes(OneCopy(chatter=20)) == []
-    assert notes(OneCopy(route=ROUTES["reads ask all"], chatter=2)) == [
+    assert notes(OneCopy(route=ROUTES["reads go to all"], chatter=2)) == [
         snapshot("read operations meant for n1 were sent to n1, n2, n3")
     ]
 
@@ -168,6 +168,6 @@ def test_a_replica_that_does_not_respond_is_probed_once() -> None:
 
 @pytest.mark.parametrize("machine", ["lock", "auction", "mailbox"])
 def test_other_operations_are_not_tried(machine: str) -> None:
-    cluster = OneCopy(machine, ROUTES["reads ask all"], "{}/{}".format)
+    cluster = OneCopy(machine, ROUTES["reads go to all"], "{}/{}".format)
     assert notes(cluster) == []
     assert not cluster.requests.total()

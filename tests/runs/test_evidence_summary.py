@@ -91,7 +91,7 @@ def test_faults_during_which_nothing_succeeded_are_named_with_a_long_outage() ->
         silent,
         snapshot("no operation succeeded for 15.2 s (1.0 to 16.2 s)"),
     ]
-    assert caveats(operations(*steady)[:2] + faults) == [], "nobody asked for anything"
+    assert caveats(operations(*steady)[:2] + faults) == [], "no client sent a request"
 
 
 def test_of_many_silent_faults_the_first_are_named() -> None:

@@ -101,7 +101,7 @@ def test_only_simulated_scenarios_get_an_order() -> None:
     assert adapt_to_cluster(spec(), "simulated") == spec()
     assert adapt_to_cluster(spec(scenario=None), "local").scenario is None
     carried = adapt_to_cluster(spec(), "local")
-    assert adapt_to_cluster(carried, "local") == carried, "what was carried is repeated as it was"
+    assert adapt_to_cluster(carried, "local") == carried, "an adapted run is replayed unchanged"
 
 
 def test_a_scenario_with_its_order_can_be_saved(tmp_path: Path) -> None:

@@ -314,7 +314,7 @@ def test_a_disk_that_is_full_ends_the_run_with_an_error(tmp_path: Path, monkeypa
     assert time.monotonic() - began < 30
     results = saved(tmp_path / "run")
     assert snapshot("No space left on device") in wording(results["error"])
-    assert {check["verdict"] for check in results["checks"]} == {"valid"}, "what there is is checked"
+    assert {check["verdict"] for check in results["checks"]} == {"valid"}, "the partial history is checked"
 
 
 @pytest.mark.slow
@@ -516,7 +516,7 @@ def test_control_c_in_the_main_thread(tmp_path: Path, presses: int) -> None:
     assert cluster.actions[-1].startswith("restart")
 
 
-# Folders
+# Run directories
 
 
 def test_directories_are_named_in_utc(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

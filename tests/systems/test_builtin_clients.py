@@ -163,4 +163,4 @@ def test_clients_of_mongodb_find_the_primary_while_another_replica_is_down(
         with suppress(ConnectionError):
             client.connect("n2", 1.0)
             return
-    pytest.fail("each attempt asked n1 before n3")
+    pytest.fail("each attempt contacted n1 before n3")
