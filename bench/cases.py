@@ -1,7 +1,8 @@
-"""Measures the overhead of a run: the time before its first operation and after its last one.
+"""Measures the overhead of a run: the time before its first operation and the time after its last operation.
 
-Runs the same short case (Multi-Paxos, five replicas, no faults) on local processes and, if Docker and the images are available,
-in containers that are already running. The goal for the sum of both times: 3 s on local processes, 6 s in containers.
+The benchmark runs a short case (Multi-Paxos, five replicas, no faults) on local processes. If Docker and the images are
+available, it also runs the case in containers that are already running. The goal for the total overhead is 3 s on local
+processes and 6 s in containers.
 
     python bench/cases.py [repetitions]
 """
@@ -43,7 +44,7 @@ def case(kind: Kind) -> RunSpec:
 
 
 def measure(kind: Kind, repetitions: int) -> tuple[float, float]:
-    """Median seconds from the start to the first operation, and from the last operation to the end."""
+    """Return the median seconds from the start of a run to its first operation, and from its last operation to its end."""
     first, last = [], []
     with tempfile.TemporaryDirectory() as results:
         for _ in range(repetitions):

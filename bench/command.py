@@ -1,16 +1,17 @@
-"""Measures the whole command `rashomon check`, from its start to its exit: on two operations, and on a long history.
+"""Measures the `rashomon check` command from start to exit, on a history of two operations and on a long history.
 
-    python bench/command.py                             this version
-    python bench/command.py --against ../old-checkout   and another one, taking turns
+    python bench/command.py                             measure this checkout
+    python bench/command.py --against ../old-checkout   alternate between this checkout and another
     python bench/command.py --history history.jsonl --against ../old-checkout
     python bench/command.py --transactions --against ../old-checkout
 
-The long history is one register with values written once, 25 clients, and 1 % of the operations of unknown outcome. With
---transactions it is the list-append history of bench/isolation.py, as JSON lines and as EDN, and a history of one long list,
-which must take far less memory than its file.
+The long history has 25 clients that use a single register. Each value is written once, and 1% of the operations have an
+unknown outcome. With --transactions, the benchmark uses the list-append history of bench/isolation.py instead, both as
+JSON lines and as EDN. It then also checks a history with a single long list, which must need far less memory than the
+size of its file.
 
-Shown are the median CPU seconds, the peak memory, and the ratio of this version's CPU time to the other's. All use this Python
-and its packages.
+Each row shows the median CPU seconds, the peak memory, and the ratio of this checkout's CPU time to that of the other
+checkout. Both checkouts run with the current Python interpreter and its packages.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ finally:
 def measure(checkout: Path, history: Path) -> tuple[float, int]:
     """Return the CPU seconds of one check, and its peak memory in MB."""
     before = os.times()
-    # With `-c`, Python looks for modules in the working folder first.
+    # With `-c`, Python looks for modules in the working directory first.
     ran = subprocess.run([sys.executable, "-c", PROGRAM, history], cwd=checkout, capture_output=True, text=True)
     after = os.times()
     if ran.returncode:
@@ -98,7 +99,8 @@ def main() -> None:
     chosen = parser.parse_args()
     checkouts = [ROOT, *([chosen.against.resolve()] if chosen.against else [])]
     with tempfile.TemporaryDirectory() as folder:
-        # A checkout without cached bytecode would be charged for compiling. All get a new cache, which a first run fills.
+        # A checkout without cached bytecode would be charged for compiling it. So all checkouts use a new cache, which
+        # an uncounted first run fills.
         os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
         os.environ["PYTHONPYCACHEPREFIX"] = str(Path(folder, "bytecode"))
         if chosen.transactions:

@@ -1,14 +1,15 @@
-"""Measures the checker of transactions, beside `adya` (crates.io) on the same file, if that is installed.
+"""Measures the transaction isolation checker. If `adya` (crates.io) is installed, it is measured on the same file.
 
-The histories are made up: up to four steps on lists a transaction, 50 clients, 1 to 256 appends a key, 1 % of the outcomes
-unknown. One is strictly serializable, the other has a single read skew at its end. Goals for 1,000,000 transactions: 60 CPU-s
-and 3 GB in all, 15 CPU-s of them without reading. Beside `adya` at 100,000: at most twice its CPU time, and no more memory.
+The first table uses generated list-append histories with 50 clients, up to four steps per transaction, 1 to 256 appends
+per key, and 1% unknown outcomes. One history is strictly serializable, and the other has a single read skew at its end.
+The goal for 1,000,000 transactions is 60 CPU seconds and 3 GB in total, and 15 CPU seconds excluding the time to read
+the file. The goal for 100,000 transactions is at most twice the CPU time of `adya`, and no more memory than `adya`.
 
-A second table has histories of registers with blind writes, checked within the default limits. Goal: 20,000 transactions of a
-serial database on 10 keys in under 20 CPU-s and 1,024 MB.
+The second table uses register histories with blind writes, checked within the default limits. The goal is to check
+20,000 transactions of a serial database with 10 keys in under 20 CPU seconds and 1,024 MB.
 
     python bench/isolation.py [transactions] [--only lists|registers]
-    cargo install adya --no-default-features    # without database drivers: minutes instead of hours
+    cargo install adya --no-default-features    # omitting the database drivers cuts the build from hours to minutes
 """
 
 from __future__ import annotations
@@ -44,11 +45,11 @@ OPEN_KEYS = 10
 
 
 def events(transactions: int, seed: int, has_skew: bool) -> Iterator[dict[str, Any]]:
-    """Yield a history of Elle. Each transaction takes effect at one moment between its call and its return."""
+    """Yield a list-append history in Elle's format. Each transaction takes effect atomically between its call and return."""
     rng = random.Random(seed)
     lists: dict[int, list[int]] = {}
     left = {key: 1 << rng.randrange(9) for key in range(OPEN_KEYS)}
-    """By open key, how many appends it still gets."""
+    """The number of appends that each key has yet to receive before a new key replaces it."""
     keys = list(left)
     value, processes, begun = 0, list(range(CLIENTS)), 0
     moments = [(rng.random(), client, "invoke", []) for client in range(CLIENTS)]
@@ -98,7 +99,7 @@ def events(transactions: int, seed: int, has_skew: bool) -> Iterator[dict[str, A
 
 
 def measure(command: list[str]) -> tuple[float, int, str]:
-    """Run a command. Return its CPU seconds, the most memory that it held in MB, and what it printed."""
+    """Run a command and return its CPU seconds, its peak memory in MB, and its output."""
     process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     assert process.stdout is not None
     output = process.stdout.read()
@@ -108,7 +109,9 @@ def measure(command: list[str]) -> tuple[float, int, str]:
 
 
 def judge(file: Path) -> None:
-    """Print the CPU seconds that the verdict took after reading, and the strongest models."""
+    """Check a history. Print the CPU seconds, excluding reading the file, and the strongest models that the history
+    satisfies.
+    """
     history = read_file(open_history(file), lambda count: None)
     began = time.process_time()
     result = check_transactions(history, "isolation", Limits(time_seconds=600, memory_mb=8000))
@@ -116,7 +119,7 @@ def judge(file: Path) -> None:
 
 
 def measure_blind_writes() -> None:
-    """Print what a check of registers needs, including the start of Python and reading the file."""
+    """Print the time and memory needed to check register histories, including starting Python and reading the file."""
     serial = register_history("serial", 20_000, 10)
     all_models = ("isolation", "strict-serializable", "serializable", "snapshot-isolation")
     cases = [
@@ -143,9 +146,9 @@ def measure_blind_writes() -> None:
 
 
 def check_with_default_limits(file: Path, model: str) -> None:
-    """Print the peak memory of a check, and its verdict with the strongest models."""
+    """Check a history. Print the peak memory, the verdict, and the strongest models that the history satisfies."""
     result = check(file, model)
-    # The peak that `wait4` reports includes what the parent held when it forked.
+    # The peak that `wait4` reports would include the memory that the parent held when it forked.
     peak = next(line for line in Path("/proc/self/status").read_text().splitlines() if line.startswith("VmHWM"))
     verdict = ", ".join([result.verdict, *result.statistics.get("strongest", [])])
     print(json.dumps([f"{int(peak.split()[1]) // 1024:,} MB", verdict]))
@@ -171,7 +174,7 @@ def main() -> None:
 
 
 def measure_lists(count: int) -> None:
-    """Print what `count` transactions on lists need, next to `adya`."""
+    """Print the time and memory needed to check `count` list-append transactions, compared with `adya`."""
     table = Table(title=f"{count:,} transactions")
     for column in ("history", "checker", "CPU", "of it judging", "memory", "verdict"):
         table.add_column(column, justify="left" if column in ("history", "checker", "verdict") else "right")

@@ -1,7 +1,9 @@
-"""Measures a local Multi-Paxos of five replicas with ten clients: operations per second, and CPU time per operation.
+"""Measures the throughput and the CPU time per operation of a local Multi-Paxos cluster with five replicas and ten
+clients.
 
-Other checkouts of Rashomon can take turns with this one, for example one of the commit before a change. The Python is always
-that which runs this script. Operations per second depend on what else the machine does, CPU time hardly does.
+To compare versions, pass other checkouts of Rashomon, such as the commit before a change. The checkouts are measured
+alternately, all with the Python interpreter that runs this script. Throughput depends on the other load on the machine,
+but CPU time hardly does.
 
     python bench/local_cluster.py [--turns 3] [--seconds 8] [CHECKOUT ...]
 """
@@ -34,7 +36,7 @@ WARM_UP_SECONDS = 1.0
 
 
 def cpu_seconds(processes: list[int]) -> float:
-    """Return the CPU time so far of these processes and of all that descend from them."""
+    """Return the CPU time that these processes and all their descendants have used so far."""
     ticks = 0
     for process in processes:
         fields = Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split()

@@ -1,18 +1,21 @@
-"""Measures this checker beside other public ones, on the same histories. Names checkouts that you have; downloads nothing.
+"""Compares Rashomon's linearizability checker with other public checkers, on the same histories.
 
     python bench/peers.py --porcupine ../porcupine --polylin ../PolyLin --fptlin ../fptlin
     python bench/peers.py --porcupine ../porcupine --models queue,stack --full
 
-Porcupine needs Go, the others g++. Each is built into a temporary folder. `make bench` measures this checker alone.
+Pass the paths of your checkouts of the other checkers; the script downloads nothing. Each checker is built in a
+temporary directory. Porcupine needs Go, and the others need g++. `make bench` measures only Rashomon's checker.
 
-Each history has one key, and clients that always have an operation open. It is judged twice: linearizable, and with one wrong
-result near its end. Shown are CPU seconds of judging alone; those of PolyLin and fptlin include reading. All are for the
-verdict alone, except `findings`: the second history again, with the operations that prove the violation.
+Each history has a single key, and every client always has an operation pending. The history is checked twice: as
+generated (linearizable), and with one wrong result near its end. The table shows the CPU seconds of the check. The
+times of PolyLin and fptlin also include reading the history. All columns measure only the verdict, except `findings`,
+which checks the second history again and also finds the operations that prove the violation. Instead of a time, a cell
+can show:
 
-    > 8       had no verdict after so many CPU seconds (`--seconds`)
-    memory    needed more than 4 GB
-    wrong     the other verdict
-    -         can't judge such a history
+    > 8       no verdict within this many CPU seconds (`--seconds`)
+    memory    the checker needed more than 4 GB
+    wrong     the checker returned the wrong verdict
+    -         the checker does not support this kind of history
 """
 
 from __future__ import annotations
@@ -50,20 +53,20 @@ from tests.support.brute import operation
 
 FEW = 5
 FIRST_MARKER = 10
-"""From this number on, values are written only once, also where values are few."""
+"""Values from this number upward are markers: they are written only once, even in histories that have few values."""
 MEMORY_MB = 4096
 Answer = tuple[bool | None, float | str]
-"""Whether the history is linearizable, and the CPU seconds; or None, and why there is no verdict."""
+"""A pair of the verdict (True if linearizable) and the CPU seconds, or of None and the reason why there is no verdict."""
 
 
 class Row(NamedTuple):
     model: str
     values: int | None
-    """How many different ones; None if each is written once."""
+    """The number of different values, or None if each value is written only once."""
     operations: int
     clients: int
     crashed: float
-    """The share of operations with an unknown outcome."""
+    """The fraction of operations with an unknown outcome."""
 
 
 ROWS = [
@@ -103,7 +106,7 @@ LONG_ROWS = [
 
 
 class Service:
-    """One object that clients share. Chooses their operations, and executes them."""
+    """A single object that all clients share. It generates the clients' operations and executes them."""
 
     def __init__(self, row: Row, rng: random.Random) -> None:
         self.row = row
@@ -111,7 +114,7 @@ class Service:
         self.held: Any = {"queue": [], "stack": [], "set": set()}.get(row.model)
 
     def choose(self, number: int, client: int) -> tuple[str, Any]:
-        """Return the function and the value of the operation with this number."""
+        """Return the function name and the argument for the operation with index `number`."""
         model, roll = self.row.model, self.rng.random()
         new = self._value(number)
         if model == "register":
@@ -130,7 +133,9 @@ class Service:
         return (put, new) if roll < (0.55 if len(self.held) < 20 else 0.45) else (take, None)
 
     def _value(self, number: int) -> int:
-        """A few values are written only once, near the end: they make it certain that a result is wrong."""
+        """Return the value for an operation. Some values near the end are unique, so that a wrong result is provably
+        wrong.
+        """
         few = self.row.values
         share = max(0.02, min(0.5, 500 / self.row.operations))
         is_marker = number > 0.7 * self.row.operations and self.rng.random() < share
@@ -158,7 +163,10 @@ class Service:
 
 
 def linearizable_history(row: Row) -> list[HistoryOperation]:
-    """Return a history in which each operation takes effect at a moment of its interval. Half of the crashed ones never do."""
+    """Return a history in which each operation takes effect atomically between its call and its return.
+
+    Half of the operations with an unknown outcome never take effect.
+    """
     rng = random.Random(1)
     service, made = Service(row, rng), list[HistoryOperation]()
     names, clock = count(), count()
@@ -192,7 +200,7 @@ def linearizable_history(row: Row) -> list[HistoryOperation]:
 
 
 def with_wrong_result(model: str, history: list[HistoryOperation]) -> list[HistoryOperation]:
-    """Return the history with one wrong result near its end; for queues and stacks, with two results exchanged."""
+    """Return a copy of the history with one wrong result near its end. For queues and stacks, two results are swapped."""
     late = [one for one in history[len(history) * 7 // 10 :] if one.type == "ok"]
     find = {"set": _lost_element, "lock": _second_holder, "queue": _exchanged, "stack": _exchanged}.get(
         model, _stale_read
@@ -202,7 +210,7 @@ def with_wrong_result(model: str, history: list[HistoryOperation]) -> list[Histo
 
 
 def _stale_read(late: list[HistoryOperation]) -> Iterator[dict[HistoryOperation, Any]]:
-    """A value that was written only once is read after it was surely overwritten."""
+    """Yield changes to results that make a read return a unique value after that value was certainly overwritten."""
     writes = [one for one in late if one.f in ("write", "put")]
     for read in reversed(late):
         overwritten = [one for one in writes if precedes(one, read)] if read.f in ("read", "get") else []
@@ -212,7 +220,7 @@ def _stale_read(late: list[HistoryOperation]) -> Iterator[dict[HistoryOperation,
 
 
 def _exchanged(late: list[HistoryOperation]) -> Iterator[dict[HistoryOperation, Any]]:
-    """Of two values that were put in one after the other, the wrong one is taken out first."""
+    """Yield changes to results that make two values leave the queue or stack in the wrong order."""
     put = {one.value: one for one in late if one.f in ("enqueue", "push") and _is_marker(one.value)}
     taken = [one for one in late if one.f in ("dequeue", "pop") and one.result in put]
     for place, second in reversed(list(enumerate(taken))):
@@ -225,7 +233,7 @@ def _exchanged(late: list[HistoryOperation]) -> Iterator[dict[HistoryOperation, 
 
 
 def _lost_element(late: list[HistoryOperation]) -> Iterator[dict[HistoryOperation, Any]]:
-    """An element is missing that was added, and that nobody had begun to remove."""
+    """Yield changes to results that make `contains` miss an element that was added and that no client had begun to remove."""
     for one in reversed(late):
         if one.f == "contains" and one.result:
             same = [other for other in late if other.value == one.value and other.began < end_of(one)]
@@ -235,7 +243,11 @@ def _lost_element(late: list[HistoryOperation]) -> Iterator[dict[HistoryOperatio
 
 
 def _second_holder(late: list[HistoryOperation]) -> Iterator[dict[HistoryOperation, Any]]:
-    """A client got the lock that it was refused. Another one gets it later, though the first never released it."""
+    """Yield changes to results that give a lock two holders.
+
+    Each change turns a failed `acquire` into a success. Another client acquires the lock later, although the first
+    client has not released it.
+    """
     for refused in reversed(late):
         if refused.f == "acquire" and not refused.result:
             later = [one for one in late if precedes(refused, one)]
@@ -252,7 +264,7 @@ def _is_marker(value: Any) -> bool:
 
 
 def judge(history: Sequence[HistoryOperation], model: str, seconds: int, verdict_only: bool) -> Answer:
-    """Return the verdict of this checker and its CPU seconds."""
+    """Check a history with Rashomon's checker. Return the verdict and the CPU seconds."""
 
     def work() -> dict[str, Any]:
         resource.setrlimit(resource.RLIMIT_CPU, (seconds, seconds + 5))
@@ -273,7 +285,11 @@ def judge(history: Sequence[HistoryOperation], model: str, seconds: int, verdict
 
 
 def ask(command: list[str | Path], seconds: int) -> Answer:
-    """Return the verdict that a program prints first, and its CPU seconds: those that it prints next, or all of it."""
+    """Run another checker and return its verdict and CPU seconds.
+
+    The program must print the verdict first. If it then prints a time, that time is used. Otherwise the CPU time of the
+    whole process is used.
+    """
 
     def limit() -> None:
         resource.setrlimit(resource.RLIMIT_CPU, (seconds + 2, seconds + 5))  # reading the history takes time, too
@@ -317,7 +333,7 @@ def _text(value: Any) -> str:
 
 
 class Fptlin:
-    """Few clients, no crashed operations."""
+    """Runs fptlin, which is designed for few clients and does not support operations with an unknown outcome."""
 
     def __init__(self, checkout: Path, folder: Path) -> None:
         self._program, self._history = folder / "fptlin", folder / "fptlin.txt"
@@ -335,7 +351,7 @@ class Fptlin:
 
 
 class PolyLin:
-    """Values written once, no crashed operations."""
+    """Runs PolyLin, which requires unique values and does not support operations with an unknown outcome."""
 
     def __init__(self, checkout: Path, folder: Path) -> None:
         self._program, self._history = folder / "polylin", folder / "polylin.txt"
@@ -353,7 +369,7 @@ class PolyLin:
 
 
 def _number(one: HistoryOperation) -> int:
-    """Return what was put in or taken out; -1 for nothing."""
+    """Return the value that the operation inserted or removed, or -1 if there was none."""
     value = one.result if one.value is None else one.value
     return -1 if value is None else value
 
