@@ -98,18 +98,18 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3)
     chosen = parser.parse_args()
     checkouts = [ROOT, *([chosen.against.resolve()] if chosen.against else [])]
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as directory:
         # A checkout without cached bytecode would be charged for compiling it. So all checkouts use a new cache, which
         # an uncounted first run fills.
         os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-        os.environ["PYTHONPYCACHEPREFIX"] = str(Path(folder, "bytecode"))
+        os.environ["PYTHONPYCACHEPREFIX"] = str(Path(directory, "bytecode"))
         if chosen.transactions:
-            print_transaction_rows(Path(folder), chosen.operations, checkouts, chosen.rounds)
+            print_transaction_rows(Path(directory), chosen.operations, checkouts, chosen.rounds)
             return
-        short, long = Path(folder, "short.csv"), chosen.history and chosen.history.resolve()
+        short, long = Path(directory, "short.csv"), chosen.history and chosen.history.resolve()
         short.write_text("f,value,result,call,return\nwrite,5,,0,1\nread,,5,2,3\n")
         if long is None:
-            long = Path(folder, "long.jsonl")
+            long = Path(directory, "long.jsonl")
             operations = long_history(RegisterMachine(), chosen.operations, 25, 0.01)
             write_history(events_of(PairedOperations(operations)), long, "jsonl")
         print_row("two operations", short, checkouts, chosen.rounds)

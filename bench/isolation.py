@@ -52,18 +52,18 @@ def events(transactions: int, seed: int, has_skew: bool) -> Iterator[dict[str, A
     """The number of appends that each key has yet to receive before a new key replaces it."""
     keys = list(left)
     value, processes, begun = 0, list(range(CLIENTS)), 0
-    moments = [(rng.random(), client, "invoke", []) for client in range(CLIENTS)]
-    heapq.heapify(moments)
-    while moments:
-        now, client, kind, steps = heapq.heappop(moments)
+    schedule = [(rng.random(), client, "invoke", []) for client in range(CLIENTS)]
+    heapq.heapify(schedule)
+    while schedule:
+        now, client, kind, steps = heapq.heappop(schedule)
         event = {"type": kind, "process": processes[client], "f": "txn", "value": steps}
         if kind == "invoke":
             if begun == transactions:
                 continue
             begun += 1
             for _ in range(rng.randint(1, 4)):
-                place = rng.randrange(OPEN_KEYS)
-                key = keys[place]
+                slot = rng.randrange(OPEN_KEYS)
+                key = keys[slot]
                 if rng.random() < 0.5:
                     steps.append(["r", key, None])
                     continue
@@ -71,10 +71,10 @@ def events(transactions: int, seed: int, has_skew: bool) -> Iterator[dict[str, A
                 steps.append(["append", key, value])
                 left[key] -= 1
                 if not left[key]:
-                    keys[place] = len(left)
-                    left[keys[place]] = 1 << rng.randrange(9)
+                    keys[slot] = len(left)
+                    left[keys[slot]] = 1 << rng.randrange(9)
             yield event
-            heapq.heappush(moments, (now + rng.expovariate(1), client, "apply", steps))
+            heapq.heappush(schedule, (now + rng.expovariate(1), client, "apply", steps))
         elif kind == "apply":
             done = []
             for f, key, element in steps:
@@ -84,17 +84,25 @@ def events(transactions: int, seed: int, has_skew: bool) -> Iterator[dict[str, A
                 done.append([f, key, list(held) if f == "r" else element])
             is_unknown = rng.random() < 0.01
             outcome = ("info", steps) if is_unknown else ("ok", done)
-            heapq.heappush(moments, (now + rng.expovariate(1), client, *outcome))
+            heapq.heappush(schedule, (now + rng.expovariate(1), client, *outcome))
         else:
             yield event
             if kind == "info":
                 processes[client] += CLIENTS
-            heapq.heappush(moments, (now + rng.expovariate(1), client, "invoke", []))
+            heapq.heappush(schedule, (now + rng.expovariate(1), client, "invoke", []))
     if has_skew:
-        one, other = len(left), len(left) + 1
-        write = [["append", one, value + 1], ["append", other, value + 2]]
-        asked, read = [["r", one, None], ["r", other, None]], [["r", one, [value + 1]], ["r", other, []]]
-        for kind, process, steps in (("invoke", -1, write), ("invoke", -2, asked), ("ok", -2, read), ("ok", -1, write)):
+        first_key, second_key = len(left), len(left) + 1
+        write = [["append", first_key, value + 1], ["append", second_key, value + 2]]
+        read_request, read = (
+            [["r", first_key, None], ["r", second_key, None]],
+            [["r", first_key, [value + 1]], ["r", second_key, []]],
+        )
+        for kind, process, steps in (
+            ("invoke", -1, write),
+            ("invoke", -2, read_request),
+            ("ok", -2, read),
+            ("ok", -1, write),
+        ):
             yield {"type": kind, "process": process, "f": "txn", "value": steps}
 
 
@@ -178,16 +186,16 @@ def measure_lists(count: int) -> None:
     table = Table(title=f"{count:,} transactions")
     for column in ("history", "checker", "CPU", "of it judging", "memory", "verdict"):
         table.add_column(column, justify="left" if column in ("history", "checker", "verdict") else "right")
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as directory:
         for name in ("valid", "read skew"):
-            file = Path(folder) / "history.jsonl"
+            file = Path(directory) / "history.jsonl"
             with file.open("w") as out:
                 for event in events(count, 1, name != "valid"):
                     out.write(json.dumps(event, separators=(",", ":")) + "\n")
             size = f"{name}, {file.stat().st_size / 2**20:,.0f} MB"
             seconds, memory, output = measure([sys.executable, __file__, "--judge", str(file)])
-            judging, strongest = json.loads(output)
-            table.add_row(size, "rashomon", f"{seconds:.1f} s", f"{judging:.1f} s", f"{memory:,} MB", strongest)
+            check_seconds, strongest = json.loads(output)
+            table.add_row(size, "rashomon", f"{seconds:.1f} s", f"{check_seconds:.1f} s", f"{memory:,} MB", strongest)
             if adya := shutil.which("adya"):
                 peer_seconds, memory, output = measure([adya, "check", str(file)])
                 fits = "strict-serializable" if output.splitlines()[0].endswith("true") else "not strict-serializable"

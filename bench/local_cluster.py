@@ -49,9 +49,9 @@ def cpu_seconds(processes: list[int]) -> float:
 def measure(seconds: float) -> tuple[float, float]:
     """Return operations per second, and milliseconds of CPU time per operation."""
     system = make_system("multi-paxos")
-    with tempfile.TemporaryDirectory() as folder, make_cluster("local", REPLICAS, system) as cluster:
+    with tempfile.TemporaryDirectory() as directory, make_cluster("local", REPLICAS, system) as cluster:
         cluster.begin_run("bench", seed=1)
-        history = HistoryWriter(Path(folder) / "history.jsonl")
+        history = HistoryWriter(Path(directory) / "history.jsonl")
         spec = ClientsSpec(concurrency=CLIENTS)
         runtime = ThreadRuntime(threading.Event(), partial(cluster.connect, spec.timeout_seconds))
         workload = Register(RegisterOptions(), CLIENTS, seed=1)
@@ -74,14 +74,14 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=8.0, help="of each measurement")
     parser.add_argument("--once", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument("checkouts", type=Path, nargs="*")
-    asked = parser.parse_args()
-    if asked.once:
-        print(json.dumps(measure(asked.seconds)))
+    arguments = parser.parse_args()
+    if arguments.once:
+        print(json.dumps(measure(arguments.seconds)))
         return
-    checkouts = [HERE, *(checkout.resolve() for checkout in asked.checkouts)]
+    checkouts = [HERE, *(checkout.resolve() for checkout in arguments.checkouts)]
     measured: dict[Path, list[list[float]]] = {checkout: [] for checkout in checkouts}
-    command = [sys.executable, __file__, "--once", "--seconds", str(asked.seconds)]
-    for _ in range(asked.turns):
+    command = [sys.executable, __file__, "--once", "--seconds", str(arguments.seconds)]
+    for _ in range(arguments.turns):
         for checkout in checkouts:
             done = subprocess.run(
                 command, env={**os.environ, "PYTHONPATH": str(checkout)}, stdout=subprocess.PIPE, check=True

@@ -168,63 +168,63 @@ def linearizable_history(row: Row) -> list[HistoryOperation]:
     Half of the operations with an unknown outcome never take effect.
     """
     rng = random.Random(1)
-    service, made = Service(row, rng), list[HistoryOperation]()
+    service, history = Service(row, rng), list[HistoryOperation]()
     names, clock = count(), count()
     client_of = [next(names) for _ in range(row.clients)]
-    open_now: dict[int, HistoryOperation] = {}
+    pending_by_slot: dict[int, HistoryOperation] = {}
     has_result: set[int] = set()
-    while len(made) < row.operations or open_now:
+    while len(history) < row.operations or pending_by_slot:
         slot = rng.randrange(row.clients)
-        one = open_now.get(slot)
-        if one is not None and slot not in has_result:
+        op = pending_by_slot.get(slot)
+        if op is not None and slot not in has_result:
             if rng.random() < row.crashed:
                 if rng.random() < 0.5:
-                    service.do(one.f, one.value)
+                    service.do(op.f, op.value)
                 client_of[slot] = next(names)
-                del open_now[slot]
+                del pending_by_slot[slot]
             else:
-                one.result = service.do(one.f, one.value)
+                op.result = service.do(op.f, op.value)
                 has_result.add(slot)
             continue
-        if one is not None:
-            one.type, one.return_ns = "ok", next(clock)
-            one.ended = one.return_ns
+        if op is not None:
+            op.type, op.return_ns = "ok", next(clock)
+            op.ended = op.return_ns
             has_result.remove(slot)
-            del open_now[slot]
-        if len(made) < row.operations:
-            f, value = service.choose(len(made), client_of[slot])
-            one = open_now[slot] = operation(client_of[slot], f, value, None, next(clock))
-            one.began = one.index = one.call_ns
-            made.append(one)
-    return made
+            del pending_by_slot[slot]
+        if len(history) < row.operations:
+            f, value = service.choose(len(history), client_of[slot])
+            op = pending_by_slot[slot] = operation(client_of[slot], f, value, None, next(clock))
+            op.began = op.index = op.call_ns
+            history.append(op)
+    return history
 
 
 def with_wrong_result(model: str, history: list[HistoryOperation]) -> list[HistoryOperation]:
     """Return a copy of the history with one wrong result near its end. For queues and stacks, two results are swapped."""
-    late = [one for one in history[len(history) * 7 // 10 :] if one.type == "ok"]
-    find = {"set": _lost_element, "lock": _second_holder, "queue": _exchanged, "stack": _exchanged}.get(
+    late = [op for op in history[len(history) * 7 // 10 :] if op.type == "ok"]
+    find = {"set": _lost_element, "lock": _second_holder, "queue": _swapped_results, "stack": _swapped_results}.get(
         model, _stale_read
     )
     wrong = next(find(late))
-    return [replace(one, result=wrong[one]) if one in wrong else one for one in history]
+    return [replace(op, result=wrong[op]) if op in wrong else op for op in history]
 
 
 def _stale_read(late: list[HistoryOperation]) -> Iterator[dict[HistoryOperation, Any]]:
     """Yield changes to results that make a read return a unique value after that value was certainly overwritten."""
-    writes = [one for one in late if one.f in ("write", "put")]
+    writes = [op for op in late if op.f in ("write", "put")]
     for read in reversed(late):
-        overwritten = [one for one in writes if precedes(one, read)] if read.f in ("read", "get") else []
+        overwritten = [op for op in writes if precedes(op, read)] if read.f in ("read", "get") else []
         if overwritten:
             last = max(overwritten, key=attrgetter("began"))
-            yield from ({read: one.value} for one in reversed(writes) if _is_marker(one.value) and precedes(one, last))
+            yield from ({read: op.value} for op in reversed(writes) if _is_marker(op.value) and precedes(op, last))
 
 
-def _exchanged(late: list[HistoryOperation]) -> Iterator[dict[HistoryOperation, Any]]:
+def _swapped_results(late: list[HistoryOperation]) -> Iterator[dict[HistoryOperation, Any]]:
     """Yield changes to results that make two values leave the queue or stack in the wrong order."""
-    put = {one.value: one for one in late if one.f in ("enqueue", "push") and _is_marker(one.value)}
-    taken = [one for one in late if one.f in ("dequeue", "pop") and one.result in put]
-    for place, second in reversed(list(enumerate(taken))):
-        for first in taken[max(0, place - 60) : place]:
+    put = {op.value: op for op in late if op.f in ("enqueue", "push") and _is_marker(op.value)}
+    taken = [op for op in late if op.f in ("dequeue", "pop") and op.result in put]
+    for index, second in reversed(list(enumerate(taken))):
+        for first in taken[max(0, index - 60) : index]:
             puts = [put[first.result], put[second.result]]
             if first.f == "pop":
                 puts.reverse()
@@ -234,12 +234,12 @@ def _exchanged(late: list[HistoryOperation]) -> Iterator[dict[HistoryOperation, 
 
 def _lost_element(late: list[HistoryOperation]) -> Iterator[dict[HistoryOperation, Any]]:
     """Yield changes to results that make `contains` miss an element that was added and that no client had begun to remove."""
-    for one in reversed(late):
-        if one.f == "contains" and one.result:
-            same = [other for other in late if other.value == one.value and other.began < end_of(one)]
-            was_added = any(other.f == "add" and precedes(other, one) for other in same)
-            if _is_marker(one.value) and was_added and not any(other.f == "remove" for other in same):
-                yield {one: False}
+    for op in reversed(late):
+        if op.f == "contains" and op.result:
+            same = [other for other in late if other.value == op.value and other.began < end_of(op)]
+            was_added = any(other.f == "add" and precedes(other, op) for other in same)
+            if _is_marker(op.value) and was_added and not any(other.f == "remove" for other in same):
+                yield {op: False}
 
 
 def _second_holder(late: list[HistoryOperation]) -> Iterator[dict[HistoryOperation, Any]]:
@@ -248,15 +248,15 @@ def _second_holder(late: list[HistoryOperation]) -> Iterator[dict[HistoryOperati
     Each change turns a failed `acquire` into a success. Another client acquires the lock later, although the first
     client has not released it.
     """
-    for refused in reversed(late):
-        if refused.f == "acquire" and not refused.result:
-            later = [one for one in late if precedes(refused, one)]
-            next_hold = next((one for one in later if one.f == "acquire" and one.result), None)
+    for failed_acquire in reversed(late):
+        if failed_acquire.f == "acquire" and not failed_acquire.result:
+            later = [op for op in late if precedes(failed_acquire, op)]
+            next_hold = next((op for op in later if op.f == "acquire" and op.result), None)
             until = -1 if next_hold is None else end_of(next_hold)
             if until > 0 and not any(
-                one.f == "release" and one.value == refused.value and one.began < until for one in later
+                op.f == "release" and op.value == failed_acquire.value and op.began < until for op in later
             ):
-                yield {refused: True}
+                yield {failed_acquire: True}
 
 
 def _is_marker(value: Any) -> bool:
@@ -307,23 +307,23 @@ def ask(command: list[str | Path], seconds: int) -> Answer:
 
 
 class Porcupine:
-    def __init__(self, checkout: Path, folder: Path) -> None:
-        self._program, self._history = folder / "porcupine", folder / "porcupine.txt"
-        shutil.copy(Path(__file__).with_name("porcupine.go"), folder / "main.go")
+    def __init__(self, checkout: Path, directory: Path) -> None:
+        self._program, self._history = directory / "porcupine", directory / "porcupine.txt"
+        shutil.copy(Path(__file__).with_name("porcupine.go"), directory / "main.go")
         module = "github.com/anishathalye/porcupine"
-        (folder / "go.mod").write_text(
+        (directory / "go.mod").write_text(
             f"module race\ngo 1.18\nrequire {module} v0.0.0\nreplace {module} => {checkout.resolve()}\n"
         )
         offline = {**os.environ, "GOPROXY": "off", "GOFLAGS": "-mod=mod"}
-        subprocess.run(["go", "build", "-o", self._program, "main.go"], cwd=folder, env=offline, check=True)
+        subprocess.run(["go", "build", "-o", self._program, "main.go"], cwd=directory, env=offline, check=True)
 
     def judge(self, history: Sequence[HistoryOperation], row: Row, seconds: int) -> Answer:
         with self._history.open("w") as file:
-            for one in history:
-                expected, value = one.value if one.f == "cas" else (None, one.value)
-                returned = -1 if one.ended is None else one.ended
+            for op in history:
+                expected, value = op.value if op.f == "cas" else (None, op.value)
+                returned = -1 if op.ended is None else op.ended
                 file.write(
-                    f"{one.process} {one.began} {returned} {one.f} {_text(expected)} {_text(value)} {_text(one.result)}\n"
+                    f"{op.process} {op.began} {returned} {op.f} {_text(expected)} {_text(value)} {_text(op.result)}\n"
                 )
         return ask([self._program, row.model, self._history], seconds)
 
@@ -335,8 +335,8 @@ def _text(value: Any) -> str:
 class Fptlin:
     """Runs fptlin, which is designed for few clients and does not support operations with an unknown outcome."""
 
-    def __init__(self, checkout: Path, folder: Path) -> None:
-        self._program, self._history = folder / "fptlin", folder / "fptlin.txt"
+    def __init__(self, checkout: Path, directory: Path) -> None:
+        self._program, self._history = directory / "fptlin", directory / "fptlin.txt"
         _compile(checkout, "fptlin.cpp", "-std=c++23", self._program)
 
     def judge(self, history: Sequence[HistoryOperation], row: Row, seconds: int) -> Answer:
@@ -345,16 +345,16 @@ class Fptlin:
         names = {"enqueue": "ENQ", "dequeue": "DEQ", "push": "PUSH", "pop": "POP"}
         with self._history.open("w") as file:
             file.write(f"# {row.model}\n")
-            for one in history:
-                file.write(f"{one.process} {one.began} {one.ended} {names[one.f]} {_number(one)}\n")
+            for op in history:
+                file.write(f"{op.process} {op.began} {op.ended} {names[op.f]} {_number(op)}\n")
         return ask([self._program, self._history], seconds)
 
 
 class PolyLin:
     """Runs PolyLin, which requires unique values and does not support operations with an unknown outcome."""
 
-    def __init__(self, checkout: Path, folder: Path) -> None:
-        self._program, self._history = folder / "polylin", folder / "polylin.txt"
+    def __init__(self, checkout: Path, directory: Path) -> None:
+        self._program, self._history = directory / "polylin", directory / "polylin.txt"
         _compile(checkout, "polylin.cpp", "-std=c++20", self._program)
 
     def judge(self, history: Sequence[HistoryOperation], row: Row, seconds: int) -> Answer:
@@ -363,14 +363,14 @@ class PolyLin:
         names = {"enqueue": "enq", "dequeue": "deq"}
         with self._history.open("w") as file:
             file.write(f"# {row.model}\n")
-            for one in history:
-                file.write(f"{names.get(one.f, one.f)} {_number(one)} {one.began} {one.ended}\n")
+            for op in history:
+                file.write(f"{names.get(op.f, op.f)} {_number(op)} {op.began} {op.ended}\n")
         return ask([self._program, self._history], seconds)
 
 
-def _number(one: HistoryOperation) -> int:
+def _number(op: HistoryOperation) -> int:
     """Return the value that the operation inserted or removed, or -1 if there was none."""
-    value = one.result if one.value is None else one.value
+    value = op.result if op.value is None else op.value
     return -1 if value is None else value
 
 
@@ -391,11 +391,11 @@ def print_row(row: Row, peers: Sequence[Porcupine | PolyLin | Fptlin], seconds: 
         cells += [cell(peer.judge(valid, row, seconds), True), cell(peer.judge(wrong, row, seconds), False)]
     values = "once" if row.values is None else row.values
     label = f"{row.model:9}{values:>6}{row.operations:>11,}{row.clients:>8}{row.crashed:>8.0%}"
-    print(label + "".join(f"{one:>10}" for one in cells), flush=True)
+    print(label + "".join(f"{text:>10}" for text in cells), flush=True)
 
 
-def cell(answer: Answer, expected: bool) -> str:
-    verdict, seconds = answer
+def cell(measurement: Answer, expected: bool) -> str:
+    verdict, seconds = measurement
     if isinstance(seconds, str):
         return seconds
     return f"{seconds:.3f}" if verdict is expected else "wrong"
@@ -410,9 +410,9 @@ def main() -> None:
     parser.add_argument("--seconds", type=int, default=8, help="CPU seconds for each verdict (default: %(default)s)")
     chosen = parser.parse_args()
     print(f"Python {platform.python_version()}, load {os.getloadavg()[0]:.1f}\n")
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as directory:
         checkouts = {name: getattr(chosen, name) for name in PEERS if getattr(chosen, name) is not None}
-        peers = [PEERS[name](checkout, Path(folder)) for name, checkout in checkouts.items()]
+        peers = [PEERS[name](checkout, Path(directory)) for name, checkout in checkouts.items()]
         print(" " * 42 + f"{'rashomon':>30}" + "".join(f"{name:>20}" for name in checkouts))
         header = f"{'model':9}{'values':>6}{'operations':>11}{'clients':>8}{'crashed':>8}"
         print(
