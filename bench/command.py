@@ -91,11 +91,17 @@ def print_transaction_rows(directory: Path, transactions: int, checkouts: list[P
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--against", type=Path, metavar="FOLDER", help="another checkout of this project")
-    parser.add_argument("--history", type=Path, metavar="FILE", help="a valid history, instead of a generated one")
-    parser.add_argument("--operations", type=int, default=100_000, help="how many are generated")
-    parser.add_argument("--transactions", action="store_true", help="generate transactions, not single operations")
-    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--against", type=Path, metavar="DIR", help="another checkout of this project to compare with")
+    parser.add_argument(
+        "--history", type=Path, metavar="FILE", help="a valid history to use instead of a generated history"
+    )
+    parser.add_argument(
+        "--operations", type=int, default=100_000, help="number of operations or transactions to generate"
+    )
+    parser.add_argument(
+        "--transactions", action="store_true", help="generate transactions instead of single operations"
+    )
+    parser.add_argument("--rounds", type=int, default=3, help="number of measurements per row (default: %(default)s)")
     chosen = parser.parse_args()
     checkouts = [ROOT, *([chosen.against.resolve()] if chosen.against else [])]
     with tempfile.TemporaryDirectory() as directory:

@@ -116,7 +116,7 @@ def measure(command: list[str]) -> tuple[float, int, str]:
     return usage.ru_utime + usage.ru_stime, usage.ru_maxrss // 1024, output
 
 
-def judge(file: Path) -> None:
+def time_check(file: Path) -> None:
     """Check a history. Print the CPU seconds, excluding reading the file, and the strongest models that the history
     satisfies.
     """
@@ -164,14 +164,20 @@ def check_with_default_limits(file: Path, model: str) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("transactions", type=int, nargs="?", default=100_000, help="on lists; default: %(default)s")
+    parser.add_argument(
+        "transactions",
+        type=int,
+        nargs="?",
+        default=100_000,
+        help="number of list-append transactions (default: %(default)s)",
+    )
     parser.add_argument("--only", choices=["lists", "registers"], help="print only one of the two tables")
-    parser.add_argument("--judge", type=Path, help=argparse.SUPPRESS)
+    parser.add_argument("--time-check", type=Path, help=argparse.SUPPRESS)
     parser.add_argument("--check", type=Path, help=argparse.SUPPRESS)
     parser.add_argument("--model", help=argparse.SUPPRESS)
     options = parser.parse_args()
-    if options.judge is not None:
-        judge(options.judge)
+    if options.time_check is not None:
+        time_check(options.time_check)
     elif options.check is not None:
         check_with_default_limits(options.check, options.model)
     else:
@@ -184,7 +190,7 @@ def main() -> None:
 def measure_lists(count: int) -> None:
     """Print the time and memory needed to check `count` list-append transactions, compared with `adya`."""
     table = Table(title=f"{count:,} transactions")
-    for column in ("history", "checker", "CPU", "of it judging", "memory", "verdict"):
+    for column in ("history", "checker", "CPU", "excluding reading", "memory", "verdict"):
         table.add_column(column, justify="left" if column in ("history", "checker", "verdict") else "right")
     with tempfile.TemporaryDirectory() as directory:
         for name in ("valid", "read skew"):
@@ -193,7 +199,7 @@ def measure_lists(count: int) -> None:
                 for event in events(count, 1, name != "valid"):
                     out.write(json.dumps(event, separators=(",", ":")) + "\n")
             size = f"{name}, {file.stat().st_size / 2**20:,.0f} MB"
-            seconds, memory, output = measure([sys.executable, __file__, "--judge", str(file)])
+            seconds, memory, output = measure([sys.executable, __file__, "--time-check", str(file)])
             check_seconds, strongest = json.loads(output)
             table.add_row(size, "rashomon", f"{seconds:.1f} s", f"{check_seconds:.1f} s", f"{memory:,} MB", strongest)
             if adya := shutil.which("adya"):

@@ -70,10 +70,10 @@ def measure(seconds: float) -> tuple[float, float]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--turns", type=int, default=3)
-    parser.add_argument("--seconds", type=float, default=8.0, help="of each measurement")
+    parser.add_argument("--turns", type=int, default=3, help="number of measurements of each checkout")
+    parser.add_argument("--seconds", type=float, default=8.0, help="duration of each measurement")
     parser.add_argument("--once", action="store_true", help=argparse.SUPPRESS)
-    parser.add_argument("checkouts", type=Path, nargs="*")
+    parser.add_argument("checkouts", type=Path, nargs="*", help="other checkouts of this project to compare with")
     arguments = parser.parse_args()
     if arguments.once:
         print(json.dumps(measure(arguments.seconds)))
@@ -91,7 +91,7 @@ def main() -> None:
         rates, cpu = zip(*turns, strict=True)
         rounded = ", ".join(f"{rate:.0f}" for rate in rates)
         print(
-            f"{statistics.median(rates):5.0f} operations/s ({rounded}), {statistics.median(cpu):.1f} ms of CPU each"
+            f"{statistics.median(rates):5.0f} operations/s ({rounded}), {statistics.median(cpu):.1f} ms CPU per operation"
             f"  {checkout}"
         )
 

@@ -55,7 +55,7 @@ FEW = 5
 FIRST_MARKER = 10
 """Values from this number upward are markers: they are written only once, even in histories that have few values."""
 MEMORY_MB = 4096
-Answer = tuple[bool | None, float | str]
+Measurement = tuple[bool | None, float | str]
 """A pair of the verdict (True if linearizable) and the CPU seconds, or of None and the reason why there is no verdict."""
 
 
@@ -263,7 +263,7 @@ def _is_marker(value: Any) -> bool:
     return int(str(value).strip("<>")) >= FIRST_MARKER
 
 
-def judge(history: Sequence[HistoryOperation], model: str, seconds: int, verdict_only: bool) -> Answer:
+def run_rashomon(history: Sequence[HistoryOperation], model: str, seconds: int, verdict_only: bool) -> Measurement:
     """Check a history with Rashomon's checker. Return the verdict and the CPU seconds."""
 
     def work() -> dict[str, Any]:
@@ -284,7 +284,7 @@ def judge(history: Sequence[HistoryOperation], model: str, seconds: int, verdict
     return row["verdict"] == "valid", row["seconds"]
 
 
-def ask(command: list[str | Path], seconds: int) -> Answer:
+def run_peer(command: list[str | Path], seconds: int) -> Measurement:
     """Run another checker and return its verdict and CPU seconds.
 
     The program must print the verdict first. If it then prints a time, that time is used. Otherwise the CPU time of the
@@ -317,7 +317,7 @@ class Porcupine:
         offline = {**os.environ, "GOPROXY": "off", "GOFLAGS": "-mod=mod"}
         subprocess.run(["go", "build", "-o", self._program, "main.go"], cwd=directory, env=offline, check=True)
 
-    def judge(self, history: Sequence[HistoryOperation], row: Row, seconds: int) -> Answer:
+    def check(self, history: Sequence[HistoryOperation], row: Row, seconds: int) -> Measurement:
         with self._history.open("w") as file:
             for op in history:
                 expected, value = op.value if op.f == "cas" else (None, op.value)
@@ -325,7 +325,7 @@ class Porcupine:
                 file.write(
                     f"{op.process} {op.began} {returned} {op.f} {_text(expected)} {_text(value)} {_text(op.result)}\n"
                 )
-        return ask([self._program, row.model, self._history], seconds)
+        return run_peer([self._program, row.model, self._history], seconds)
 
 
 def _text(value: Any) -> str:
@@ -339,7 +339,7 @@ class Fptlin:
         self._program, self._history = directory / "fptlin", directory / "fptlin.txt"
         _compile(checkout, "fptlin.cpp", "-std=c++23", self._program)
 
-    def judge(self, history: Sequence[HistoryOperation], row: Row, seconds: int) -> Answer:
+    def check(self, history: Sequence[HistoryOperation], row: Row, seconds: int) -> Measurement:
         if row.model not in ("queue", "stack") or row.crashed:
             return None, "-"
         names = {"enqueue": "ENQ", "dequeue": "DEQ", "push": "PUSH", "pop": "POP"}
@@ -347,7 +347,7 @@ class Fptlin:
             file.write(f"# {row.model}\n")
             for op in history:
                 file.write(f"{op.process} {op.began} {op.ended} {names[op.f]} {_number(op)}\n")
-        return ask([self._program, self._history], seconds)
+        return run_peer([self._program, self._history], seconds)
 
 
 class PolyLin:
@@ -357,7 +357,7 @@ class PolyLin:
         self._program, self._history = directory / "polylin", directory / "polylin.txt"
         _compile(checkout, "polylin.cpp", "-std=c++20", self._program)
 
-    def judge(self, history: Sequence[HistoryOperation], row: Row, seconds: int) -> Answer:
+    def check(self, history: Sequence[HistoryOperation], row: Row, seconds: int) -> Measurement:
         if row.model not in ("queue", "stack") or row.crashed or row.values is not None:
             return None, "-"
         names = {"enqueue": "enq", "dequeue": "deq"}
@@ -365,7 +365,7 @@ class PolyLin:
             file.write(f"# {row.model}\n")
             for op in history:
                 file.write(f"{names.get(op.f, op.f)} {_number(op)} {op.began} {op.ended}\n")
-        return ask([self._program, self._history], seconds)
+        return run_peer([self._program, self._history], seconds)
 
 
 def _number(op: HistoryOperation) -> int:
@@ -385,16 +385,19 @@ PEERS = {"porcupine": Porcupine, "polylin": PolyLin, "fptlin": Fptlin}
 def print_row(row: Row, peers: Sequence[Porcupine | PolyLin | Fptlin], seconds: int) -> None:
     valid = linearizable_history(row)
     wrong = with_wrong_result(row.model, valid)
-    cells = [cell(judge(valid, row.model, seconds, True), True), cell(judge(wrong, row.model, seconds, True), False)]
-    cells.append(cell(judge(wrong, row.model, seconds, False), False))
+    cells = [
+        cell(run_rashomon(valid, row.model, seconds, True), True),
+        cell(run_rashomon(wrong, row.model, seconds, True), False),
+    ]
+    cells.append(cell(run_rashomon(wrong, row.model, seconds, False), False))
     for peer in peers:
-        cells += [cell(peer.judge(valid, row, seconds), True), cell(peer.judge(wrong, row, seconds), False)]
+        cells += [cell(peer.check(valid, row, seconds), True), cell(peer.check(wrong, row, seconds), False)]
     values = "once" if row.values is None else row.values
     label = f"{row.model:9}{values:>6}{row.operations:>11,}{row.clients:>8}{row.crashed:>8.0%}"
     print(label + "".join(f"{text:>10}" for text in cells), flush=True)
 
 
-def cell(measurement: Answer, expected: bool) -> str:
+def cell(measurement: Measurement, expected: bool) -> str:
     verdict, seconds = measurement
     if isinstance(seconds, str):
         return seconds
@@ -404,10 +407,14 @@ def cell(measurement: Answer, expected: bool) -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     for name in PEERS:
-        parser.add_argument(f"--{name}", type=Path, metavar="FOLDER", help=f"a checkout of {name}")
-    parser.add_argument("--models", type=lambda text: text.split(","), help="only these, separated by commas")
-    parser.add_argument("--full", action="store_true", help="also histories of a million operations")
-    parser.add_argument("--seconds", type=int, default=8, help="CPU seconds for each verdict (default: %(default)s)")
+        parser.add_argument(f"--{name}", type=Path, metavar="DIR", help=f"path to a checkout of {name}")
+    parser.add_argument(
+        "--models", type=lambda text: text.split(","), help="measure only these models, separated by commas"
+    )
+    parser.add_argument("--full", action="store_true", help="also measure histories of a million operations")
+    parser.add_argument(
+        "--seconds", type=int, default=8, help="limit in CPU seconds for each check (default: %(default)s)"
+    )
     chosen = parser.parse_args()
     print(f"Python {platform.python_version()}, load {os.getloadavg()[0]:.1f}\n")
     with tempfile.TemporaryDirectory() as directory:

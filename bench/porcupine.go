@@ -1,7 +1,8 @@
-// Judges one history with Porcupine, for `bench/peers.py`, which builds this program with a checkout of Porcupine.
+// Checks one history with Porcupine. `bench/peers.py` builds this program against a checkout of Porcupine.
 //
-// Arguments: the model, and a file with one operation a line: client, call, return (-1: never), f, from, value, result. `from` is
-// the expected value of a cas; `null` stands for nothing. Prints 1 if the history is linearizable, else 0, and the CPU seconds.
+// The arguments are the model and a history file. Each line of the file is one operation, with these fields: client, call time,
+// return time (-1 if the operation never returned), f, from, value, result. `from` is the expected value of a cas, and `null`
+// marks a missing value. The program prints 1 if the history is linearizable or 0 if it is not, followed by the CPU seconds.
 package main
 
 import (
@@ -20,7 +21,7 @@ type request struct{ f, from, value string }
 
 const unknown = "?" // the result of an operation that never returned
 
-// execute returns the result of a request, and the state afterwards. States are strings; a collection ends each value with a comma.
+// execute returns the result of a request and the next state. States are strings. In a collection, a comma follows each value.
 func execute(model, state string, one request) (string, string) {
 	switch one.f {
 	case "read", "get", "contains":
