@@ -1,4 +1,4 @@
-"""What several tests need: made-up services, systems, histories and runs; and slow but plain checkers to compare with."""
+"""Shared test helpers: fake services, systems, histories and runs, and slow but simple reference checkers."""
 
 from pathlib import Path
 

@@ -104,7 +104,7 @@ class Browser:
         self._call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}])
 
     def open(self, page: Path, fragment: str = "") -> None:
-        """Load the page from scratch, and wait until it is drawn."""
+        """Load the page from scratch and wait until it is rendered."""
         self._navigate("about:blank")
         self.complaints.clear()
         self.requests.clear()
@@ -119,7 +119,7 @@ class Browser:
             self._handle(self._receive(limit))
 
     def settle(self) -> None:
-        """Wait until all scheduled drawing is done."""
+        """Wait until all scheduled rendering is done."""
         self.evaluate("new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(() => done(true))))")
 
     def evaluate(self, expression: str) -> Any:
@@ -129,7 +129,9 @@ class Browser:
         return answer["result"].get("value")
 
     def mouse(self, kind: str, x: float, y: float, **more: Any) -> None:
-        """Send a mouse event (`mouseMoved`, `mousePressed`, `mouseReleased` or `mouseWheel`), and wait for the drawing."""
+        """Send a mouse event (`mouseMoved`, `mousePressed`, `mouseReleased` or `mouseWheel`) and wait for the page to
+        render.
+        """
         self._call("Input.dispatchMouseEvent", type=kind, x=x, y=y, **more)
         self.settle()
 
@@ -143,7 +145,7 @@ class Browser:
         self.mouse("mouseReleased", *end, button="left", clickCount=1, modifiers=modifiers)
 
     def press(self, key: str) -> None:
-        """Press a key in the focused element, and wait for the drawing."""
+        """Press a key in the focused element and wait for the page to render."""
         text = {"text": key} if len(key) == 1 else {}
         self._call("Input.dispatchKeyEvent", type="keyDown", key=key, **text)
         self._call("Input.dispatchKeyEvent", type="keyUp", key=key)

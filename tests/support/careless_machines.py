@@ -1,4 +1,4 @@
-"""State machines with mistakes that show only with odd values."""
+"""State machines with bugs that only unusual values reveal."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""A small protocol whose members can change, to test what hosts and faults have to do with that.
+"""A small protocol that supports membership changes, for testing how hosts and faults handle them.
 
-One replica leads for ever, so this survives no failure of it. It counts members in the plain way: a request is answered when a
-majority of the present members has stored it.
+One replica is the permanent leader, so the protocol does not survive that replica's failure. A request is acknowledged
+once a majority of the current members has stored it.
 """
 
 from __future__ import annotations

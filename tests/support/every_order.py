@@ -1,10 +1,10 @@
-"""Linearizability by trying every order of the operations. Imports nothing of the checker that it judges.
+"""A reference linearizability checker that tries every order of the operations, for histories of up to ten operations.
 
-Written from the manual (and from `rashomon list models`), so that a mistake in a model, in reading a history or in
-an algorithm shows as a difference. It is for histories of up to ten operations.
+This module imports nothing from the checker under test. It was written from the manual and from `rashomon list models`,
+so a bug in a model, in the history reader or in an algorithm shows up as a different verdict.
 
-Histories are lists of operations as `rashomon.check` takes them: dicts with `f`, `value`, `result`, `type`, `key`, `call` and
-`return`.
+Histories are lists of operations in the format that `rashomon.check` accepts: dicts with `f`, `value`, `result`,
+`type`, `key`, `call` and `return`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ JsonOperation = dict[str, Any]
 State = Any
 TRUE, FALSE = ("true",), ("false",)
 ANY = ("any",)
-"""The answer of functions whose result says nothing, such as `write`."""
+"""The response of functions whose result carries no information, such as `write`."""
 
 
 def hashable(value: Any) -> Hashable:
@@ -41,8 +41,9 @@ def plain(value: Any) -> Any:
     return value == TRUE
 
 
-# Each service is a function that executes one operation: (state, f, value, result) -> (answer, next state), all hashable. Only
-# where the specification leaves the answer open (fencing tokens, null for true), it depends on the result that was recorded.
+# Each service is a function that executes one operation: (state, f, value, result) -> (response, next state), all
+# hashable. The response depends on the recorded result only where the specification allows several responses (fencing
+# tokens, null for true).
 
 
 def _register(held: State, f: str, value: Any, result: Any) -> tuple[Any, State]:
@@ -74,7 +75,7 @@ def _kv(initial: State) -> Callable[[State, str, Any, Any], tuple[Any, State]]:
 
 
 IMPOSSIBLE = ("impossible",)
-"""The answer if nothing can be appended to what a key holds. No result equals it."""
+"""The response when the value of a key cannot be appended to. It is not equal to any result."""
 
 
 def _true_or(result: Any) -> Any:
@@ -224,7 +225,7 @@ class Service(NamedTuple):
     """Whether all keys share one state, instead of having one each. Then `execute` gets (key, value) as the value."""
 
     def part(self, key: Any) -> Any:
-        """Return the part of the history that operations on `key` belong to. Each part has a state of its own."""
+        """Return the part of the history that operations on `key` belong to. Each part has a separate state."""
         return None if self.has_one_state else key
 
     def argument(self, operation: JsonOperation) -> Any:
@@ -257,10 +258,10 @@ def service(model: str, initial: Any = None) -> Service:
 
 
 def has_order(model: Service, history: Sequence[JsonOperation]) -> bool:
-    """Whether one order of the operations of each part explains all results.
+    """Return whether each part of the history has an order of its operations that explains all results.
 
-    Operations of the type `maybe` happened as recorded, or did not happen. Whether something was put in or appended that was
-    answered with false is unknown.
+    An operation of type `maybe` either happened as recorded or did not happen. An insertion or append that returned
+    false is treated as having an unknown outcome.
     """
     parts: dict[Any, list[JsonOperation]] = {}
     for one in history:

@@ -1,6 +1,6 @@
-"""Run functions for tests of explorations: the result follows from the seed, and nothing is simulated.
+"""Fake run functions for testing explorations. Their result depends only on the seed, and nothing is simulated.
 
-They stand in a module of their own since worker processes import them.
+They are in a separate module because worker processes import them.
 """
 
 from __future__ import annotations

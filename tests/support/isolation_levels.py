@@ -1,15 +1,22 @@
-"""The isolation levels by trying out everything: what each level allows, without arrows and cycles. For small histories.
+"""A brute-force reference checker of isolation levels for small histories. It uses no dependency graph.
 
-serializable            transactions run one after the other
-snapshot-isolation      each sees what was committed at its start; two that overlap don't write the same key
-parallel-snapshot-...   each sees a set of others, with all that these saw; of two writers of a key one saw the other
-causal, read-atomic     of all writers of a key that it sees, a transaction reads the last one in one order of all; it sees from
-                        whom it read, and for causal also whom these saw
-read-committed          each read sees the state after some earlier transaction; once the transaction has written the key, it
-                        sees the state before the transaction with all of its own writes so far
-read-uncommitted        all keys were written in one order of the transactions, and every value that is read was written
+The checker searches for an execution that satisfies the level's definition:
 
-`order` says which transactions must see which: none, those before it in its process, or all that had returned.
+- serializable: Transactions run one after another.
+- snapshot-isolation: Each transaction sees the state that was committed at its start. Overlapping transactions do not
+  write the same key.
+- parallel-snapshot-isolation: Each transaction sees a set of other transactions, including everything that they saw. If
+  two transactions write the same key, one of them saw the other.
+- read-atomic: All transactions are in one total order. A transaction sees the transactions that it read from. For each
+  key, it reads the last write among the transactions that it sees.
+- causal: Like read-atomic, but a transaction also sees everything that its visible transactions saw.
+- read-committed: Each read sees the state after some earlier transaction. Once a transaction has written a key, it sees
+  the state just before itself, plus its own writes so far.
+- read-uncommitted: The writes to all keys follow one order of the transactions, and every value that is read was
+  written.
+
+`order` specifies which transactions a transaction must see: none, the earlier transactions of its process, or all
+transactions that returned before it began.
 """
 
 from __future__ import annotations
@@ -36,9 +43,11 @@ class Transaction(NamedTuple):
 
 
 def events(history: Sequence[Transaction], versions: Mapping[int, int] | None = None) -> list[dict[str, Any]]:
-    """Return the history as Elle writes it. Steps on registers whose value is in `versions` end with that number.
+    """Return the history in Elle's format. A register step whose value is in `versions` gets that version as a last
+    element.
 
-    Of a transaction without an answer only those who read the value tell it, if there are any.
+    If a transaction has no response, the version of its write is reported by the readers of the value. The write itself
+    carries the version only if there is no such reader.
     """
     versions = versions or {}
     read = {
@@ -247,7 +256,7 @@ def _atomic(history: Sequence[Transaction], before: Pairs, numbered: Pairs, is_c
     """Tries all orders of the transactions. The versions of a key are in that order, and each list has all that came before."""
     for order in _orders(len(history), before | numbered):
         versions: dict[Any, list[tuple[int | None, Any]]] = {}
-        """By key, who wrote each version, and its value."""
+        """The writer and the value of each version, by key."""
         for number in order:
             after: dict[Any, Any] = {}
             for f, key, value in history[number].steps:
@@ -391,9 +400,10 @@ ANOMALIES = (
     ("+x1 | +y1 | x=1 y= | x= y=1", "+x1 > y= | +y1 | y=1 x="),
     ("x= +y1 | y= +x1", "+x1 > y= | x= +y1"),
 )
-"""What each level forbids and no weaker one: alone, and with the order of two transactions, which `>` stands for.
+"""For each level, anomalies that it forbids and that no weaker level forbids, with and without an ordering constraint.
 
-`+x1` appends 1 to x, `x=1,2` reads [1, 2]."""
+`>` orders two transactions, `+x1` appends 1 to x, and `x=1,2` reads [1, 2].
+"""
 
 
 def random_anomaly(rng: random.Random, registers: str = "") -> list[Transaction]:
@@ -443,10 +453,12 @@ def _parse(word: str, keys: Sequence[str], registers: str) -> list[Any]:
 
 
 def random_history(rng: random.Random, registers: str = "") -> list[Transaction]:
-    """Return up to five transactions, which may or may not be explained. Keys are lists, but for the `registers`.
+    """Return up to five transactions, which may or may not be valid. Keys hold lists, except for the keys in
+    `registers`.
 
-    They run on two replicas that tell each other what was committed, sometimes late. A transaction sees the present state of
-    one of them, or an old one; sometimes each of its reads sees another one. Then perhaps one result is changed.
+    The transactions run on two replicas that send each other their commits, sometimes with a delay. A transaction sees
+    the current or an earlier state of one replica, and sometimes each of its reads sees a different state. Finally, one
+    result may be changed.
     """
     count, keys = rng.choice([2, 3, 3, 4, 4, 4, 5]), rng.choice([1, 2, 2, 3])
     fresh, together, told = rng.choice([0, 0.5, 1, 1]), rng.choice([0, 1, 1, 1, 1]), rng.choice([0.3, 1, 1])
@@ -463,9 +475,9 @@ def random_history(rng: random.Random, registers: str = "") -> list[Transaction]
     spans = sorted(sorted(times[2 * i : 2 * i + 2]) for i in range(count))
     free_from: dict[int, int] = {}
     states: list[list[dict[str, list[int]]]] = [[{}], [{}]]
-    """By replica, all that it went through."""
+    """All states that each replica has had."""
     waiting: list[tuple[int, list[list[Any]]]] = []
-    """What a replica wasn't told yet."""
+    """The commits that each replica has not yet received."""
     history, value = [], 0
     for call, end in spans:
         free = [process for process in range(count) if free_from.get(process, -1) < call]

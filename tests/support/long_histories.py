@@ -1,7 +1,7 @@
-"""Long linearizable histories of several state machines, and the same histories with one wrong result at the end.
+"""Generates long linearizable histories of several state machines, optionally with one wrong result at the end.
 
-Clients always have an operation open, and each operation takes effect at one moment of its interval. A crashed operation may
-have taken effect or not, and its client goes on as another process.
+Every client always has an operation pending, and each operation takes effect atomically between its call and its
+return. A crashed operation may or may not have taken effect, and its client continues as a new process.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class Machine(Protocol):
 
 
 class RegisterMachine:
-    """A register. Each value is written once, or drawn from `values` different ones."""
+    """A register. Each value is written once, or is chosen at random from `values` different values."""
 
     wrong_end: WrongEnd = [("write", "old", None), ("write", "new", None), ("read", None, "old")]
 
@@ -98,7 +98,7 @@ class QueueMachine:
 
 
 class SetMachine:
-    """A set. Each element is added once, asked for, and perhaps removed."""
+    """A set. Each element is added once, looked up, and possibly removed."""
 
     wrong_end: WrongEnd = [("add", "new", True), ("contains", "new", False)]
 
@@ -126,7 +126,7 @@ MACHINES: dict[str, Callable[[], Machine]] = {
     "queue": QueueMachine,
     "set": SetMachine,
 }
-"""By model."""
+"""The state machine for each model name."""
 
 
 def long_history(

@@ -1,6 +1,6 @@
-"""Random inputs for tests: valid JSON values with random mistakes.
+"""Generates random test inputs by corrupting valid JSON values.
 
-`RASHOMON_FUZZ` is the number of inputs of each such test, and `RASHOMON_SEED` repeats one that has failed::
+`RASHOMON_FUZZ` sets the number of inputs per test, and `RASHOMON_SEED` reproduces a failure::
 
     RASHOMON_FUZZ=20000 RASHOMON_SEED=7 pytest tests/node/test_random_requests.py
 """
@@ -23,7 +23,7 @@ ODD_VALUES: list[Any] = [
 
 
 def mutate(rng: random.Random, value: Any) -> Any:
-    """Return a copy of the JSON value with one to three random mistakes."""
+    """Return a copy of the JSON value with one to three random mutations."""
     for _ in range(rng.randint(1, 3)):
         value = _mutate_once(rng, copy.deepcopy(value))
     return value
@@ -48,7 +48,7 @@ def _mutate_once(rng: random.Random, value: Any) -> Any:
 
 
 def damage(rng: random.Random, data: bytes) -> bytes:
-    """Return the data with one to three random mistakes: cut, zeroed, changed, repeated or missing bytes."""
+    """Return the data with one to three random mutations: truncation, or zeroed, changed, repeated or missing bytes."""
     for _ in range(rng.randint(1, 3)):
         begin = rng.randint(0, len(data))
         end = min(len(data), begin + rng.choice([1, 1, 2, 8, 40, 500]))

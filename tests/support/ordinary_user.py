@@ -9,8 +9,9 @@ from pathlib import Path
 import rashomon
 
 NOBODY = 65534
-# In a mount namespace of its own, which ends with the command: so nothing has to be undone. Folders that are closed to others
-# are replaced by empty ones, which hold only what the command needs; /dev/net/tun is open to all, as on most distributions.
+# The script runs in a private mount namespace that ends with the command, so nothing has to be undone. Directories that
+# other users cannot enter are replaced by directories that hold only what the command needs. /dev/net/tun is made
+# accessible to all users, as on most distributions.
 _SCRIPT = f"""
 mount -t tmpfs none /mnt
 number=0
@@ -28,7 +29,7 @@ exec setpriv --reuid {NOBODY} --regid {NOBODY} --clear-groups "$@"
 
 
 def as_ordinary_user(folder: Path) -> list[str]:
-    """Return what to put before a command. It gets `folder` as its home; all else it can only read."""
+    """Return a command prefix that drops root privileges. The command can write only to its home directory, `folder`."""
     if os.getuid() != 0:
         return []
     needed = [Path(sys.base_prefix), Path(sys.prefix), Path(rashomon.__file__).parents[1], folder]

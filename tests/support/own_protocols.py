@@ -1,4 +1,4 @@
-"""Protocols as somebody writes them who knows only the manual: they have no invariants, and nothing of the shipped ones."""
+"""Protocols as a user would write them from the manual alone, without invariants or code from the built-in protocols."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ class ForgetsRequests(KeptCopies):
 
 
 class LosesTheEnd(KeptCopies):
-    """The last record of the journal is taken for torn."""
+    """Bug: the last record of the journal is always treated as partially written."""
 
     def recover(self, records: Sequence[Record]) -> None:
         super().recover(records[:-1])
@@ -104,7 +104,7 @@ class Registers(Protocol):
 
     def recover(self, records: Sequence[Record]) -> None:
         self.values: dict[str, list[Any]] = {}
-        """By key: `[version, value]`, a version being a number and the name of its writer."""
+        """`[version, value]` for each key. A version consists of a number and the name of its writer."""
         self.number = len(records)
         self.open: dict[int, dict[str, Any]] = {}
         for record in records:
@@ -188,7 +188,7 @@ class Registers(Protocol):
 
 
 class TakesAnyAnswer(Registers):
-    """An answer counts for each task that waits for one of its kind and key."""
+    """Bug: a response counts for every task that is waiting for a response of the same kind and key."""
 
     def find_task(self, message: Message) -> dict[str, Any] | None:
         tasks = (task for task in self.open.values() if task["request"].operation["key"] == message["key"])
@@ -196,7 +196,7 @@ class TakesAnyAnswer(Registers):
 
 
 class NumbersAnew(Registers):
-    """After a restart the numbers of tasks begin at 1 again, so the answer to an earlier one may fit."""
+    """Bug: task numbers start at 1 again after a restart, so a response to an earlier task can match a new task."""
 
     def recover(self, records: Sequence[Record]) -> None:
         self.tasks = 0

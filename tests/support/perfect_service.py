@@ -1,11 +1,12 @@
-"""A perfect service whose replicas answer badly: what the harness records of it must agree with what was carried out.
+"""A correct service whose replicas respond badly. The history that the harness records must match what was executed.
 
-All replicas use one dictionary behind one lock, the `Store`, in the process of the test. It executes each request once, and
-writes down every execution. The replicas are processes that misbehave in a quarter of their answers: see `MISBEHAVIOURS`.
+All replicas use the `Store`, a single dictionary behind a lock in the test process. The store executes each request
+once and records every execution. The replicas are processes that misbehave in a quarter of their responses (see
+`MISBEHAVIOURS`).
 
     with Store() as store:
         ...                                     # a run of the system `tests.support.perfect_service:PerfectService`
-    disagreements(history, store.executions)    # must be empty, directly after the run
+        disagreements(history, store.executions)    # must be empty, directly after the run
 """
 
 from __future__ import annotations
@@ -44,17 +45,17 @@ MISBEHAVIOURS = {
     "close after": 1.5,
     "reset before": 1.5,
     "reset after": 1.5,
-    "cut": 3,  # closes the connection in the middle of the answer
+    "cut": 3,  # closes the connection in the middle of the response
     "cut chunk": 1,
     "answer and close": 4,
     "status 500": 1.5,
     "redirect": 1,
     "empty": 1,
     "garbage": 1,
-    "twice": 2,  # the answer arrives once more, at once or a little later
-    "previous first": 2,  # the answer to the previous request arrives once more, before that to this one
+    "twice": 2,  # sends the response again, immediately or a little later
+    "previous first": 2,  # repeats the previous response before it sends the current response
 }
-"""What a replica does instead of answering as it should, and how often, in percent."""
+"""The ways in which a replica can misbehave, each with its probability in percent."""
 
 
 class Execution(NamedTuple):
@@ -209,7 +210,7 @@ class _Connection(StreamRequestHandler):
     disable_nagle_algorithm = True
     server: _Replica
     previous = b""
-    """The last answer on this connection."""
+    """The last response that was sent on this connection."""
 
     def handle(self) -> None:
         with contextlib.suppress(OSError, EOFError), connect(self.server.store) as self.store:
@@ -218,12 +219,12 @@ class _Connection(StreamRequestHandler):
                 while header := self.rfile.readline().strip().lower():
                     length = int(header.partition(b":")[2]) if header.startswith(b"content-length:") else length
                 if request.startswith(b"GET"):
-                    self._send(b"", b"200 OK")  # the harness asks whether the replica is up, and whether a fault works
+                    self._send(b"", b"200 OK")  # the harness checks whether the replica is up, or whether a fault works
                 elif not self._answer(json.loads(self.rfile.read(length))):
                     return
 
     def _answer(self, body: dict[str, Any]) -> bool:
-        """Answer one operation, perhaps badly. Returns whether to keep the connection."""
+        """Respond to one operation, possibly misbehaving. Return whether to keep the connection open."""
         rng = self.server.rng
         ways = {"well": 100 - sum(MISBEHAVIOURS.values())} | MISBEHAVIOURS
         (way,) = rng.choices([*ways], [*ways.values()])

@@ -24,7 +24,7 @@ class RaftInvariants:
         self.leaders: dict[int, tuple[str, int]] = {}
         self.entries: dict[tuple[int, int], str] = {}
         self.first_applied: dict[int, tuple[str, int]] = {}
-        """By index: the entry, and the term in which it was first applied."""
+        """For each log index, the entry and the term in which it was first applied."""
         self.applied: dict[tuple[str, int], int] = {}
         self.digests: dict[int, str] = {}
         net.message_observers.append(self.on_message)

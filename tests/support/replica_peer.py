@@ -10,12 +10,12 @@ from typing import Any
 
 
 class Peer:
-    """Receives `POST /messages` and records the messages. `behaviour` is how it answers a request:
+    """A fake peer that records the messages sent to `POST /messages`. `behaviour` selects how it responds:
 
     accept               200
     refuse               503
-    no answer            never (a black hole)
-    close                closes the connection without an answer
+    no answer            never responds (a black hole)
+    close                closes the connection without a response
     accept and close     200, then closes the connection
     byte by byte         200, one byte at a time
     not HTTP             a long text that is not HTTP

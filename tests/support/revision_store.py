@@ -21,7 +21,9 @@ class Store:
         self.data = data
 
     def apply(self, f: str, key: str, value: Any, number: int) -> tuple[Store, Any]:
-        """Return the store afterwards, and the answer. A change gets `number`; anything else is answered at `number`."""
+        """Return the new store and the response. `number` is the revision of a change, or the revision that a read
+        reports.
+        """
         old, modified = self.data.get(key, (None, 0))
         if f == "range":
             inside = {
@@ -87,7 +89,7 @@ def long_store_history(
 
 
 def with_old_revision(history: list[HistoryOperation]) -> list[HistoryOperation]:
-    """A read gets the whole answer of an earlier one, though a newer revision had been shown before it."""
+    """Make a read return the complete response of an earlier read, although a newer revision was already observed."""
     late = _late(history, lambda one: one.f == "get")
     early = [
         one for one in history if one.f == "get" and one.key == late.key and (one.ended or late.began) < late.began
@@ -138,7 +140,7 @@ VIOLATIONS: dict[str, Callable[[list[HistoryOperation]], list[HistoryOperation]]
     "wrong transaction": with_wrong_transaction,
     "gap": with_gap,
 }
-"""By name: returns a copy of a long history with one error at about nine tenths of it."""
+"""Functions that copy a long history and insert one violation at about 90% of its length, by the name of the violation."""
 
 
 def _late(history: list[HistoryOperation], fits: Callable[[HistoryOperation], bool]) -> HistoryOperation:

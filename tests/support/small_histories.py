@@ -17,7 +17,7 @@ ODD_VALUES = [1, 1.0, True, "1", 0, False, "", [], [1], [True], {"a": 1}, {"a": 
 
 
 class Values:
-    """Draws the values of one history: few or many, plain or odd, each written once or again and again."""
+    """Generates the values of one history. They can be few or many, ordinary or unusual, and unique or repeated."""
 
     def __init__(self, rng: random.Random, model: str) -> None:
         self._rng = rng
@@ -112,13 +112,13 @@ FUNCTIONS: dict[str, list[tuple[str, Callable[[Values], Any]]]] = {
     ],
     "transactions": [("transaction", Values.steps)],
 }
-"""For each model its functions, and how their values are drawn."""
+"""For each model, its functions and the generators of their arguments."""
 
 
 def random_history(rng: random.Random, model: str, most: int = 8) -> tuple[list[JsonOperation], Any]:
-    """Return a history of 2 to `most` operations, in order of their effects, and the initial value.
+    """Return a history of 2 to `most` operations, in the order in which they take effect, and the initial value.
 
-    Each operation has a `replica` of its own, by which it can be found in the result.
+    Each operation has a unique `replica`, which identifies the operation in the checker's result.
     """
     values = Values(rng, model)
     initial = None
@@ -135,7 +135,7 @@ def random_history(rng: random.Random, model: str, most: int = 8) -> tuple[list[
         key = rng.choice(keys)
         part = specification.part(key)
         wanted = {"null": None, "true": True, "token": number}[open_results]
-        for _ in range(3):  # operations that are refused are mostly drawn again
+        for _ in range(3):  # a rejected operation is usually generated again
             f, draw = rng.choice(functions)
             value = draw(values)
             argument = specification.argument({"key": key, "value": value})
@@ -143,7 +143,7 @@ def random_history(rng: random.Random, model: str, most: int = 8) -> tuple[list[
             is_refused = answer == FALSE or (model == "revisions" and f in ("txn", "delete") and FALSE in answer)
             if not is_refused or rng.random() < 0.2:
                 break
-        effect = 2 * number  # the moment at which the operation takes effect
+        effect = 2 * number  # the time at which the operation takes effect
         operation = {"f": f, "key": key, "value": value, "replica": f"n{number}"}
         operation["call"] = max(0, effect - rng.randint(0, overlap))
         chance = rng.random()
@@ -176,7 +176,7 @@ def _name_processes(history: list[JsonOperation]) -> None:
 
 
 def _spoil(rng: random.Random, model: str, history: list[JsonOperation], values: Values) -> None:
-    """Give one to three of the operations another result: mostly one that somebody else got, or that was written."""
+    """Change the results of one to three operations, usually to a written value or to the result of another operation."""
     answered = [one for one in history if one["type"] == "ok"]
     for operation in rng.sample(answered, min(len(answered), rng.choice([1, 1, 2, 3]))):
         f, result = operation["f"], operation["result"]
@@ -200,7 +200,7 @@ def _spoil(rng: random.Random, model: str, history: list[JsonOperation], values:
 
 
 def _with_another_part(rng: random.Random, f: str, result: Any, values: Values) -> Any:
-    """Return an answer of a store that numbers its changes, mostly with another number, value or set of keys."""
+    """Return a response of a store with revisions, usually with a changed revision, value or set of keys."""
     step = rng.choice([-1, 1])
     if f == "put":
         return max(0, result + step)

@@ -61,7 +61,9 @@ class _Messages(list[str]):
 
 
 def _compare(expected: Any, is_present: Callable[[Any], bool], replacements: Iterable[str]) -> bool:
-    """Whether the expected text is present. During an update, tell `inline-snapshot` which text to keep or to use instead."""
+    """Return whether the expected text is present. During an update, pass `inline-snapshot` the text to keep or to use
+    instead.
+    """
     if not is_snapshot(expected):
         return is_present(expected)
     old = get_snapshot_value(expected)

@@ -1,4 +1,4 @@
-"""Steps of scenarios on the fake network: wait for an answer, isolate a replica, react to a message."""
+"""Steps for scenarios on the fake network, such as waiting for a reply, isolating a replica, or reacting to a message."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.support.fake_network import Answer, FakeNetwork
 
 
 def wait_for_answer(net: FakeNetwork, answer: Answer, limit: float = 5.0, invariants_hold: bool = True) -> Outcome:
-    """Wait for the answer. No invariant may be violated by then, unless the scenario is about a violation."""
+    """Wait for the reply. No invariant may be violated by then, unless the scenario tests a violation."""
     assert net.run_until(lambda: answer.outcome is not None, limit), net.log()
     assert answer.outcome is not None
     assert not (invariants_hold and net.invariants.violations)

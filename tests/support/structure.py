@@ -31,7 +31,7 @@ FAULT_USERS = tuple(
 
 
 class SpecialCase(NamedTuple):
-    """A line of generic code that asks which model, system, cluster, protocol or fault it is dealing with."""
+    """A line of generic code that tests for a specific model, system, cluster, protocol or fault."""
 
     kind: str
     path: str

@@ -1,4 +1,4 @@
-"""Functions for tests of worker processes; in a module of their own, which imports next to nothing."""
+"""Functions for testing worker processes. They are in a separate module that has almost no imports."""
 
 from __future__ import annotations
 

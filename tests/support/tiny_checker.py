@@ -1,8 +1,8 @@
-"""A tiny checker of linearizability for one register at a time, after Wing and Gong, for short histories in tests.
+"""A minimal Wing and Gong linearizability checker for short register histories in tests.
 
-It shares no code with the checkers of the harness, so that a mistake in one shows in the other. It searches the orders in
-which the operations on one key can have happened. An operation of unknown outcome may happen at any time after its call, or
-never.
+It shares no code with the harness's checkers, so a bug in either shows up as a different verdict. For each key, it
+searches the orders in which the operations can have happened. An operation with an unknown outcome can take effect at
+any time after its call, or never.
 """
 
 from __future__ import annotations
@@ -92,9 +92,10 @@ def values_seen(operations: list[ClientOperation]) -> set[Any]:
 
 
 def without_useless(places: list[int], operations: list[ClientOperation], seen: set[Any], value_at: Any) -> list[int]:
-    """Leave out operations that may never have happened, and whose effect wouldn't explain anything now.
+    """Omit operations that may never have happened and whose effect would not explain any result now.
 
-    A value that nobody saw can only explain that a cas failed, and for that any one write of such a value is enough.
+    A value that was never observed can only explain a failed cas, and any single write of such a value is enough for
+    that.
     """
     candidates = [operations[place] for place in places]
     must_fail = any(

@@ -37,7 +37,7 @@ class Replica:
         return lose_unsynced(self.folder, self.record)
 
     def was_noted(self, *lines: str) -> Loss:
-        """`@` stands for the folder."""
+        """Write `lines` as the recorded system calls. In each line, `@` stands for the data directory."""
         (self.record / "root").write_text("/data")
         calls = [line.replace("@", "/data").replace(" ", " 1.0 ", 1) for line in lines]
         (self.record / "0.calls").write_text("\n".join(calls))

@@ -18,10 +18,10 @@ LIMITS = Limits(20.0, 512)
 
 
 class TransactionClients:
-    """Clients that read and append to lists in transactions, until they are stopped.
+    """Clients that read and append to lists in transactions until they are stopped.
 
-    As in the harness, a transaction is sent up to `attempts` times with the same id, to one replica after the other. It fails
-    only if every attempt certainly failed. After an unknown outcome the client goes on under a new name.
+    As in the harness, a transaction is sent up to `attempts` times with the same id, to each replica in turn. It fails
+    only if every attempt certainly failed. After an unknown outcome, the client continues under a new name.
     """
 
     def __init__(

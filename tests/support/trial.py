@@ -1,4 +1,4 @@
-"""`rashomon` as a process of its own, in a state folder of its own, so that whatever it leaves there is seen."""
+"""Runs `rashomon` as a subprocess with a private state directory, so that tests can see what it leaves behind."""
 
 from __future__ import annotations
 
@@ -26,17 +26,17 @@ def with_short_recovery(campaign: str) -> str:
 
 
 class Trial:
-    """`rashomon` in a state folder of its own, so that whatever it leaves there is seen."""
+    """Runs `rashomon` with a private state directory, so that a test can see what it leaves behind."""
 
     def __init__(self, folder: Path, own_state: bool = True) -> None:
-        """Containers need the state folder that all commands share: its lock lets only one command use them."""
+        """Containers need the shared state directory, because its lock ensures that only one command uses them at a time."""
         self.folder = folder
         self.state = folder / "state"
         self.state.mkdir()
         self.results = folder / "results"
         self._own_state = own_state
         self.prefix: list[str] = []
-        """What is put before each command."""
+        """The prefix of every command line."""
         self.place: Path | None = None
         """Where commands are called; None: where the tests are."""
         self._earlier_logs: set[Path] = set()
@@ -118,7 +118,7 @@ class Trial:
 
 @contextmanager
 def ended(process: subprocess.Popen[str]) -> Iterator[subprocess.Popen[str]]:
-    """Whatever the test comes to, the harness doesn't outlive it."""
+    """Ensures that the harness does not outlive the test, even if the test fails."""
     try:
         yield process
     finally:

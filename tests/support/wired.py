@@ -1,4 +1,4 @@
-"""Whether this machine can give replicas networks of their own."""
+"""Determines whether this machine can give each replica a separate network namespace."""
 
 from __future__ import annotations
 
