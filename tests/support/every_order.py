@@ -264,32 +264,32 @@ def has_order(model: Service, history: Sequence[JsonOperation]) -> bool:
     false is treated as having an unknown outcome.
     """
     parts: dict[Any, list[JsonOperation]] = {}
-    for one in history:
-        if one["type"] != "fail" and one.get("result") is False and one["f"] in ("append", "enqueue", "push", "put"):
-            one = {**one, "type": "info"}
-        parts.setdefault(model.part(one.get("key")), []).append(one)
+    for op in history:
+        if op["type"] != "fail" and op.get("result") is False and op["f"] in ("append", "enqueue", "push", "put"):
+            op = {**op, "type": "info"}
+        parts.setdefault(model.part(op.get("key")), []).append(op)
     return all(_has_order(model, part) for part in parts.values())
 
 
 def _has_order(model: Service, history: Sequence[JsonOperation]) -> bool:
-    history = [one for one in history if one["type"] != "fail"]
+    history = [op for op in history if op["type"] != "fail"]
     needed = 0
     steps = []
-    for number, one in enumerate(history):
-        is_known = one["type"] != "info"
+    for number, op in enumerate(history):
+        is_known = op["type"] != "info"
         before = after = (
             0  # the operations that had returned when this one was called, and those called after its return
         )
         for other, another in enumerate(history):
-            if another["type"] != "info" and another["return"] < one["call"]:
+            if another["type"] != "info" and another["return"] < op["call"]:
                 before |= 1 << other
-            elif is_known and one["return"] < another["call"]:
+            elif is_known and op["return"] < another["call"]:
                 after |= 1 << other
-        if one["type"] == "ok":
+        if op["type"] == "ok":
             needed |= 1 << number
-        value, result = model.argument(one), hashable(one.get("result")) if is_known else None
-        says_nothing = not is_known or (result is None and one["f"] in model.may_be_silent)
-        steps.append((1 << number, before, after, one["f"], value, result, says_nothing))
+        value, result = model.argument(op), hashable(op.get("result")) if is_known else None
+        says_nothing = not is_known or (result is None and op["f"] in model.may_be_silent)
+        steps.append((1 << number, before, after, op["f"], value, result, says_nothing))
     execute = model.execute
     start = (0, model.initial)
     seen, left = {start}, [start]

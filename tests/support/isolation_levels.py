@@ -51,22 +51,22 @@ def events(history: Sequence[Transaction], versions: Mapping[int, int] | None = 
     """
     versions = versions or {}
     read = {
-        value for one in history if one.type == "ok" for f, _, value in one.steps if f == "r" and type(value) is int
+        value for txn in history if txn.type == "ok" for f, _, value in txn.steps if f == "r" and type(value) is int
     }
-    moments = []
-    for one in history:
-        numbered = versions.keys() if one.type == "ok" else versions.keys() - read
+    timed_events = []
+    for txn in history:
+        numbered = versions.keys() if txn.type == "ok" else versions.keys() - read
         steps = [
             [f, key, value, versions[value]]
             if f != "append" and type(value) is int and value in numbered
             else [f, key, value]
-            for f, key, value in one.steps
+            for f, key, value in txn.steps
         ]
-        asked = [[f, key, None] if f == "r" else [f, key, value, *rest] for f, key, value, *rest in steps]
-        told = steps if one.type == "ok" else asked
-        moments.append((one.call, {"process": one.process, "type": "invoke", "f": "txn", "value": asked}))
-        moments.append((one.end, {"process": one.process, "type": one.type, "f": "txn", "value": told}))
-    return [event for _, event in sorted(moments, key=lambda moment: moment[0])]
+        invoked = [[f, key, None] if f == "r" else [f, key, value, *rest] for f, key, value, *rest in steps]
+        completed = steps if txn.type == "ok" else invoked
+        timed_events.append((txn.call, {"process": txn.process, "type": "invoke", "f": "txn", "value": invoked}))
+        timed_events.append((txn.end, {"process": txn.process, "type": txn.type, "f": "txn", "value": completed}))
+    return [event for _, event in sorted(timed_events, key=lambda timed_event: timed_event[0])]
 
 
 def fits(history: Sequence[Transaction], level: str, order: str, versions: Mapping[int, int] | None = None) -> bool:
@@ -74,11 +74,11 @@ def fits(history: Sequence[Transaction], level: str, order: str, versions: Mappi
 
     `versions` has for some written values the number that the store gave them.
     """
-    certain = [one for one in history if one.type == "ok"]
+    certain = [txn for txn in history if txn.type == "ok"]
     if level == "read-uncommitted":
         before = _before(certain, order) | _numbered(certain, versions or {})
         return _reads_only_written_values(history) and _read_uncommitted(certain, before)
-    unknown = [one for one in history if one.type == "info"]
+    unknown = [txn for txn in history if txn.type == "info"]
     for count in range(len(unknown) + 1):
         for happened in combinations(unknown, count):
             present = [*certain, *happened]
@@ -116,39 +116,39 @@ def _before(history: Sequence[Transaction], order: str) -> Pairs:
     """Return which transactions must come before which others."""
     return frozenset(
         (i, j)
-        for i, one in enumerate(history)
+        for i, txn in enumerate(history)
         for j, other in enumerate(history)
-        if order and one.type == "ok" and one.end < other.call and (order == "time" or one.process == other.process)
+        if order and txn.type == "ok" and txn.end < other.call and (order == "time" or txn.process == other.process)
     )
 
 
 def _numbered(history: Sequence[Transaction], versions: Mapping[int, int]) -> Pairs:
     """Return which transactions wrote a key before which others, as the store says."""
-    last = [{key: versions.get(value) for f, key, value in one.steps if f == "w"} for one in history]
+    last = [{key: versions.get(value) for f, key, value in txn.steps if f == "w"} for txn in history]
     return frozenset(
         (i, j)
-        for i, one in enumerate(last)
+        for i, txn in enumerate(last)
         for j, other in enumerate(last)
-        if any(version and version < (other.get(key) or 0) for key, version in one.items())
+        if any(version and version < (other.get(key) or 0) for key, version in txn.items())
     )
 
 
 def _orders(count: int, before: Pairs) -> Iterator[tuple[int, ...]]:
     for order in permutations(range(count)):
-        place = {one: at for at, one in enumerate(order)}
+        place = {txn: at for at, txn in enumerate(order)}
         if all(place[i] < place[j] for i, j in before):
             yield order
 
 
-def _run(one: Transaction, state: dict[Any, Any]) -> dict[Any, Any] | None:
+def _run(txn: Transaction, state: dict[Any, Any]) -> dict[Any, Any] | None:
     """Return the state after a transaction that begins in `state`; None if it read something else."""
     state = dict(state)
-    for f, key, value in one.steps:
+    for f, key, value in txn.steps:
         if f == "append":
             state[key] = (*state.get(key, ()), value)
         elif f == "w":
             state[key] = value
-        elif one.type == "ok" and not _same(value, state.get(key)):
+        elif txn.type == "ok" and not _same(value, state.get(key)):
             return None
     return state
 
@@ -176,22 +176,22 @@ def _snapshot_isolation(history: Sequence[Transaction], before: Pairs) -> bool:
         """`started`: by running transaction its snapshot, and the keys that were committed since."""
         if len(done) == len(history):
             return True
-        for number, one in enumerate(history):
+        for number, txn in enumerate(history):
             if number in done:
                 continue
             if number in started:
                 snapshot, since = started[number]
-                if since & one.written:
+                if since & txn.written:
                     continue
-                after = _run(one, snapshot)
+                after = _run(txn, snapshot)
                 assert after is not None
-                new = state | {key: after[key] for key in one.written}
-                others = {i: (old, keys | one.written) for i, (old, keys) in started.items() if i != number}
+                new = state | {key: after[key] for key in txn.written}
+                others = {i: (old, keys | txn.written) for i, (old, keys) in started.items() if i != number}
                 if go_on(new, others, done | {number}):
                     return True
             elif (
                 all(i in done for i, j in before if j == number)
-                and _run(one, state) is not None
+                and _run(txn, state) is not None
                 and go_on(state, {**started, number: (state, set())}, done)
             ):
                 return True
@@ -211,7 +211,7 @@ def _partial_orders(count: int) -> list[Pairs]:
         for below in _subsets(others):
             if any(j in below and i not in below for i, j in smaller):
                 continue
-            for above in _subsets([one for one in others if one not in below]):
+            for above in _subsets([txn for txn in others if txn not in below]):
                 if any(i in above and j not in above for i, j in smaller):
                     continue
                 if all((i, j) in smaller for i in below for j in above):
@@ -239,7 +239,7 @@ def _parallel_snapshot_isolation(history: Sequence[Transaction], before: Pairs) 
 
 
 def _all_explained(history: Sequence[Transaction], seen: Pairs) -> bool:
-    for number, one in enumerate(history):
+    for number, txn in enumerate(history):
         visible = {i for i in range(len(history)) if (i, number) in seen}
         in_order = sorted(visible, key=lambda i: sum((j, i) in seen for j in visible))
         state: dict[Any, Any] = {}
@@ -247,7 +247,7 @@ def _all_explained(history: Sequence[Transaction], seen: Pairs) -> bool:
             for f, key, value in history[other].steps:
                 if f != "r":
                     state[key] = value if f == "w" else (*state.get(key, ()), value)
-        if _run(one, state) is None:
+        if _run(txn, state) is None:
             return False
     return True
 
@@ -278,7 +278,7 @@ def _atomic(history: Sequence[Transaction], before: Pairs, numbered: Pairs, is_c
                 if writer is not None:
                     seen[number] |= {writer} | (seen[writer] if is_causal else set())
             if is_causal:
-                seen[number] |= {one for other in seen[number] for one in seen[other]}
+                seen[number] |= {txn for other in seen[number] for txn in seen[other]}
         else:
             places = {(key, writer): place for key, held in versions.items() for place, (writer, _) in enumerate(held)}
             if all(
@@ -291,19 +291,19 @@ def _atomic(history: Sequence[Transaction], before: Pairs, numbered: Pairs, is_c
 
 
 def _versions_read(
-    one: Transaction, number: int, versions: dict[Any, list[tuple[int | None, Any]]]
+    txn: Transaction, number: int, versions: dict[Any, list[tuple[int | None, Any]]]
 ) -> list[tuple[Any, int | None]] | None:
     """Return whose versions a transaction read, by key; None if it read something else."""
-    if one.type != "ok":
+    if txn.type != "ok":
         return []
-    found, first, own = [], {}, dict.fromkeys(one.written, 0)
-    for f, key, value in one.steps:
+    found, first, own = [], {}, dict.fromkeys(txn.written, 0)
+    for f, key, value in txn.steps:
         if f != "r":
             own[key] += 1
             first[key] = [value]
         elif own.get(key):
             mine = next(held for writer, held in versions[key] if writer == number)
-            wrote = [written for g, k, written in one.steps if g != "r" and k == key]
+            wrote = [written for g, k, written in txn.steps if g != "r" and k == key]
             expected = (
                 wrote[own[key] - 1] if not isinstance(mine, tuple) else mine[: mine.index(wrote[own[key] - 1]) + 1]
             )
@@ -324,12 +324,12 @@ def _read_committed(history: Sequence[Transaction], before: Pairs) -> bool:
     for order in _orders(len(history), before):
         states: list[dict[Any, Any]] = [{}]
         for number in order:
-            one = history[number]
+            txn = history[number]
             own: dict[Any, Any] = {}
-            for f, key, value in one.steps:
+            for f, key, value in txn.steps:
                 if f != "r":
                     own[key] = value if f == "w" else (*own.get(key, states[-1].get(key, ())), value)
-                elif one.type == "ok":
+                elif txn.type == "ok":
                     visible = [own] if key in own else states
                     if not any(_same(value, state.get(key)) for state in visible):
                         break
@@ -356,29 +356,29 @@ def _reads_only_written_values(history: Sequence[Transaction]) -> bool:
 
 def _read_uncommitted(history: Sequence[Transaction], before: Pairs) -> bool:
     lists: dict[Any, list[list[Any]]] = {}
-    for one in history:
-        for f, key, value in one.steps:
+    for txn in history:
+        for f, key, value in txn.steps:
             if f == "r" and isinstance(value, list):
                 lists.setdefault(key, []).append(value)
     writer = {
-        (key, value): number for number, one in enumerate(history) for f, key, value in one.steps if f == "append"
+        (key, value): number for number, txn in enumerate(history) for f, key, value in txn.steps if f == "append"
     }
     orders = []
     for key, read in lists.items():
         longest = max(read, key=len)
-        if any(len(set(one)) < len(one) for one in read):
+        if any(len(set(observed)) < len(observed) for observed in read):
             return False
-        if all(longest[: len(one)] == one for one in read):
+        if all(longest[: len(observed)] == observed for observed in read):
             orders.append([writer[key, value] for value in longest if (key, value) in writer])
             orders += [
                 [orders[-1][-1], number]
-                for number, one in enumerate(history)
-                for f, k, value in one.steps
+                for number, txn in enumerate(history)
+                for f, k, value in txn.steps
                 if f == "append" and k == key and value not in longest and orders[-1]
             ]
     for order in _orders(len(history), before):
-        place = {one: at for at, one in enumerate(order)}
-        if all(place[i] <= place[j] for one in orders for i, j in pairwise(one)):
+        place = {txn: at for at, txn in enumerate(order)}
+        if all(place[i] <= place[j] for candidate in orders for i, j in pairwise(candidate)):
             return True
     return False
 
@@ -409,7 +409,7 @@ ANOMALIES = (
 def random_anomaly(rng: random.Random, registers: str = "") -> list[Transaction]:
     """Return up to five transactions with one of the `ANOMALIES`. Keys are lists, but for the `registers`."""
     keys = rng.sample("xyz", 2)
-    chains = [one.split(">") for one in rng.choice(ANOMALIES[rng.randrange(rng.choice([1, 7, 7, 7]))]).split("|")]
+    chains = [word.split(">") for word in rng.choice(ANOMALIES[rng.randrange(rng.choice([1, 7, 7, 7]))]).split("|")]
     if sum(map(len, chains)) < 5 and rng.random() < 0.3:
         chains.append([rng.choice(["+x7", "+y7 +x7", "x=", "y=1", "x=1 y=1", "x=1 +y7", "x= y= +x7"])])
     rng.shuffle(chains)
@@ -430,14 +430,14 @@ def random_anomaly(rng: random.Random, registers: str = "") -> list[Transaction]
 def read_before_writing(rng: random.Random, history: Iterable[Transaction]) -> None:
     """Let each transaction read a register before it writes it, mostly what the one before it wrote."""
     written: dict[Any, list[Any]] = {}
-    for one in history:
-        for step in list(one.steps):
+    for txn in history:
+        for step in list(txn.steps):
             f, key, value = step
             if f == "w":
                 held = written.setdefault(key, [None])
-                if all(other is step or other[1] != key for other in one.steps[: one.steps.index(step) + 1]):
-                    one.steps.insert(
-                        one.steps.index(step), ["r", key, held[-1] if rng.random() < 0.8 else rng.choice(held)]
+                if all(other is step or other[1] != key for other in txn.steps[: txn.steps.index(step) + 1]):
+                    txn.steps.insert(
+                        txn.steps.index(step), ["r", key, held[-1] if rng.random() < 0.8 else rng.choice(held)]
                     )
                 held.append(value)
 
@@ -446,7 +446,7 @@ def _parse(word: str, keys: Sequence[str], registers: str) -> list[Any]:
     """Return a step. The values of the two keys differ."""
     number = "xy".index(word.strip("+")[0])
     key = keys[number]
-    values = [int(one) + 10 * number for one in word.strip("+")[1:].strip("=").split(",") if one]
+    values = [int(element) + 10 * number for element in word.strip("+")[1:].strip("=").split(",") if element]
     if word[0] == "+":
         return ["w" if key in registers else "append", key, values[0]]
     return ["r", key, (values or [None])[-1] if key in registers else values]
@@ -517,13 +517,13 @@ def random_history(rng: random.Random, registers: str = "") -> list[Transaction]
 def _shuffle_results(rng: random.Random, history: list[Transaction], registers: str) -> None:
     """Let reads of registers return any value that was written there."""
     written: dict[Any, list[Any]] = {key: [None] for key in registers}
-    for one in history:
-        for f, key, value in one.steps:
-            if f == "w" and one.type != "fail":
+    for txn in history:
+        for f, key, value in txn.steps:
+            if f == "w" and txn.type != "fail":
                 written[key].append(value)
-    for one in history:
+    for txn in history:
         seen: dict[Any, Any] = {}
-        for step in one.steps:
+        for step in txn.steps:
             if step[1] in registers:
                 if step[0] == "r" and rng.random() < 0.5:
                     step[2] = seen.get(step[1], rng.choice(written[step[1]]))
@@ -539,7 +539,7 @@ def _apply(states: list[dict[str, list[int]]], steps: list[list[Any]]) -> None:
 
 
 def _change_result(rng: random.Random, history: list[Transaction], last: int) -> None:
-    reads = [step for one in history for step in one.steps if step[0] == "r" and one.type == "ok"]
+    reads = [step for txn in history for step in txn.steps if step[0] == "r" and txn.type == "ok"]
     if reads:
         step = rng.choice(reads)
         read = step[2]

@@ -139,45 +139,45 @@ def long_history(
     busy: list[HistoryOperation | None] = [None] * processes
     happened = [False] * processes
     made: list[HistoryOperation] = []
-    open_ones = 0
-    while len(made) < operations or open_ones:
+    pending = 0
+    while len(made) < operations or pending:
         slot = int(roll() * processes)
         clock += 1
-        one = busy[slot]
-        if one is None:
+        op = busy[slot]
+        if op is None:
             if len(made) < operations:
                 f, value = machine.choose(rng, len(made))
-                one = operation(names[slot], f, value, None, clock, key=key)
-                one.began = one.index = clock
-                made.append(one)
-                busy[slot] = one
-                open_ones += 1
+                op = operation(names[slot], f, value, None, clock, key=key)
+                op.began = op.index = clock
+                made.append(op)
+                busy[slot] = op
+                pending += 1
         elif happened[slot]:
-            one.type, one.return_ns, one.ended = "ok", clock, clock
+            op.type, op.return_ns, op.ended = "ok", clock, clock
             busy[slot], happened[slot] = None, False
-            open_ones -= 1
+            pending -= 1
         elif crashed and roll() < crashed and len(made) > 1:
             if roll() < 0.5:
-                machine.do(one.f, one.value)
+                machine.do(op.f, op.value)
             names[slot], next_name = next_name, next_name + 1
             busy[slot] = None
-            open_ones -= 1
+            pending -= 1
         else:
-            one.result = machine.do(one.f, one.value)
+            op.result = machine.do(op.f, op.value)
             happened[slot] = True
-    for one in made:
-        if one.type == "info":
-            one.result = None
+    for op in made:
+        if op.type == "info":
+            op.result = None
     return made
 
 
 def with_wrong_end(history: list[HistoryOperation], wrong_end: WrongEnd) -> list[HistoryOperation]:
     """Return a copy of the history with these operations at its end."""
-    end = max(max(one.began, one.ended or 0) for one in history) + 1
+    end = max(max(op.began, op.ended or 0) for op in history) + 1
     added = []
     for number, (f, value, result) in enumerate(wrong_end):
-        one = operation(-1 - number, f, value, result, end + 2 * number, end + 2 * number + 1, key=history[0].key)
-        one.began = one.index = end + 2 * number
-        one.ended = one.began + 1
-        added.append(one)
-    return [*(replace(one) for one in history), *added]
+        op = operation(-1 - number, f, value, result, end + 2 * number, end + 2 * number + 1, key=history[0].key)
+        op.began = op.index = end + 2 * number
+        op.ended = op.began + 1
+        added.append(op)
+    return [*(replace(op) for op in history), *added]

@@ -33,7 +33,9 @@ def as_ordinary_user(folder: Path) -> list[str]:
     if os.getuid() != 0:
         return []
     needed = [Path(sys.base_prefix), Path(sys.prefix), Path(rashomon.__file__).parents[1], folder]
-    closed = {next((one for one in reversed(path.parents) if not one.stat().st_mode & 1), None) for path in needed}
+    closed = {
+        next((parent for parent in reversed(path.parents) if not parent.stat().st_mode & 1), None) for path in needed
+    }
     variables = {"NEEDED": needed, "CLOSED": filter(None, closed), "HOME": [folder]}
     settings = [f"{name}={' '.join(map(str, paths))}" for name, paths in variables.items()]
     return ["env", *settings, "unshare", "--mount", "sh", "-euc", _SCRIPT, "sh"]

@@ -83,55 +83,55 @@ def long_store_history(
 ) -> list[HistoryOperation]:
     """Return a linearizable history. `crashed` is the share of operations with an unknown outcome."""
     history = long_history(_StoreMachine(keys), operations, clients, crashed, seed=seed)
-    for one in history:
-        one.key, one.value = one.value
+    for op in history:
+        op.key, op.value = op.value
     return history
 
 
 def with_old_revision(history: list[HistoryOperation]) -> list[HistoryOperation]:
     """Make a read return the complete response of an earlier read, although a newer revision was already observed."""
-    late = _late(history, lambda one: one.f == "get")
-    early = [
-        one for one in history if one.f == "get" and one.key == late.key and (one.ended or late.began) < late.began
-    ]
-    shown = max(revision_of(one) for one in history if one.type == "ok" and (one.ended or 0) < late.began)
-    return _with(history, late, result=next(one.result for one in reversed(early) if revision_of(one) < shown))
+    late = _late(history, lambda op: op.f == "get")
+    early = [op for op in history if op.f == "get" and op.key == late.key and (op.ended or late.began) < late.began]
+    shown = max(revision_of(op) for op in history if op.type == "ok" and (op.ended or 0) < late.began)
+    return _with(history, late, result=next(op.result for op in reversed(early) if revision_of(op) < shown))
 
 
 def with_wrong_value(history: list[HistoryOperation]) -> list[HistoryOperation]:
     """A read returns another value than the one that was put at the revision it names."""
-    late = _late(history, lambda one: one.f == "get" and one.result[1] > 0)
+    late = _late(history, lambda op: op.f == "get" and op.result[1] > 0)
     return _with(history, late, result=[late.result[0] - 1, *late.result[1:]])
 
 
 def with_wrong_transaction(history: list[HistoryOperation]) -> list[HistoryOperation]:
     """A transaction was carried out though it expected the revision before the last change of its key."""
-    late = _late(history, lambda one: one.f == "txn" and one.result[0] is True and one.value[0] > 0)
-    revisions = [one.result for one in history if one.f == "put" and one.type == "ok" and one.key == late.key]
-    return _with(history, late, value=[max(one for one in revisions if one < late.value[0]), *late.value[1:]])
+    late = _late(history, lambda op: op.f == "txn" and op.result[0] is True and op.value[0] > 0)
+    revisions = [op.result for op in history if op.f == "put" and op.type == "ok" and op.key == late.key]
+    return _with(
+        history, late, value=[max(revision for revision in revisions if revision < late.value[0]), *late.value[1:]]
+    )
 
 
 def with_gap(history: list[HistoryOperation], missing: int | None = None) -> list[HistoryOperation]:
     """So many revisions are missing: by default, more than there are operations of unknown outcome."""
-    first = revision_of(_late(history, lambda one: one.f == "put"))
-    jump = missing or 1 + sum(one.type == "info" for one in history)
+    first = revision_of(_late(history, lambda op: op.f == "put"))
+    jump = missing or 1 + sum(op.type == "info" for op in history)
 
     def move(part: Any) -> Any:
         return part + jump if isinstance(part, int) and not isinstance(part, bool) and part >= first else part
 
-    def moved(one: HistoryOperation) -> HistoryOperation:
-        value = [move(one.value[0]), *one.value[1:]] if one.f == "txn" else one.value
-        result = one.result
-        if one.f == "put":
+    def moved(op: HistoryOperation) -> HistoryOperation:
+        value = [move(op.value[0]), *op.value[1:]] if op.f == "txn" else op.value
+        result = op.result
+        if op.f == "put":
             result = move(result)
-        elif one.f == "range" and result is not None:
+        elif op.f == "range" and result is not None:
             result = [{key: [held, move(modified)] for key, (held, modified) in result[0].items()}, move(result[1])]
         elif result is not None:
-            is_read = one.f == "get" or (one.f == "txn" and result[0] is False)
+            is_read = op.f == "get" or (op.f == "txn" and result[0] is False)
             result = [*result[:-2], move(result[-2]), move(result[-1])] if is_read else [result[0], move(result[1])]
-        return replace(one, value=value, result=result)
+        return replace(op, value=value, result=result)
 
-    return [moved(one) for one in history]
+    return [moved(op) for op in history]
 
 
 VIOLATIONS: dict[str, Callable[[list[HistoryOperation]], list[HistoryOperation]]] = {
@@ -144,8 +144,8 @@ VIOLATIONS: dict[str, Callable[[list[HistoryOperation]], list[HistoryOperation]]
 
 
 def _late(history: list[HistoryOperation], fits: Callable[[HistoryOperation], bool]) -> HistoryOperation:
-    return next(one for one in history[len(history) * 9 // 10 :] if one.type == "ok" and fits(one))
+    return next(op for op in history[len(history) * 9 // 10 :] if op.type == "ok" and fits(op))
 
 
 def _with(history: list[HistoryOperation], changed: HistoryOperation, **fields: Any) -> list[HistoryOperation]:
-    return [replace(one, **(fields if one is changed else {})) for one in history]
+    return [replace(op, **(fields if op is changed else {})) for op in history]

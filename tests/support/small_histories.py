@@ -125,7 +125,7 @@ def random_history(rng: random.Random, model: str, most: int = 8) -> tuple[list[
     if model in ("register", "kv", "revisions") and rng.random() < 0.3:
         initial = rng.choice([0, 2]) if model == "revisions" else values.old()
     specification = service(model, initial)
-    functions = [one for one in FUNCTIONS[model] if rng.random() < 0.8] or FUNCTIONS[model]
+    functions = [entry for entry in FUNCTIONS[model] if rng.random() < 0.8] or FUNCTIONS[model]
     overlap, crashed, failed = rng.choice([1, 3, 6, 10]), rng.choice([0, 0, 0.2, 0.4]), rng.choice([0, 0, 0.1])
     open_results = rng.choice(["null", "true", "token"])  # what comes back where the model leaves it open
     keys = ["a", "b"] if rng.random() < (0.5 if specification.has_one_state else 0.1) else ["a"]
@@ -168,7 +168,7 @@ def random_history(rng: random.Random, model: str, most: int = 8) -> tuple[list[
 def _name_processes(history: list[JsonOperation]) -> None:
     """Let as few processes as possible carry out the operations, each one after the other."""
     free_after: list[float] = []
-    for operation in sorted(history, key=lambda one: one["call"]):
+    for operation in sorted(history, key=lambda op: op["call"]):
         free = [process for process, end in enumerate(free_after) if end < operation["call"]]
         process = free[0] if free else len(free_after)
         free_after[process : process + 1] = [operation.get("return", float("inf"))]
@@ -177,17 +177,17 @@ def _name_processes(history: list[JsonOperation]) -> None:
 
 def _spoil(rng: random.Random, model: str, history: list[JsonOperation], values: Values) -> None:
     """Change the results of one to three operations, usually to a written value or to the result of another operation."""
-    answered = [one for one in history if one["type"] == "ok"]
+    answered = [op for op in history if op["type"] == "ok"]
     for operation in rng.sample(answered, min(len(answered), rng.choice([1, 1, 2, 3]))):
         f, result = operation["f"], operation["result"]
-        results = [one["result"] for one in answered if one["f"] == f]
+        results = [op["result"] for op in answered if op["f"] == f]
         if model == "revisions":
             operation["result"] = rng.choice([_with_another_part(rng, f, result, values), rng.choice(results)])
         elif model == "transactions":
             operation["result"] = _with_another_read(rng, history, result)
         elif (model, f) in READS_OF_ONE_VALUE:
-            written = [one["value"] for one in history if one["f"] in ("write", "put", "enqueue", "push")]
-            others = [one for one in (None, *results, *written) if hashable(one) != hashable(result)]
+            written = [op["value"] for op in history if op["f"] in ("write", "put", "enqueue", "push")]
+            others = [candidate for candidate in (None, *results, *written) if hashable(candidate) != hashable(result)]
             operation["result"] = rng.choice([values.old(), *others])
         elif isinstance(result, bool):
             operation["result"] = not result
@@ -224,7 +224,7 @@ def _with_another_read(rng: random.Random, history: list[JsonOperation], result:
     if not reads:
         return result
     changed = rng.choice(reads)
-    steps = [step for one in history for step in one.get("result") or one["value"]]
+    steps = [step for op in history for step in op.get("result") or op["value"]]
     others = [None, *(value for _, key, value in steps if key == result[changed][1])]
     others += [[value] for value in others if not isinstance(value, list)]
     return [[f, key, rng.choice(others) if place == changed else value] for place, (f, key, value) in enumerate(result)]

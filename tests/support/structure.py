@@ -72,7 +72,7 @@ def _special_nodes(path: str, source: str) -> Iterator[tuple[str, ast.expr]]:
             and ast.unparse(node) in FAULT_NAME_ATTRIBUTES
         ):
             yield "fault", node
-        if path not in SYSTEM_FACTORIES and _asks_for_system(node):
+        if path not in SYSTEM_FACTORIES and _tests_for_system(node):
             yield "system", node
         for name in _compared_or_listed(node):
             if name.value in CLUSTER_KINDS and isinstance(node, ast.Compare):
@@ -92,7 +92,7 @@ def _imported_models(nodes: list[ast.AST]) -> set[str]:
     return {alias.asname or alias.name for node in imports for alias in node.names if alias.name in MODEL_CLASSES}
 
 
-def _asks_for_system(node: ast.AST) -> bool:
+def _tests_for_system(node: ast.AST) -> bool:
     if isinstance(node, ast.Attribute):
         return node.attr == "is_described"
     if not (isinstance(node, ast.Call) and isinstance(node.func, ast.Name)):

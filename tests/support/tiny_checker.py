@@ -70,10 +70,10 @@ def is_linearizable(operations: list[ClientOperation]) -> bool:
         tried.add((done, value_at))
         left = [index for index in range(len(operations)) if not done >> index & 1]
         horizon = min(ends[index] for index in left)
-        next_ones = [index for index in left if operations[index].call < horizon]
-        next_ones = without_useless(next_ones, operations, seen, value_at)
+        next_operations = [index for index in left if operations[index].call < horizon]
+        next_operations = without_useless(next_operations, operations, seen, value_at)
         # The operation that ended first is tried first; operations that may never have happened are tried last.
-        for index in sorted(next_ones, key=lambda index: -ends[index]):
+        for index in sorted(next_operations, key=lambda index: -ends[index]):
             possible, then = operations[index].apply(value_at)
             if possible:
                 stack.append((done | 1 << index, then))
@@ -85,7 +85,7 @@ def values_seen(operations: list[ClientOperation]) -> set[Any]:
     seen = {operation.result for operation in operations if operation.f == "read"}
     seen |= {operation.value[0] for operation in operations if operation.f == "cas" and operation.result}
     while True:
-        led = {one.value[0] for one in operations if one.f == "cas" and not one.has_happened and one.value[1] in seen}
+        led = {op.value[0] for op in operations if op.f == "cas" and not op.has_happened and op.value[1] in seen}
         if led <= seen:
             return seen
         seen |= led
@@ -99,7 +99,7 @@ def without_useless(places: list[int], operations: list[ClientOperation], seen: 
     """
     candidates = [operations[place] for place in places]
     must_fail = any(
-        one.has_happened and one.f == "cas" and not one.result and one.value[0] == value_at for one in candidates
+        op.has_happened and op.f == "cas" and not op.result and op.value[0] == value_at for op in candidates
     )
     kept = []
     has_write = False

@@ -36,13 +36,13 @@ def events(text: str, overlapping: bool = True) -> list[dict[str, Any]]:
     `!` before a transaction: it failed; `?`: its outcome is unknown.
     """
     calls, ends = [], []
-    for process, one in enumerate(text.split("|")):
-        mark = one.strip()[0]
-        (steps,) = transactions(one.strip().lstrip("!?"))
-        asked = [[f, key, None if f == "r" else value] for f, key, value in steps]
+    for process, transaction in enumerate(text.split("|")):
+        mark = transaction.strip()[0]
+        (steps,) = transactions(transaction.strip().lstrip("!?"))
+        invoked = [[f, key, None if f == "r" else value] for f, key, value in steps]
         kind = {"!": "fail", "?": "info"}.get(mark, "ok")
-        calls.append({"process": process, "type": "invoke", "f": "txn", "value": asked})
-        ends.append({"process": process, "type": kind, "f": "txn", "value": steps if kind == "ok" else asked})
+        calls.append({"process": process, "type": "invoke", "f": "txn", "value": invoked})
+        ends.append({"process": process, "type": kind, "f": "txn", "value": steps if kind == "ok" else invoked})
     return [*calls, *ends] if overlapping else [event for pair in zip(calls, ends, strict=True) for event in pair]
 
 
@@ -54,7 +54,7 @@ SKEW = "x= +y1 | y= +x2"
 
 
 def as_map(event: dict[str, Any]) -> str:
-    parts = [f":{name} {f':{one}' if name in ('type', 'f') else edn.dumps(one)}" for name, one in event.items()]
+    parts = [f":{name} {f':{field}' if name in ('type', 'f') else edn.dumps(field)}" for name, field in event.items()]
     return f"{{{', '.join(parts)}}}".replace('["append"', "[:append").replace('["r"', "[:r")
 
 
