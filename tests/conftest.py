@@ -1,4 +1,4 @@
-"""What holds for all tests."""
+"""Configuration and fixtures for all tests."""
 
 from __future__ import annotations
 

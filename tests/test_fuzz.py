@@ -1,7 +1,7 @@
-"""Whatever the input, the answer is a verdict or one sentence: campaigns, histories, folders of runs, command lines.
+"""Any campaign, history, run directory or command line results in either a verdict or a one-sentence error.
 
-Inputs are valid ones with damages. A failure names its seed. `make test-fuzz` tries `RASHOMON_FUZZ` inputs of each kind,
-from the seed `RASHOMON_FUZZ_SEED` on.
+The inputs are valid inputs with random damage. A failure reports its seed. `make test-fuzz` tries `RASHOMON_FUZZ`
+inputs of each kind, starting from the seed `RASHOMON_FUZZ_SEED`.
 """
 
 from __future__ import annotations
@@ -159,7 +159,7 @@ def test_damaged_campaigns() -> None:
     fuzz("campaign", try_one)
 
 
-# Folders of runs
+# Run directories
 
 
 @pytest.fixture(scope="module")
@@ -218,14 +218,14 @@ def test_damaged_folders_of_runs(run_folder: Path) -> None:
             make_app(Path("results")).test_client().get(f"/sample/run/{rng.choice([*folder.iterdir()]).name}") as answer
         ):
             assert answer.status_code in (200, 308, 404)
-        rashomon("shrink", folder)  # refused: the run was on real replicas
+        rashomon("shrink", folder)  # rejected, because the run used real replicas
 
     fuzz("folder", try_one)
 
 
 @pytest.mark.slow
 def test_damaged_simulated_runs() -> None:
-    """Their folders are repeated, as far as `replay` accepts them."""
+    """Damaged directories of simulated runs are replayed, if `replay` accepts them."""
     spec = load_campaign(BUILT_IN_CAMPAIGNS / "explore.yaml")[0]
     clients = spec.clients.model_copy(update={"concurrency": 3, "rate_per_second": 20.0})
     changes = {

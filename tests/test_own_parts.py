@@ -1,4 +1,4 @@
-"""The shipped faults work on a cluster of a host and a network that somebody else has written."""
+"""The built-in faults work on a cluster that consists of a user-defined host and a user-defined network."""
 
 import signal
 import socket

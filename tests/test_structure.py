@@ -11,7 +11,7 @@ from tests.support import structure
 
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("structure")]  # the tests share the parsed source
 
-# The number of lines of generic code that ask which part they are dealing with, by kind of part and file.
+# The number of lines of generic code that test for a specific part, by kind of part and file.
 SPECIAL_CASES = {
     ("fault", "harness/campaign/validate.py"): 1,  # `join` and `leave` as methods of a client
     ("fault", "harness/explore/selftest/attribution.py"): 1,  # the liveness check kills replicas

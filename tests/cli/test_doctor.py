@@ -1,4 +1,4 @@
-"""`rashomon doctor`: what is missing is named with its remedy, and the exit code says whether it is needed."""
+"""`rashomon doctor` names each missing prerequisite and how to fix it. The exit code says whether it is required."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def run(*arguments: str) -> Result:
 
 @pytest.fixture(autouse=True)
 def everything_works(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A machine on which nothing is missing, whatever this one is."""
+    """Make the machine appear to have every prerequisite."""
     monkeypatch.setattr(doctor, "_free_memory", lambda: 4 * doctor._GIB)
     monkeypatch.setattr(doctor.shutil, "disk_usage", lambda path: type("Usage", (), {"free": 9 * doctor._GIB}))
     monkeypatch.setattr(resource, "getrlimit", lambda kind: (4096, 8192))

@@ -37,7 +37,7 @@ services:
 
 @pytest.fixture(autouse=True)
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The present folder, called `store`."""
+    """The working directory, which is named `store`."""
     (tmp_path / "state").mkdir()
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "state"))
     here = tmp_path / "store"
@@ -138,7 +138,7 @@ def test_what_can_not_be_described(arguments: list[str], sentence: str) -> None:
 
 
 def in_terminal(answers: str) -> tuple[int, str]:
-    """Run `rashomon init` in a terminal, and type the answers."""
+    """Run `rashomon init` in a terminal, and type the answers to its prompts."""
     ours, theirs = pty.openpty()
     command = [sys.executable, "-m", "rashomon.harness.cli.main", "init"]
     with subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=theirs, start_new_session=True) as process:

@@ -1,4 +1,4 @@
-"""Terminal tables never split or truncate a word, whatever the width."""
+"""Terminal tables never split or truncate a word, at any width."""
 
 from __future__ import annotations
 

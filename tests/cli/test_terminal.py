@@ -1,4 +1,4 @@
-"""What commands draw in a terminal. All other tests read their output through a pipe."""
+"""The output of commands in a terminal. All other tests read the output through a pipe."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ RUN = "{cluster: simulated, systems: primary-backup, replicas: 3, duration_secon
 
 
 def in_terminal(*arguments: object) -> tuple[int, str]:
-    """Run `rashomon` in a terminal of its own. Returns its exit code, and everything that it has written."""
+    """Run `rashomon` in a new pseudo-terminal. Return its exit code and all of its output."""
     process, terminal = pty.fork()
     if process == 0:
         os.execv(sys.executable, [sys.executable, "-m", "rashomon", *map(str, arguments)])

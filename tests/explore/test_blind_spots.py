@@ -1,4 +1,4 @@
-"""Mistakes that the search once missed, since something was never drawn or never compared: each needs one such ability."""
+"""Bugs that the search once missed because it never generated or compared something. Each test covers one such gap."""
 
 from __future__ import annotations
 
@@ -28,13 +28,15 @@ from tests.support.snapshots import wording
 
 
 class LeadsThoughDeaf(Raft):
-    """A leader that hears nobody goes on: its heartbeats keep the others from an election."""
+    """Bug: a leader that receives no messages stays the leader, and its heartbeats prevent the others from holding an
+    election.
+    """
 
     def _resign_if_alone(self) -> None: ...
 
 
 def promise_of(protocol: type[Any], like: str = "raft") -> RunSpec:
-    """Return the ordinary case of a shipped protocol, with the class in its place."""
+    """Return the default case of a built-in protocol, with the given class in place of that protocol."""
     case = next(case for case in cases([like]) if case.sort == "correct")
     options = {name: value for name, value in case.spec.system.options.items() if name in protocol.Options.model_fields}
     name = f"{protocol.__module__}:{protocol.__name__}"
@@ -277,7 +279,7 @@ def test_a_size_that_makes_a_run_endless_is_named(monkeypatch: pytest.MonkeyPatc
 
 
 class FullTable(Raft):
-    """While 16 requests wait, further ones are answered before they are decided."""
+    """Bug: while 16 requests are waiting, further requests are acknowledged before they are decided."""
 
     def _append_request(self, request: Request) -> None:
         super()._append_request(request)

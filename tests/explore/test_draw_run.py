@@ -1,4 +1,4 @@
-"""Drawn runs: they depend on case and seed alone, and keep what the campaign sets."""
+"""Generated runs depend only on the case and the seed, and keep the settings that the campaign specifies."""
 
 from __future__ import annotations
 

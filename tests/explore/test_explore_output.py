@@ -1,4 +1,4 @@
-"""What `rashomon explore` prints."""
+"""The output of `rashomon explore`."""
 
 from __future__ import annotations
 

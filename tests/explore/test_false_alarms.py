@@ -1,6 +1,6 @@
-"""No false alarm: correct protocols under what they promise to survive, with each workload that they can serve.
+"""Correct protocols cause no false alarm under the faults that they tolerate, with every workload that they support.
 
-The runs are drawn as `rashomon explore` draws them. `make test-false-alarms` does 1,000 of each combination.
+The runs are generated in the same way as by `rashomon explore`. `make test-false-alarms` runs 1,000 per combination.
 """
 
 from __future__ import annotations
@@ -24,13 +24,14 @@ from tests.planted_mistakes.foreign.test_foreign_protocols import CORRECT, FOLDE
 
 RUNS = int(os.environ.get("RASHOMON_FALSE_ALARM_RUNS", "1"))
 FIRST_SEED = int(os.environ.get("RASHOMON_FALSE_ALARM_SEED", "1"))
-MOST_UNDECIDED = 0.01  # of the runs: a timeout that is drawn too short for the network stops a correct protocol
+# A fraction of the runs. A generated timeout that is too short for the network can stall a correct protocol.
+MOST_UNDECIDED = 0.01
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(60 + 5 * RUNS)]
 
 
 def with_workload(case: Case, workload: str) -> RunSpec:
-    """Return the promise of a protocol for another workload. Without linearizability, only invariants judge that."""
+    """Return a protocol's promise for another workload. If it is not linearizable, only its invariants are checked."""
     spec, protocol = case.spec, PROTOCOLS[case.protocol]
     if spec.workload.name == workload:
         return spec

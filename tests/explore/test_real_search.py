@@ -1,4 +1,4 @@
-"""The search among real runs, without replicas: what it draws, learns, repeats and reduces."""
+"""Tests how the search on real clusters generates, learns from, repeats and reduces runs. No replicas are started."""
 
 from __future__ import annotations
 

@@ -200,7 +200,7 @@ def cut_off(options: dict[str, object], begin: float) -> ScenarioFault:
 
 
 def run_with_bug(faults: list[ScenarioFault], messages: dict[str, str]) -> RunSpec:
-    """A leader answers writes that no other replica has; then the next leader is read."""
+    """A leader acknowledges writes that no other replica has. Then a client reads from the next leader."""
     asked = [("write", 0, "n1", 0.5), ("write", 0, "n1", 1.0), ("read", 1, "n2", 2.5), ("read", 1, "n2", 3.0)]
     operations = [
         {
@@ -412,7 +412,7 @@ def test_a_simulation_ends_in_the_middle_when_the_time_is_up(monkeypatch: pytest
 
 
 def test_passes_end_at_once_when_the_budget_is_used_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Of a scenario with thousands of operations, to go on preparing attempts takes minutes."""
+    """For a scenario with thousands of operations, continuing to prepare attempts would take minutes."""
     drawn, _ = first_finding("majority-off-by-one", seeds=60)
     script = as_scenario(drawn, simulate(drawn, trace=True))
     shrinker = Shrinker(script, check_run(script, simulate(script))[0][0], ShrinkBudget(600, 0, lambda: False))

@@ -80,7 +80,7 @@ def test_no_other_partition_overlaps_the_isolation_of_the_leader() -> None:
 
 
 def staggered_crashes(*faults: Any) -> list[list[PlannedInjection]]:
-    """Of each run that has them: the kills at fixed times."""
+    """Return the kills at fixed times, for each run that has any."""
     runs = [generate_run(case_with(*faults), seed) for seed in SEEDS]
     fixed = [[stream for stream in run.nemesis.streams if stream.at_seconds] for run in runs]
     return [plan_injections(streams, MIN_SECONDS, 0) for streams in fixed if streams]

@@ -1,4 +1,4 @@
-"""Mistakes that models planted: clients see wrong data or get no answer in the scenario of each, and not without it."""
+"""Bugs that language models planted. In each bug's scenario, clients get wrong data or no response, but only with the bug."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from rashomon.node.protocols import PROTOCOLS
 FOLDER = Path(__file__).parent
 SCENARIOS = {file.stem: file for file in sorted(FOLDER.glob("[0-9]*.yaml"))}
 UNANSWERED = {"43_leaders_need_no_timeout"}
-"""Mistakes that stop the cluster: clients see no wrong data, and wait in vain for an answer that the scenario expects."""
+"""Bugs that stall the cluster. Clients see no wrong data, but a response that the scenario expects never arrives."""
 
 
 def corrected(spec: RunSpec) -> RunSpec:
-    """Return the same run with the shipped class in place of the one with the mistake."""
+    """Return the same run with the built-in class in place of the buggy class."""
     if ":" in spec.machine:
         return spec.model_copy(update={"machine": MACHINES[spec.machine].name})
     system = spec.system.model_copy(update={"name": PROTOCOLS[spec.system.name].name})
@@ -31,7 +31,7 @@ def corrected(spec: RunSpec) -> RunSpec:
 
 
 def verdicts(spec: RunSpec) -> dict[str, str]:
-    """Return the verdicts of all checkers that judge what clients saw, by the checker's name."""
+    """Return the verdicts of all checkers that examine what clients observed, by checker name."""
     events, options = simulate(spec, statuses=False).events, check_options(spec)
     checkers = {*WORKLOADS[spec.workload.name].checkers, "scenario"} - {"availability", "faults"}
     return {name: run_checker(CHECKERS[name](), events, options).verdict for name in checkers}

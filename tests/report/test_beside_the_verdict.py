@@ -1,4 +1,4 @@
-"""What a valid run still has to say: the anomalies that its level allows, and the replicas that never came back."""
+"""Notes in the report of a valid run: anomalies that its isolation level allows, and replicas that never recovered."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Two runs side by side: their stories, and the event at which they part."""
+"""The side-by-side comparison of two runs' traces, and the event at which the runs diverge."""
 
 from __future__ import annotations
 

@@ -129,7 +129,7 @@ def test_one_accident_is_one_group_however_many_keys_it_cost():
 
 
 def test_a_stale_read_that_missed_a_write_which_is_gone_is_called_a_lost_write(tmp_path):
-    """Of the writes of 1 and 2 the second is gone: the read that missed the first was only late."""
+    """The second of two writes is lost. The read that missed the first write was only stale."""
 
     def event(time, kind, process, f, **more):
         return {"index": time, "time": time, "type": kind, "process": process, "f": f, "key": "x", **more}

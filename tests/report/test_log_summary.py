@@ -1,4 +1,4 @@
-"""What logs say about a run: new warnings beside the faults before them, and the line with which a standstill began."""
+"""The summary of a run's logs: new warnings with the faults that preceded them, and the line at which a stall began."""
 
 from __future__ import annotations
 

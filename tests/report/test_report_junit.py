@@ -65,7 +65,7 @@ def test_a_violation_that_was_expected_passes_and_its_absence_fails(tmp_path: Pa
 
 
 def test_commands_share_the_file_of_a_campaign(tmp_path: Path) -> None:
-    """Three at the same time, each with a case of its own; then one of them again."""
+    """Three runs with different cases write at the same time. Then one of the cases is written again."""
     folders = [write_results(tmp_path / name, verdict="valid", as_expected=True) for name in ("a", "b", "c")]
     with ThreadPoolExecutor(3) as threads:
         list(threads.map(lambda folder: write_junit(tmp_path, [folder]), folders))

@@ -1,4 +1,4 @@
-"""Sequence diagrams: drawn from a trace, also from a damaged one."""
+"""Rendering sequence diagrams from traces, including damaged traces."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Protocols that models have written from papers, and mistakes in them: each breaks the promise in its scenario."""
+"""Protocols that language models wrote from papers, and bugs planted in them. Each bug causes a violation in its scenario."""
 
 from __future__ import annotations
 
@@ -35,13 +35,13 @@ def protocol_of(mistake: str) -> str:
 
 
 def corrected(spec: RunSpec, mistake: str) -> RunSpec:
-    """Return the same run with the protocol in place of the one with the mistake."""
+    """Return the same run with the correct protocol in place of the buggy variant."""
     system = spec.system.model_copy(update={"name": CORRECT[protocol_of(mistake)]})
     return spec.model_copy(update={"system": system})
 
 
 def verdicts(spec: RunSpec) -> set[str]:
-    """Return the verdicts on what clients saw, and on whether the cluster went on answering."""
+    """Return the verdicts of the linearizability and liveness checkers."""
     events, options = simulate(spec, statuses=False).events, check_options(spec)
     return {run_checker(CHECKERS[name](), events, options).verdict for name in ("linearizable", "liveness")}
 
