@@ -83,8 +83,8 @@ def rashomon(*arguments: object) -> Result:
 def save(history: list[HistoryOperation], format: str, name: str = "history") -> Path:
     path = Path(name)
     if format == "jepsen-log":
-        for one in history:
-            one.key = ""
+        for event in history:
+            event.key = ""
     write_history(events_of(PairedOperations(history)), path, format)
     return path
 

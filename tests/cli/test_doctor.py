@@ -82,6 +82,6 @@ def test_few_open_files_and_forbidden_networks(monkeypatch: pytest.MonkeyPatch) 
 @pytest.mark.slow
 def test_this_machine_can_be_examined(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.undo()
-    names = [one.name for one in doctor.examine("local", tmp_path / "results")]
+    names = [check.name for check in doctor.examine("local", tmp_path / "results")]
     assert names == ["memory", "disk", "open files", "ports", "docker", "networks", "strace"]
     assert not (tmp_path / "results").exists()

@@ -174,10 +174,10 @@ def test_options_of_the_protocol_are_drawn_from_the_values_in_the_campaign() -> 
     protocol = {"name": "multi-paxos", "options": {"window": 3, "snapshot_every": 1000}, "bugs": ["sync-skipped"]}
     case = case_with(system=protocol, explore={"options": {"answer_seconds": [1.0, 2.0]}})
     drawn = [generate_run(case, seed).system for seed in SEEDS]
-    assert {one.options["answer_seconds"] for one in drawn} == {1.0, 2.0}
-    assert {one.options["window"] for one in drawn} == {3}
-    assert {one.options["snapshot_every"] for one in drawn} == {2, 5, 20, 100, 1000}
-    assert all(one.bugs == ["sync-skipped"] for one in drawn)
+    assert {generated_spec.options["answer_seconds"] for generated_spec in drawn} == {1.0, 2.0}
+    assert {generated_spec.options["window"] for generated_spec in drawn} == {3}
+    assert {generated_spec.options["snapshot_every"] for generated_spec in drawn} == {2, 5, 20, 100, 1000}
+    assert all(generated_spec.bugs == ["sync-skipped"] for generated_spec in drawn)
 
 
 def test_the_network_is_drawn_unless_the_campaign_sets_it() -> None:
@@ -188,7 +188,7 @@ def test_the_network_is_drawn_unless_the_campaign_sets_it() -> None:
     given = case_with(simulation={"delay_ms": 7.0})
     assert all(generate_run(given, seed).simulation == given.simulation for seed in SEEDS)
     without_check = [generate_run(case_with(simulation={"liveness_seconds": 0.0}), seed).simulation for seed in SEEDS]
-    assert without_check == [one.model_copy(update={"liveness_seconds": 0.0}) for one in drawn]
+    assert without_check == [generated_spec.model_copy(update={"liveness_seconds": 0.0}) for generated_spec in drawn]
     not_drawn = case_with(explore=ExploreSpec(network=False))
     assert all(generate_run(not_drawn, seed).simulation == not_drawn.simulation for seed in SEEDS)
 
@@ -262,7 +262,7 @@ def test_bursts_begin_when_a_leader_is_cut_off() -> None:
         "partition", clients={"mode": "pinned", "attempts": 2, "concurrency": 150, "timeout_seconds": 0.001}
     )
     assert all(RunSpec.model_validate_json(generate_run(pinned, seed).model_dump_json()) for seed in SEEDS)
-    assert {(one.mode, one.attempts) for seed in SEEDS if (one := generate_run(pinned, seed).clients)} == {
+    assert {(clients.mode, clients.attempts) for seed in SEEDS if (clients := generate_run(pinned, seed).clients)} == {
         ("pinned", 2)
     }
 
@@ -275,7 +275,7 @@ def test_options_of_every_workload_are_drawn_and_valid(name: str) -> None:
     options = {**WORKLOADS[name].traits.option_values, **WORKLOADS[name].traits.more_option_values}
     assert options
     for option, values in options.items():
-        assert {getattr(one, option) for one in drawn} == set(values), option
+        assert {getattr(generated_spec, option) for generated_spec in drawn} == set(values), option
 
 
 def test_the_option_space_has_every_fault_and_only_options_that_exist() -> None:

@@ -68,11 +68,11 @@ def test_the_summary_has_the_verdict_and_why() -> None:
 
 
 def test_coverage_adds_up() -> None:
-    one, other = Coverage(), Coverage()
-    one.count("roles", "leader", "kill", 2)
+    first, other = Coverage(), Coverage()
+    first.count("roles", "leader", "kill", 2)
     other.count("roles", "leader", "kill", 3)
     other.count("roles", "follower", "pause")
     other.count("messages", "accept", "lost", 0)
-    one.add(other)
-    assert one.as_json() == {"roles": {"follower": {"pause": 1}, "leader": {"kill": 5}}}
-    assert describe_coverage(one)[0] == snapshot("hit follower: pause 1; leader: kill 5")
+    first.add(other)
+    assert first.as_json() == {"roles": {"follower": {"pause": 1}, "leader": {"kill": 5}}}
+    assert describe_coverage(first)[0] == snapshot("hit follower: pause 1; leader: kill 5")

@@ -37,7 +37,7 @@ COSTS: list[tuple[str, dict[str, Any], str, str, int]] = [
 def test_an_operation_costs_what_the_lectures_say(
     protocol: str, options: dict[str, Any], function: str, messages: str, delays: int
 ) -> None:
-    (variant,) = [one for one in variants_of([protocol]) if one.options == options]
+    (variant,) = [variant for variant in variants_of([protocol]) if variant.options == options]
     costs = {replicas: measure_cost(variant, function, replicas) for replicas in (3, 5)}
     assert formula(costs) == messages
     assert {cost.delays for cost in costs.values()} == {delays}

@@ -84,7 +84,9 @@ def test_every_shape_comes_at_both_paces_and_the_seed_repeats_the_plan(tmp_path)
     assert search_of(path, seed=2).shape(1) != done[1][0]
     for _, case in done:
         assert all(
-            at + one.for_seconds < case.duration_seconds for stream, one in faults_of(case) for at in stream.at_seconds
+            at + choice.for_seconds < case.duration_seconds
+            for stream, choice in faults_of(case)
+            for at in stream.at_seconds
         )
 
 
@@ -116,8 +118,10 @@ def test_what_the_campaign_states_is_not_drawn(tmp_path):
     assert {case.system.options["size"] for case in cases} == {3, 4}
     options = [(choice.fault, choice.options) for case in cases for _, choice in faults_of(case)]
     assert {fault for fault, _ in options} == {"kill", "partition", "pause"}
-    assert all(one == {"target": "follower", "power": False} for fault, one in options if fault == "kill")
-    assert {one["block"] for fault, one in options if fault == "partition"} == {"refuse"}
+    assert all(
+        fault_options == {"target": "follower", "power": False} for fault, fault_options in options if fault == "kill"
+    )
+    assert {fault_options["block"] for fault, fault_options in options if fault == "partition"} == {"refuse"}
     assert any(stream.trigger for case in cases for stream in case.nemesis.streams)
 
 
@@ -214,7 +218,7 @@ def test_a_workload_that_fails_without_faults_is_left_out_and_is_no_finding(tmp_
 
 def test_a_finding_is_repeated_and_reduced_to_a_campaign(tmp_path):
     def system(case):
-        cuts = [one.for_seconds for _, one in faults_of(case) if one.fault == "partition"]
+        cuts = [choice.for_seconds for _, choice in faults_of(case) if choice.fault == "partition"]
         return LOST if cuts and max(cuts) >= 5 and case.clients.concurrency >= 10 else VALID
 
     search = search_of(describe(tmp_path))

@@ -89,10 +89,10 @@ def spec(seed: int, bug: str | None = None, protocol: str = "multi-paxos", **mor
 @functools.cache
 def first_finding(bug: str, seeds: int) -> tuple[RunSpec, FindingKind]:
     for seed in range(seeds):
-        one = spec(seed, bug)
-        found = check_run(one, simulate(one, statuses=False, stop_at_violation=True))[0]
+        run_spec = spec(seed, bug)
+        found = check_run(run_spec, simulate(run_spec, statuses=False, stop_at_violation=True))[0]
         if found:
-            return one, found[0].kind
+            return run_spec, found[0].kind
     raise AssertionError(f"{bug} was not found in {seeds} runs")
 
 
@@ -166,7 +166,7 @@ def test_faults_of_a_scenario_name_their_replicas() -> None:
     drawn = spec(3)
     script = as_scenario(drawn, simulate(drawn, trace=True)).scenario
     assert script is not None and script.faults
-    assert all(re.fullmatch(r"n[1-3]", one.options["target"]) for one in script.faults)
+    assert all(re.fullmatch(r"n[1-3]", fault.options["target"]) for fault in script.faults)
     assert any("@" in name for name in script.messages)
 
 
@@ -224,11 +224,11 @@ def run_with_bug(faults: list[ScenarioFault], messages: dict[str, str]) -> RunSp
     )
 
 
-def shrink_client_finding(one: RunSpec) -> ShrinkResult:
+def shrink_client_finding(run_spec: RunSpec) -> ShrinkResult:
     """Keep the finding that clients see."""
-    seen = check_run(one, simulate(one))[0]
+    seen = check_run(run_spec, simulate(run_spec))[0]
     kind = next(found.kind for found in seen if found.kind.checker == "linearizable")
-    return shrink(one, kind, limit_seconds=600, max_attempts=90, min_replicas=3)
+    return shrink(run_spec, kind, limit_seconds=600, max_attempts=90, min_replicas=3)
 
 
 @pytest.mark.slow
@@ -338,12 +338,14 @@ def test_every_message_has_a_format(protocol: str) -> None:
     steps = simulate(spec(5, protocol=protocol, duration_seconds=5.0), trace=True).trace or []
     said = [step["message"] for step in steps if step["what"] == "send" and "type" in step["message"]]
     said = [
-        one for one in said if one["type"] not in kind.background_messages and one["type"] not in ("ok", "fail", "info")
+        line
+        for line in said
+        if line["type"] not in kind.background_messages and line["type"] not in ("ok", "fail", "info")
     ]
     said += [step["record"] for step in steps if step["what"] == "append"]
-    for one in said:
-        assert kind.describe(one) != describe_message(one), one
-    assert len({one["type"] for one in said}) >= 3
+    for line in said:
+        assert kind.describe(line) != describe_message(line), line
+    assert len({line["type"] for line in said}) >= 3
 
 
 # Seeded bugs
@@ -366,7 +368,7 @@ def test_a_seeded_bug_shrinks_to_a_few_faults_and_operations(bug: str) -> None:
     assert shrunk.after.faults <= 5 and shrunk.after.operations <= 12, shrunk.after
     assert shrunk.after.seconds < drawn.duration_seconds
     again = check_run(shrunk.spec, simulate(shrunk.spec))[0]
-    assert kind in [one.kind for one in again], "what is saved does not show it"
+    assert kind in [finding.kind for finding in again], "what is saved does not show it"
     told = [line.text for line in narrate_shrunk_run(shrunk)]
     assert told and not any("heartbeat" in text for text in told)
 
@@ -427,8 +429,11 @@ def save_with_results(folder: Path, drawn: RunSpec, operations: int) -> FindingK
     """Save the run, and a `results.json` that says how many operations it has, and when the findings were made."""
     found = check_run(drawn, simulate(drawn))[0]
     checks = [
-        {"checker": one.kind.checker, "findings": [{"anomaly": one.kind.anomaly, "prefix_end": one.time_ns}]}
-        for one in found
+        {
+            "checker": finding.kind.checker,
+            "findings": [{"anomaly": finding.kind.anomaly, "prefix_end": finding.time_ns}],
+        }
+        for finding in found
     ]
     folder.mkdir()
     drawn.save(folder / "run.yaml")

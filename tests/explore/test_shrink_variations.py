@@ -49,14 +49,14 @@ CALM = spec(1, nemesis=NemesisSpec(), simulation=SimulationSpec(liveness_seconds
 
 def test_a_similar_run_is_small_and_has_nothing_new() -> None:
     large = spec(7, replicas=5)
-    pool = {(one.fault, str(one.options)) for stream in large.nemesis.streams for one in stream.choices}
-    longest = {one.fault: one.for_seconds for stream in large.nemesis.streams for one in stream.choices}
+    pool = {(choice.fault, str(choice.options)) for stream in large.nemesis.streams for choice in stream.choices}
+    longest = {choice.fault: choice.for_seconds for stream in large.nemesis.streams for choice in stream.choices}
     for number in range(300):
         small = generate_similar_run(large, number)
         RunSpec.model_validate(small.model_dump())
-        choices = [one for stream in small.nemesis.streams for one in stream.choices]
-        assert {(one.fault, str(one.options)) for one in choices} <= pool, number
-        assert all(one.for_seconds <= longest[one.fault] for one in choices), number
+        choices = [choice for stream in small.nemesis.streams for choice in stream.choices]
+        assert {(choice.fault, str(choice.options)) for choice in choices} <= pool, number
+        assert all(choice.for_seconds <= longest[choice.fault] for choice in choices), number
         assert small.simulation.model_copy(update={"liveness_seconds": 0}) in (
             SimulationSpec(liveness_seconds=0),
             large.simulation.model_copy(update={"liveness_seconds": 0}),
@@ -121,25 +121,25 @@ def test_a_perturbed_scenario_has_fewer_items_and_no_new_ones(fewer_faults: bool
         assert less.scenario is not None
         operations, faults = len(less.scenario.operations), len(less.scenario.faults)
         assert (faults in (1, 2) and operations == 3) if fewer_faults else (operations in (1, 2) and faults == 3)
-        values = [one.value for one in whole.scenario.operations]
-        assert all(one.value in values for one in less.scenario.operations)
-        assert all(0 <= one.at_seconds <= one.until_seconds for one in less.scenario.faults)
+        values = [op.value for op in whole.scenario.operations]
+        assert all(op.value in values for op in less.scenario.operations)
+        assert all(0 <= fault.at_seconds <= fault.until_seconds for fault in less.scenario.faults)
         RunSpec.model_validate(less.model_dump())
-        moved += any(one not in whole.scenario.faults for one in less.scenario.faults)
+        moved += any(fault not in whole.scenario.faults for fault in less.scenario.faults)
         reseeded += less.seed != whole.seed
     assert 100 < moved < 290 and 50 < reseeded < 290
 
 
 def test_a_later_beginning_leaves_out_everything_before() -> None:
     late = start_at(SCRIPT, 1.0)
-    assert [one.at_seconds for one in late.operations] == [0.0, 1.0]
-    assert [(one.at_seconds, one.until_seconds) for one in late.faults] == [(0.0, 0.4), (0.8, 1.2)]
+    assert [op.at_seconds for op in late.operations] == [0.0, 1.0]
+    assert [(fault.at_seconds, fault.until_seconds) for fault in late.faults] == [(0.0, 0.4), (0.8, 1.2)]
     assert list(late.messages.values()) == ["lost"] and next(iter(late.messages)).startswith("n1->n2 accept @0.4999")
 
 
 def test_replicas_are_swapped() -> None:
     other = swap_replicas(SCRIPT, "n1", "n2")
-    assert {one.replica for one in other.operations} == {one.options["target"] for one in other.faults} == {"n2"}
+    assert {item.replica for item in other.operations} == {item.options["target"] for item in other.faults} == {"n2"}
     assert list(other.messages)[-1] == "n2->n1 accept 3"
     assert swap_replicas(other, "n2", "n1") == SCRIPT and swap_replicas(SCRIPT, "n2", "n3") != SCRIPT
     everybody = SCRIPT.model_copy(update={"faults": [kill(0.2, 0.6).model_copy(update={"options": {"target": "all"}})]})
@@ -148,7 +148,7 @@ def test_replicas_are_swapped() -> None:
 
 def test_a_scenario_for_fewer_replicas_names_no_others() -> None:
     few = keep_replicas(swap_replicas(SCRIPT, "n1", "n3"), 2)
-    assert {one.replica for one in few.operations} == {"n1"} and few.faults == [] and few.messages == {}
+    assert {op.replica for op in few.operations} == {"n1"} and few.faults == [] and few.messages == {}
     assert keep_replicas(SCRIPT, 2) == SCRIPT
 
 
@@ -175,7 +175,7 @@ def test_a_run_begins_later_with_another_leader_if_the_finding_stays(monkeypatch
         scenario=script,
         duration_seconds=6.0,
     )
-    found = next(one for one in check_run(both, simulate(both))[0] if one.kind.checker == "linearizable")
+    found = next(result for result in check_run(both, simulate(both))[0] if result.kind.checker == "linearizable")
     shrinker = Shrinker(both, found, ShrinkBudget(600, 60, lambda: False))
     shrinker._begin_at_event()
     script = shrinker.smallest.scenario
@@ -221,7 +221,7 @@ def test_clients_that_all_use_one_replica_are_repeated_by_the_scenario() -> None
 def test_a_violated_invariant_is_kept_even_if_it_is_not_the_first_one() -> None:
     """Then attempts must not stop at the first violation."""
     drawn = spec(9, "same-ballot-twice", duration_seconds=2.5)
-    seen = [one.kind for one in check_run(drawn, simulate(drawn))[0] if one.kind.checker == "invariants"]
+    seen = [result.kind for result in check_run(drawn, simulate(drawn))[0] if result.kind.checker == "invariants"]
     assert len(seen) >= 2, seen
     shrunk = shrink(drawn, seen[-1], limit_seconds=600, max_attempts=30)
     assert shrunk.finding.kind == seen[-1] and shrunk.after.operations < shrunk.before.operations / 2
@@ -240,7 +240,7 @@ def test_a_run_that_loses_its_finding_as_a_scenario_is_replaced_by_a_similar_one
     assert (
         shrunk.from_similar_run and shrunk.spec.seed != drawn.seed and shrunk.after.operations <= MAX_SMALL_OPERATIONS
     )
-    assert shrunk.finding.kind in [one.kind for one in check_run(shrunk.spec, simulate(shrunk.spec))[0]]
+    assert shrunk.finding.kind in [result.kind for result in check_run(shrunk.spec, simulate(shrunk.spec))[0]]
     calls = itertools.count()
     with pytest.raises(NotReproduced, match="converted to a scenario"):
         shrink(drawn, kind, limit_seconds=600, max_attempts=0)
@@ -278,7 +278,9 @@ def test_perturbing_never_loses_the_finding() -> None:
     while not shrinker._is_used_up():
         before = shrinker.smallest
         assert shrinker.perturb() == (shrinker.smallest is not before)
-    assert shrunk.finding.kind in [one.kind for one in check_run(shrinker.smallest, simulate(shrinker.smallest))[0]]
+    assert shrunk.finding.kind in [
+        result.kind for result in check_run(shrinker.smallest, simulate(shrinker.smallest))[0]
+    ]
 
 
 # Bugs that are hard to shrink
@@ -302,7 +304,7 @@ def test_a_bug_that_needs_a_coincidence_shrinks_to_a_readable_run(protocol: str,
     drawn, kind = found(protocol, bug, options)
     shrunk = shrink(drawn, kind, limit_seconds=600, max_attempts=4_000)
     assert shrunk.after.operations <= MAX_SMALL_OPERATIONS and shrunk.after.faults <= MAX_SMALL_FAULTS, shrunk.after
-    assert kind in [one.kind for one in check_run(shrunk.spec, simulate(shrunk.spec))[0]]
+    assert kind in [result.kind for result in check_run(shrunk.spec, simulate(shrunk.spec))[0]]
 
 
 def found(protocol: str, bug: str, options: dict) -> tuple[RunSpec, FindingKind]:
@@ -315,12 +317,12 @@ def found(protocol: str, bug: str, options: dict) -> tuple[RunSpec, FindingKind]
     if PROTOCOLS[protocol].leader_role != "leader":
         cut = FaultChoice(fault="partition", options={"shape": "isolate", "target": "one"}, for_seconds=1.5)
         crash = FaultChoice(fault="kill", options={"target": "one"}, for_seconds=0.5)
-        streams = [FaultStream(choices=[one], every_seconds=1.0) for one in (cut, crash)]
+        streams = [FaultStream(choices=[fault], every_seconds=1.0) for fault in (cut, crash)]
         more["nemesis"] = NemesisSpec(name="storm", streams=streams)
     for seed in range(1, 600):
-        one = spec(seed, bug, protocol, **more)
-        one = one.model_copy(update={"system": SystemSpec(name=protocol, bugs=[bug], options=options)})
-        seen = check_run(one, simulate(one, statuses=False))[0]
+        run_spec = spec(seed, bug, protocol, **more)
+        run_spec = run_spec.model_copy(update={"system": SystemSpec(name=protocol, bugs=[bug], options=options)})
+        seen = check_run(run_spec, simulate(run_spec, statuses=False))[0]
         if seen:
-            return one, min(seen, key=lambda finding: finding.kind.checker in SIMULATION_CHECKERS).kind
+            return run_spec, min(seen, key=lambda finding: finding.kind.checker in SIMULATION_CHECKERS).kind
     raise AssertionError(f"{protocol} {bug} was not found")

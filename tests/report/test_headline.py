@@ -125,7 +125,7 @@ def test_followers_that_acknowledged_what_is_lost_may_have_refused_it():
 def test_one_accident_is_one_group_however_many_keys_it_cost():
     roles = [leads("n1", 0, 4), leads("n2", 5, 10)]
     groups = Causes(read(finding(), finding("stale read"), finding(key="y")), roles, []).group_by_cause()
-    assert [[one.key for one in group.findings] for group in groups] == [["x", "y"], ["x"]]
+    assert [[member.key for member in group.findings] for group in groups] == [["x", "y"], ["x"]]
 
 
 def test_a_stale_read_that_missed_a_write_which_is_gone_is_called_a_lost_write(tmp_path):

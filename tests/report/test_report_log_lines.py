@@ -71,7 +71,7 @@ def test_the_sizes_of_logs_are_recorded_when_they_grow() -> None:
     logs.sizes["n2"], clock.time = 7, 2
     with pytest.raises(StopIteration):
         task.send(True)
-    assert [(one["time"], one["replica"], one["bytes"]) for one in written] == [
+    assert [(entry["time"], entry["replica"], entry["bytes"]) for entry in written] == [
         (0, "n1", 5),
         (0, "n2", 0),
         (2, "n2", 7),

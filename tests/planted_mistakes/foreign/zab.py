@@ -37,10 +37,10 @@ def summary(history: Sequence[Entry]) -> list[list[int]]:
     return ends
 
 
-def shared(one: list[list[int]], other: list[list[int]]) -> int:
+def shared(first: list[list[int]], other: list[list[int]]) -> int:
     """Return how many entries two histories have in common. Equal epoch and place means equal up to there."""
     common = 0
-    for (epoch, end), (other_epoch, other_end) in zip(one, other, strict=False):
+    for (epoch, end), (other_epoch, other_end) in zip(first, other, strict=False):
         if epoch == other_epoch:
             common = min(end, other_end)
         if epoch != other_epoch or end != other_end:
