@@ -49,17 +49,17 @@ pytestmark = pytest.mark.timeout(max(120, COUNT * 10))
 
 
 @pytest.fixture(autouse=True)
-def _in_an_empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def _in_an_empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("rashomon.harness.clusters.cleanup.clean_up", list)
     monkeypatch.chdir(tmp_path)
 
 
-def fuzz(kind: str, try_one: Callable[[random.Random], None], count: int = COUNT) -> None:
+def fuzz(kind: str, try_input: Callable[[random.Random], None], count: int = COUNT) -> None:
     """Call the function `count` times, each time with other random numbers. Afterwards fail with all seeds that failed."""
     failures = []
     for seed in range(FIRST_SEED, FIRST_SEED + count):
         try:
-            try_one(random.Random(f"{kind} {seed}"))
+            try_input(random.Random(f"{kind} {seed}"))
         except Exception as error:
             failures.append(f"{kind}, seed {seed}: {type(error).__name__}: {str(error).strip()[-1500:]}")
     print(f"{kind}: {count} inputs from seed {FIRST_SEED} on, {len(failures)} failed")
@@ -90,17 +90,17 @@ def save(history: list[HistoryOperation], format: str, name: str = "history") ->
 
 
 def test_short_histories_have_the_verdict_of_brute_force() -> None:
-    def try_one(rng: random.Random) -> None:
+    def try_input(rng: random.Random) -> None:
         name = rng.choice(list(REFERENCES))
         history = random_history(rng, REFERENCES[name], rng.randint(1, 8), crashed=0.2, spoiled=0.7)
         verdict = "valid" if linearizable(history, MODELS[name]()) else "violation"
         assert check(save(history, rng.choice(["jsonl", "csv"])), name).verdict == verdict, name
 
-    fuzz("short", try_one)
+    fuzz("short", try_input)
 
 
 def test_long_histories_of_a_known_order_are_valid_also_if_they_are_cut() -> None:
-    def try_one(rng: random.Random) -> None:
+    def try_input(rng: random.Random) -> None:
         name = rng.choice(list(MAKERS))
         history = linearizable_history(name, rng, rng.choice([20, 100, 400]), rng.randint(1, 8), crashed=0.05)
         path = save(history, rng.choice(["jsonl", "csv"]))
@@ -110,11 +110,11 @@ def test_long_histories_of_a_known_order_are_valid_also_if_they_are_cut() -> Non
         with suppress(BadInput):
             assert check(path, model).verdict != "violation", name
 
-    fuzz("long", try_one)
+    fuzz("long", try_input)
 
 
 def test_damaged_histories() -> None:
-    def try_one(rng: random.Random) -> None:
+    def try_input(rng: random.Random) -> None:
         format = rng.choice(TEXT_FORMATS)
         name = rng.choice(["register", "kv append", "queue", "set", "counter", "log", "lock"])
         path = save(linearizable_history(name, rng, rng.choice([3, 30]), crashed=0.1), format)
@@ -123,7 +123,7 @@ def test_damaged_histories() -> None:
         rashomon("check", path, "--time-limit", 5, *options)
         rashomon("convert", path, "out", "--to", rng.choice([*TEXT_FORMATS, "porcupine"]))
 
-    fuzz("history", try_one)
+    fuzz("history", try_input)
 
 
 # Campaigns
@@ -133,7 +133,7 @@ def test_damaged_histories() -> None:
 def test_damaged_campaigns() -> None:
     texts = [path.read_bytes() for path in sorted(BUILT_IN_CAMPAIGNS.glob("*.yaml"))]
 
-    def try_one(rng: random.Random) -> None:
+    def try_input(rng: random.Random) -> None:
         text = rng.choice(texts)
         if rng.random() < 0.7:
             text = yaml.safe_dump(
@@ -156,23 +156,23 @@ def test_damaged_campaigns() -> None:
             changes = {"cluster": "simulated", "duration_seconds": min(2.0, case.duration_seconds), "clients": clients}
             simulate(case.model_copy(update=changes))
 
-    fuzz("campaign", try_one)
+    fuzz("campaign", try_input)
 
 
 # Run directories
 
 
 @pytest.fixture(scope="module")
-def run_folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def run_directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A run with every file that a run can have."""
-    folder = SampleRun(seconds=3, clients=3, violation=True, faults=some_faults()[:2]).write(
+    directory = SampleRun(seconds=3, clients=3, violation=True, faults=some_faults()[:2]).write(
         tmp_path_factory.mktemp("results") / "sample" / "run"
     )
     spec = sample_spec(seconds=1)
     traced = spec.model_copy(update={"cluster": "simulated"})
-    write_trace(folder, (simulate(traced, trace=True, until_ns=300_000_000).trace or [])[:2_000])
-    (folder / "story.txt").write_text("n1 is killed\n")
-    return folder
+    write_trace(directory, (simulate(traced, trace=True, until_ns=300_000_000).trace or [])[:2_000])
+    (directory / "story.txt").write_text("n1 is killed\n")
+    return directory
 
 
 def damage_json(rng: random.Random, text: bytes) -> bytes:
@@ -201,26 +201,28 @@ def damage_file(rng: random.Random, path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_damaged_folders_of_runs(run_folder: Path) -> None:
-    folder = Path("results/sample/run")
+def test_damaged_run_directories(run_directory: Path) -> None:
+    directory = Path("results/sample/run")
 
-    def try_one(rng: random.Random) -> None:
+    def try_input(rng: random.Random) -> None:
         shutil.rmtree("results", ignore_errors=True)
-        shutil.copytree(run_folder, folder)
+        shutil.copytree(run_directory, directory)
         for _ in range(rng.randint(1, 2)):
-            files = [path for path in folder.rglob("*") if path.is_file() and not path.is_symlink()]
+            files = [path for path in directory.rglob("*") if path.is_file() and not path.is_symlink()]
             damage_file(rng, rng.choice(files))
-        rashomon("check", folder, "--time-limit", 5)
-        rashomon("report", folder)
-        write_index(folder.parent)
-        write_junit(folder.parent, [folder])
+        rashomon("check", directory, "--time-limit", 5)
+        rashomon("report", directory)
+        write_index(directory.parent)
+        write_junit(directory.parent, [directory])
         with (
-            make_app(Path("results")).test_client().get(f"/sample/run/{rng.choice([*folder.iterdir()]).name}") as answer
+            make_app(Path("results"))
+            .test_client()
+            .get(f"/sample/run/{rng.choice([*directory.iterdir()]).name}") as response
         ):
-            assert answer.status_code in (200, 308, 404)
-        rashomon("shrink", folder)  # rejected, because the run used real replicas
+            assert response.status_code in (200, 308, 404)
+        rashomon("shrink", directory)  # rejected, because the run used real replicas
 
-    fuzz("folder", try_one)
+    fuzz("folder", try_input)
 
 
 @pytest.mark.slow
@@ -238,7 +240,7 @@ def test_damaged_simulated_runs() -> None:
     run(spec.model_copy(update=changes), Path("run"), NoProgress(), threading.Event())
     whole = yaml.safe_load(Path("run/run.yaml").read_text())
 
-    def try_one(rng: random.Random) -> None:
+    def try_input(rng: random.Random) -> None:
         Path("run/run.yaml").write_text(yaml.safe_dump(mutate_value(rng, whole), allow_unicode=True))
         with suppress(BadInput):
             damaged = read_spec(Path("run"))
@@ -246,7 +248,7 @@ def test_damaged_simulated_runs() -> None:
             if damaged.cluster == "simulated" and max(long) <= 60 and damaged.clients.rate_per_second:
                 rashomon("replay", "run")
 
-    fuzz("replay", try_one)
+    fuzz("replay", try_input)
 
 
 # Command lines
@@ -293,10 +295,10 @@ def test_command_lines() -> None:
     context = click.Context(main)
     names = sorted(COMMANDS.keys() - COMMANDS_WITH_EFFECT)
 
-    def try_one(rng: random.Random) -> None:
+    def try_input(rng: random.Random) -> None:
         name = rng.choice(names)
         command = main.get_command(context, name)
         assert command is not None
         rashomon(name, *some_arguments(rng, command))
 
-    fuzz("command", try_one)
+    fuzz("command", try_input)

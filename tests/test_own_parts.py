@@ -66,8 +66,8 @@ class Relays(ClusterNetwork):
                 time.sleep(condition.latency_ms / 500)  # there and back
                 with suppress(OSError), socket.create_connection(("127.0.0.1", self.ports[link.target]), 5) as replica:
                     replica.sendall(b"" if condition.mode is Mode.DROP else request)
-                    while answer := replica.recv(4096):
-                        handler.request.sendall(answer)
+                    while response := replica.recv(4096):
+                        handler.request.sendall(response)
 
         server = ThreadingTCPServer(("127.0.0.1", 0), Relay)
         server.daemon_threads = True

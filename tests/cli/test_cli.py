@@ -24,7 +24,7 @@ from tests.support.snapshots import wording
 
 
 @pytest.fixture(autouse=True)
-def own_state_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def private_state_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Every command first cleans up what killed runs have left. Here it must not see the runs of others."""
     (tmp_path / "state").mkdir()
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "state"))
@@ -103,7 +103,7 @@ def test_a_wrong_command_line_is_one_sentence_and_exit_code_3(arguments: list[st
         (["run", "quickstart", "--time-limit", "5"], "`--time-limit` is now `--duration`"),
     ],
 )
-def test_an_old_word_is_refused_with_the_new_one(arguments: list[str], sentence: str) -> None:
+def test_an_obsolete_word_is_rejected_and_its_replacement_is_named(arguments: list[str], sentence: str) -> None:
     result = rashomon(*arguments)
     assert result.exit_code == 3
     assert result.output.startswith(f"rashomon: {sentence}")
@@ -116,7 +116,7 @@ def test_without_a_command_the_help_is_printed() -> None:
     assert "Run tests:" in result.output
 
 
-def test_a_shipped_campaign_is_found_by_its_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_built_in_campaign_is_found_by_its_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     assert "campaign: quickstart" in rashomon("run", "quickstart", "--dry-run").output
     misspelt = rashomon("run", "quikstart", "--dry-run")
@@ -195,7 +195,7 @@ def test_text_of_a_campaign_never_reaches_the_terminal_raw(tmp_path: Path) -> No
     assert "\x1b" not in result.output and "\\u001b[31mred" in table.replace("\n", ""), result.output
 
 
-def test_a_mistake_in_a_campaign_is_one_sentence_and_exit_code_3(tmp_path: Path) -> None:
+def test_an_error_in_a_campaign_is_one_sentence_and_exit_code_3(tmp_path: Path) -> None:
     campaign = tmp_path / "bad.yaml"
     campaign.write_text("systems: multi-paxos\nfaults: [partiton]\n")
     result = rashomon("run", campaign)
@@ -214,7 +214,7 @@ def test_a_dry_run_prints_cases_and_runs_nothing(tmp_path: Path) -> None:
     assert not (tmp_path / "r").exists()
 
 
-def test_after_a_valid_run_of_a_protocol_of_ones_own_the_next_command_explores(tmp_path: Path) -> None:
+def test_after_a_valid_run_of_a_user_protocol_the_next_command_explores(tmp_path: Path) -> None:
     campaign = tmp_path / "mine.yaml"
     campaign.write_text(
         "systems: rashomon.node.protocols.raft:Raft\ncluster: simulated\nduration_seconds: 3\n"
@@ -247,7 +247,7 @@ def test_check_prints_the_operations_of_a_violation(tmp_path: Path) -> None:
     assert "process 1" in result.output
 
 
-def test_check_of_a_run_folder_with_json_output(tmp_path: Path) -> None:
+def test_check_of_a_run_directory_with_json_output(tmp_path: Path) -> None:
     write_history(tmp_path / "history.jsonl", *STALE)
     result = rashomon("check", tmp_path, "--json")
     assert result.exit_code == 1
@@ -281,7 +281,7 @@ def test_a_missing_run_is_bad_input(command: str, tmp_path: Path) -> None:
     assert "Traceback" not in result.output
 
 
-def test_serve_needs_a_folder(tmp_path: Path) -> None:
+def test_serve_needs_a_directory(tmp_path: Path) -> None:
     result = rashomon("serve", tmp_path / "nowhere")
     assert result.exit_code == 3
 
@@ -338,7 +338,7 @@ def test_an_unreadable_history_is_one_sentence_and_exit_code_3(tmp_path: Path, l
         ),
     ],
 )
-def test_a_mistake_in_run_yaml_is_one_sentence_and_exit_code_3(tmp_path: Path, content: str, part: str) -> None:
+def test_an_error_in_run_yaml_is_one_sentence_and_exit_code_3(tmp_path: Path, content: str, part: str) -> None:
     write_history(tmp_path / "history.jsonl", *FRESH)
     (tmp_path / "run.yaml").write_text(content)
     result = rashomon("check", tmp_path)

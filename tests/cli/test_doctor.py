@@ -56,17 +56,19 @@ def test_what_is_missing_counts_only_if_it_is_needed(monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.parametrize(
-    ("name", "value", "remedy"),
+    ("name", "value", "advice"),
     [
         ("_free_memory", lambda: 1000, snapshot("close other programs")),
         ("shutil.disk_usage", lambda path: type("Usage", (), {"free": 1000}), "--results"),
         ("_ports", fail("end other clusters"), snapshot("end other clusters")),
     ],
 )
-def test_each_lack_has_a_remedy(monkeypatch: pytest.MonkeyPatch, name: str, value: Any, remedy: str) -> None:
+def test_each_missing_prerequisite_comes_with_advice(
+    monkeypatch: pytest.MonkeyPatch, name: str, value: Any, advice: str
+) -> None:
     monkeypatch.setattr(f"rashomon.harness.cli.doctor.{name}", value)
     done = run("--results", "far/away")
-    assert done.exit_code == 4 and remedy in wording(done.output)
+    assert done.exit_code == 4 and advice in wording(done.output)
 
 
 def test_few_open_files_and_forbidden_networks(monkeypatch: pytest.MonkeyPatch) -> None:

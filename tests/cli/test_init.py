@@ -36,7 +36,7 @@ services:
 
 
 @pytest.fixture(autouse=True)
-def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The working directory, which is named `store`."""
     (tmp_path / "state").mkdir()
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "state"))
@@ -60,7 +60,7 @@ def written(name: str) -> tuple[RunSpec, ExternalSystem]:
     return case, system
 
 
-def test_a_compose_file_of_a_known_system(folder: Path) -> None:
+def test_a_compose_file_of_a_known_system(directory: Path) -> None:
     assert init("docker-compose.yml").exit_code == 0
     case, system = written("etcd")
     assert case.replicas == 3
@@ -92,7 +92,7 @@ def test_a_single_service_of_a_compose_file() -> None:
     assert system.description.http.port == 8080
 
 
-def test_a_program_is_found_from_the_folder_of_its_replica() -> None:
+def test_a_program_is_found_from_the_directory_of_its_replica() -> None:
     assert init("--run", "python3 ./server.py $ME").exit_code == 0
     _, system = written("store")
     assert system.description.run == 'exec python3 "$HERE/server.py" $ME'
@@ -112,12 +112,12 @@ def test_a_cluster_that_runs_already() -> None:
     assert system.description.addresses == ["db1:2379", "[::1]:2379", "db3"]
 
 
-def test_no_file_is_overwritten(folder: Path) -> None:
+def test_no_file_is_overwritten(directory: Path) -> None:
     Path("break-store.yaml").write_text("mine")
     result = init("--run", "./server")
     assert result.exit_code == EXIT_BAD_INPUT
     assert snapshot("break-store.yaml already exists") in wording(result.output)
-    assert sorted(path.name for path in folder.iterdir()) == ["break-store.yaml", "docker-compose.yml", "server.py"]
+    assert sorted(path.name for path in directory.iterdir()) == ["break-store.yaml", "docker-compose.yml", "server.py"]
     assert Path("break-store.yaml").read_text() == "mine"
 
 
@@ -131,7 +131,7 @@ def test_no_file_is_overwritten(folder: Path) -> None:
         (["docker-compose.yml", "--replicas", "db"], snapshot("no service 'db': it has web, etcd1")),
     ],
 )
-def test_what_can_not_be_described(arguments: list[str], sentence: str) -> None:
+def test_init_rejects_input_that_it_cannot_describe(arguments: list[str], sentence: str) -> None:
     result = init(*arguments)
     assert result.exit_code == EXIT_BAD_INPUT
     assert sentence in wording(result.output)
@@ -155,7 +155,7 @@ def in_terminal(answers: str) -> tuple[int, str]:
 
 
 @pytest.mark.slow
-def test_questions_have_answers_that_are_right_for_most() -> None:
+def test_prompts_have_sensible_defaults() -> None:
     code, output = in_terminal("\n./server\n\n\n\nGET /values/{key}\n\n")
     assert code == 0, output
     _, system = written("store")
@@ -165,8 +165,8 @@ def test_questions_have_answers_that_are_right_for_most() -> None:
 
 
 @pytest.mark.slow
-def test_an_end_of_the_answers_leaves_nothing_behind(folder: Path) -> None:
+def test_end_of_input_leaves_nothing_behind(directory: Path) -> None:
     code, output = in_terminal("y\ndb1:80\n\x04")
     assert code == EXIT_INTERRUPTED, output
     assert snapshot("interrupted before anything was written") in wording(output)
-    assert sorted(path.name for path in folder.iterdir()) == ["docker-compose.yml", "server.py"]
+    assert sorted(path.name for path in directory.iterdir()) == ["docker-compose.yml", "server.py"]

@@ -28,7 +28,7 @@ HTTP = 'http: {port: 80, operations: {read: {request: "GET /{key}", result: ""}}
         ("missing.yaml", snapshot("cannot read the system")),
     ],
 )
-def test_what_has_no_transactions_is_refused(
+def test_a_system_without_transactions_is_rejected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, system: str, sentence: str
 ) -> None:
     monkeypatch.chdir(tmp_path)

@@ -53,7 +53,7 @@ def first_finding(case: RunSpec, runs: int) -> tuple[int, str]:
 
 
 @pytest.mark.slow
-def test_a_cluster_must_answer_while_a_cut_lasts() -> None:
+def test_a_cluster_must_respond_during_a_partition() -> None:
     assert first_finding(promise_of(LeadsThoughDeaf), 20)[1] == snapshot("liveness: no progress")
 
 
@@ -168,7 +168,7 @@ def registers(protocol: type[Registers]) -> RunSpec:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("case", [promise_of(KeptCopies), registers(Registers)], ids=lambda case: case.system.name)
-def test_a_correct_protocol_of_somebody_else_has_no_finding(case: RunSpec) -> None:
+def test_a_correct_user_protocol_has_no_finding(case: RunSpec) -> None:
     assert not kinds(case, 15)
 
 
@@ -185,17 +185,17 @@ def test_a_request_is_executed_once_whatever_the_protocol() -> None:
 
 
 @pytest.mark.slow
-def test_a_read_is_answered_only_from_what_was_learned_after_it_came() -> None:
+def test_a_read_returns_only_state_learned_after_it_arrived() -> None:
     found = kinds(registers(TakesAnyAnswer), 5)
     assert found == {"invariants: a read is answered only from what was learned after it came"}
 
 
 @pytest.mark.slow
-def test_an_old_answer_comes_when_an_open_question_has_its_number() -> None:
+def test_a_stale_response_arrives_while_a_pending_request_has_its_number() -> None:
     assert first_finding(registers(NumbersAnew), 60)
 
 
-def test_sizes_of_a_shipped_protocol_are_drawn() -> None:
+def test_sizes_of_a_built_in_protocol_are_generated() -> None:
     assert first_finding(promise_of(FullBatches), 20)
 
 
@@ -219,7 +219,7 @@ def test_equal_values_are_written_again(workload: str, machine: type[Machine]) -
     assert first_finding(case.model_copy(update={"machine": f"{__name__}:{machine.__name__}"}), 60)
 
 
-def test_options_of_a_class_that_says_nothing_are_not_drawn() -> None:
+def test_options_of_a_class_without_declarations_are_not_randomized() -> None:
     class SaysNothing(RaftOptions):
         eager: bool = False
 
@@ -250,7 +250,7 @@ def test_options_that_contradict_each_other_are_left_out_and_said_once() -> None
     assert describe_contradictions(promise_of(Raft), range(1, 101)) is None
 
 
-def test_drawn_timeouts_fit_those_of_the_campaign() -> None:
+def test_generated_timeouts_fit_the_timeouts_of_the_campaign() -> None:
     case = promise_of(Raft)
     options = {**case.system.options, "heartbeat_seconds": 0.5}
     slow = case.model_copy(update={"system": case.system.model_copy(update={"options": options})})
@@ -259,7 +259,7 @@ def test_drawn_timeouts_fit_those_of_the_campaign() -> None:
     assert snapshot("election_seconds must be larger") in wording(str(describe_contradictions(slow, range(1, 51))))
 
 
-def test_only_sizes_that_the_option_allows_are_drawn() -> None:
+def test_only_sizes_that_the_option_allows_are_generated() -> None:
     assert free_options(HalvesOptions)["size"] == (5, 5, 20, 100, 128)
 
 

@@ -152,7 +152,7 @@ def test_runs_with_hardly_any_successful_operation_prove_nothing() -> None:
     assert exit_code(exploration) == 2
 
 
-def test_a_run_that_could_not_be_judged_is_reported_with_its_seed() -> None:
+def test_a_run_that_could_not_be_checked_is_reported_with_its_seed() -> None:
     exploration, _ = explore(fake_runs.third_is_undecided, runs=7)
     (case,) = exploration.cases
     assert (case.verdict, case.undecided_total, case.undecided[0][0]) == ("unknown", 1, 3)

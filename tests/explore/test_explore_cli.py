@@ -39,7 +39,7 @@ faults: {storm: [partition, kill]}
 
 
 @pytest.fixture(autouse=True)
-def own_state_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def private_state_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "state").mkdir()
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "state"))
 
@@ -48,8 +48,8 @@ def rashomon(*arguments: object) -> Result:
     return CliRunner().invoke(main, [str(argument) for argument in arguments])
 
 
-def campaign_in(folder: Path, text: str = FLAWED) -> Path:
-    path = folder / "campaign.yaml"
+def campaign_in(directory: Path, text: str = FLAWED) -> Path:
+    path = directory / "campaign.yaml"
     path.write_text(text)
     return path
 
@@ -72,7 +72,7 @@ def test_what_a_killed_command_has_found_is_saved(
 
 
 @pytest.mark.parametrize(
-    ("arguments", "prefix", "told"),
+    ("arguments", "prefix", "result"),
     [
         ("'--prefix=/home/me/.pyenv/versions/3.13.0'", "/home/me/.pyenv/versions/3.13.0", True),
         ("'--enable-optimizations' '--with-lto'", "/usr/local", False),
@@ -80,46 +80,46 @@ def test_what_a_killed_command_has_found_is_saved(
         (None, "C:\\Python313", False),
     ],
 )
-def test_a_python_without_optimizations_is_mentioned_with_the_remedy(
-    arguments: str | None, prefix: str, told: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_a_python_without_optimizations_is_mentioned_with_advice(
+    arguments: str | None, prefix: str, result: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sysconfig, "get_config_var", {"CONFIG_ARGS": arguments}.get)
     monkeypatch.setattr(sys, "base_prefix", prefix)
     monkeypatch.setattr(Exploration, "run", lambda *arguments: None)
     output = rashomon("explore", campaign_in(tmp_path), "--runs", 1, "--results", tmp_path / "results").output
-    assert ("built without optimizations" in output) == ("--enable-optimizations pyenv install" in output) == told
+    assert ("built without optimizations" in output) == ("--enable-optimizations pyenv install" in output) == result
 
 
 @pytest.mark.slow
 def test_the_run_of_a_finding_is_saved_and_can_be_repeated(tmp_path: Path) -> None:
     results = tmp_path / "results"
-    told = rashomon("explore", campaign_in(tmp_path), "--runs", 200, "--jobs", 1, "--results", results)
-    assert told.exit_code == 0, told.output
+    result = rashomon("explore", campaign_in(tmp_path), "--runs", 200, "--jobs", 1, "--results", results)
+    assert result.exit_code == 0, result.output
     (saved,) = results.glob("flawed/*-explore/explore.json")
     summary = json.loads(saved.read_text())
     (case,) = summary["cases"]
     assert (case["verdict"], case["as_expected"], case["violations"]) == ("violation", True, 1)
     finding = case["findings"][0]
     assert finding["problem"] is None
-    folder = Path(finding["folder"])
+    directory = Path(finding["folder"])
     assert {"run.yaml", "history.jsonl", "results.json", "report.html", "trace.jsonl"} <= {
-        path.name for path in folder.iterdir()
+        path.name for path in directory.iterdir()
     }
-    assert f"repeat: rashomon replay {folder}" in told.output
-    assert f"shrink: rashomon shrink {folder}" in told.output
-    assert f"Full statistics: {saved}" in told.output
-    again = rashomon("replay", folder, "--results", tmp_path / "again")
+    assert f"repeat: rashomon replay {directory}" in result.output
+    assert f"shrink: rashomon shrink {directory}" in result.output
+    assert f"Full statistics: {saved}" in result.output
+    again = rashomon("replay", directory, "--results", tmp_path / "again")
     assert again.exit_code == 0, again.output
     (repeated,) = (tmp_path / "again").glob("flawed/*/history.jsonl")
-    assert repeated.read_bytes() == (folder / "history.jsonl").read_bytes()
+    assert repeated.read_bytes() == (directory / "history.jsonl").read_bytes()
 
 
 @pytest.mark.slow
 def test_json_is_the_whole_output_and_has_the_coverage(tmp_path: Path) -> None:
     campaign = campaign_in(tmp_path, FLAWED.replace("[majority-off-by-one]", "[]").replace("violation", "valid"))
-    told = rashomon("explore", campaign, "--runs", 3, "--jobs", 1, "--json", "--results", tmp_path / "results")
-    assert told.exit_code == 0, told.output
-    (case,) = json.loads(told.output)["cases"]
+    result = rashomon("explore", campaign, "--runs", 3, "--jobs", 1, "--json", "--results", tmp_path / "results")
+    assert result.exit_code == 0, result.output
+    (case,) = json.loads(result.output)["cases"]
     assert (case["case"], case["runs"], case["first_seed"]) == (snapshot("multi-paxos, register, storm"), 3, 1)
     coverage = case["coverage"]
     assert coverage["sizes"] == {"3 replicas": {"runs": 3}}
@@ -128,11 +128,11 @@ def test_json_is_the_whole_output_and_has_the_coverage(tmp_path: Path) -> None:
     assert sum(row.get("ok", 0) for row in coverage["operations"].values()) > 30
 
 
-def test_a_dry_run_prints_the_drawn_run(tmp_path: Path) -> None:
-    told = rashomon("explore", campaign_in(tmp_path), "--seed", 1742, "--dry-run")
-    assert told.exit_code == 0
-    assert snapshot("--- # multi-paxos(majority-off-by-one), register, storm") in wording(told.output)
-    assert "seed: 1742" in told.output
+def test_a_dry_run_prints_the_generated_run(tmp_path: Path) -> None:
+    result = rashomon("explore", campaign_in(tmp_path), "--seed", 1742, "--dry-run")
+    assert result.exit_code == 0
+    assert snapshot("--- # multi-paxos(majority-off-by-one), register, storm") in wording(result.output)
+    assert "seed: 1742" in result.output
 
 
 @pytest.mark.parametrize(
@@ -145,10 +145,10 @@ def test_a_dry_run_prints_the_drawn_run(tmp_path: Path) -> None:
     ],
 )
 def test_impossible_arguments_are_one_sentence_and_code_3(tmp_path: Path, arguments: list[str], part: str) -> None:
-    told = rashomon("explore", campaign_in(tmp_path), *arguments)
-    assert told.exit_code == 3
-    assert part in wording(told.output)
-    assert len(told.output.splitlines()) == 1
+    result = rashomon("explore", campaign_in(tmp_path), *arguments)
+    assert result.exit_code == 3
+    assert part in wording(result.output)
+    assert len(result.output.splitlines()) == 1
 
 
 @pytest.mark.parametrize(
@@ -161,11 +161,11 @@ def test_impossible_arguments_are_one_sentence_and_code_3(tmp_path: Path, argume
         ("explore: {options: {window: []}}", snapshot("at least 1 item")),
     ],
 )
-def test_mistakes_in_a_campaign_are_reported_with_their_line(tmp_path: Path, line: str, part: str) -> None:
-    told = rashomon("explore", campaign_in(tmp_path, FLAWED + line + "\n"))
-    assert told.exit_code == 3
-    assert part in wording(told.output)
-    assert "campaign.yaml:9: " in told.output
+def test_errors_in_a_campaign_are_reported_with_their_line(tmp_path: Path, line: str, part: str) -> None:
+    result = rashomon("explore", campaign_in(tmp_path, FLAWED + line + "\n"))
+    assert result.exit_code == 3
+    assert part in wording(result.output)
+    assert "campaign.yaml:9: " in result.output
 
 
 def test_a_campaign_without_faults_has_the_default_ones_and_its_seeds_are_one_case(tmp_path: Path) -> None:

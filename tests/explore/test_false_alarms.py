@@ -20,12 +20,12 @@ from rashomon.harness.spec import Named, RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
 from tests.node.test_every_machine import carried, options_of
-from tests.planted_mistakes.foreign.test_foreign_protocols import CORRECT, FOLDER
+from tests.planted_mistakes.foreign.test_foreign_protocols import CORRECT, DIRECTORY
 
 RUNS = int(os.environ.get("RASHOMON_FALSE_ALARM_RUNS", "1"))
 FIRST_SEED = int(os.environ.get("RASHOMON_FALSE_ALARM_SEED", "1"))
 # A fraction of the runs. A generated timeout that is too short for the network can stall a correct protocol.
-MOST_UNDECIDED = 0.01
+MAX_UNDECIDED_FRACTION = 0.01
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(60 + 5 * RUNS)]
 
@@ -62,7 +62,7 @@ def assert_no_finding(case: RunSpec) -> None:
         assert not result.findings, f"seed {seed}: {result.findings[0].kind}: {result.findings[0].sentence}"
         undecided += [f"seed {seed}: {sentence}" for sentence in result.undecided]
     print(f"{RUNS:,} runs from seed {first} on, {len(undecided)} undecided {undecided[:3]}")
-    assert len(undecided) <= MOST_UNDECIDED * RUNS, undecided
+    assert len(undecided) <= MAX_UNDECIDED_FRACTION * RUNS, undecided
 
 
 @pytest.mark.long
@@ -72,7 +72,7 @@ def test_a_correct_protocol_has_no_finding(case: RunSpec) -> None:
 
 
 @pytest.mark.parametrize("protocol", CORRECT)
-def test_a_correct_protocol_that_is_not_shipped_has_no_finding(protocol: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.syspath_prepend(str(FOLDER))
-    (case,) = load_campaign(FOLDER / f"{protocol}.yaml")
+def test_a_correct_protocol_that_is_not_built_in_has_no_finding(protocol: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.syspath_prepend(str(DIRECTORY))
+    (case,) = load_campaign(DIRECTORY / f"{protocol}.yaml")
     assert_no_finding(case)

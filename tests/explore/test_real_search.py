@@ -41,15 +41,15 @@ def has_strace(monkeypatch):
     monkeypatch.setattr(subject_module, "why_no_tracing", lambda: None)
 
 
-def describe(folder, methods="read write role", leader="leader_role: leader\n"):
+def describe(directory, methods="read write role", leader="leader_role: leader\n"):
     code = "".join(f"    def {name}(self, key{ARGUMENTS.get(name, '')}): ...\n" for name in methods.split())
     code = code.replace("role(self, key)", "role(self)")
-    (folder / "client.py").write_text(f"class Client:\n    def connect(self, host, timeout): ...\n{code}")
-    (folder / "mine.yaml").write_text(
+    (directory / "client.py").write_text(f"class Client:\n    def connect(self, host, timeout): ...\n{code}")
+    (directory / "mine.yaml").write_text(
         f"client: client.py:Client\nrun: exec sh $HERE/serve.sh\noptions: {{size: 1}}\n{leader}"
     )
-    (folder / "serve.sh").write_text("sleep 60")
-    return folder / "mine.yaml"
+    (directory / "serve.sh").write_text("sleep 60")
+    return directory / "mine.yaml"
 
 
 def search_of(path: Path, seed=1, **campaign):
@@ -97,7 +97,7 @@ def test_without_a_leader_any_replica_is_hit_and_without_strace_no_power_fails(t
     assert load_entry(search.shape(0).entry)[0].nemesis.name == snapshot("a replica is isolated")
 
 
-def test_what_the_campaign_states_is_not_drawn(tmp_path):
+def test_settings_of_the_campaign_are_not_randomized(tmp_path):
     stated = {
         "faults": [
             {"kill": {"target": "follower"}},
@@ -109,8 +109,8 @@ def test_what_the_campaign_states_is_not_drawn(tmp_path):
         "duration_seconds": 12,
         "explore": {"options": {"size": [3, 4]}},
     }
-    moments = RunOutcome("valid", "", "", moments={DUMP: 5})
-    cases = [case for _, case in play(search_of(describe(tmp_path), **stated), lambda case: moments, 24)]
+    trigger_events = RunOutcome("valid", "", "", moments={DUMP: 5})
+    cases = [case for _, case in play(search_of(describe(tmp_path), **stated), lambda case: trigger_events, 24)]
     assert {
         (case.replicas, case.clients.concurrency, case.workload.options["processes_per_key"]) for case in cases
     } == {(5, 7, 2)}
@@ -127,8 +127,8 @@ def test_what_the_campaign_states_is_not_drawn(tmp_path):
 
 def test_no_more_replicas_fail_and_none_for_longer_than_the_campaign_says(tmp_path):
     faults = [{"kill": {"target": "one", "for_seconds": 0.3}}, {"pause": {"for_seconds": 1}}]
-    moments = RunOutcome("valid", "", "", moments={DUMP: 5})
-    done = play(search_of(describe(tmp_path), faults=faults), lambda case: moments, 8)
+    trigger_events = RunOutcome("valid", "", "", moments={DUMP: 5})
+    done = play(search_of(describe(tmp_path), faults=faults), lambda case: trigger_events, 8)
     assert "moment" in {trial.purpose for trial, _ in done}
     for _, case in done:
         ((_, choice),) = faults_of(case)
@@ -251,7 +251,7 @@ def test_another_anomaly_does_not_count_as_the_same_finding(tmp_path):
     assert search.state.findings[0].refused == ["without partition"]
 
 
-def test_rare_moments_come_first_and_files_take_turns_with_lines(tmp_path):
+def test_rare_trigger_events_come_first_and_files_alternate_with_log_lines(tmp_path):
     line, once = (("log", "snapshot written"),), (("file", "tmp-xyz"), ("is", "replaced"))
     seen = iter([RunOutcome("valid", "", "", moments={JOURNAL: 900, DUMP: 3, line: 3, once: 1})])
     search = search_of(describe(tmp_path))
@@ -269,10 +269,10 @@ def test_rare_moments_come_first_and_files_take_turns_with_lines(tmp_path):
 
 
 def test_a_line_is_awaited_only_with_faults_that_have_no_finding(tmp_path):
-    moments = {(("log", "lost the lead"),): 3}
+    trigger_events = {(("log", "lost the lead"),): 3}
     search = search_of(describe(tmp_path))
-    shown = iter([RunOutcome("violation", "", "", ["lost write"], moments), *[VALID] * REPETITIONS])
-    done = play(search, lambda case: next(shown, RunOutcome("valid", "", "", moments=moments)), REPETITIONS + 3)
+    shown = iter([RunOutcome("violation", "", "", ["lost write"], trigger_events), *[VALID] * REPETITIONS])
+    done = play(search, lambda case: next(shown, RunOutcome("valid", "", "", moments=trigger_events)), REPETITIONS + 3)
     assert [trial.purpose for trial, _ in done[-2:]] == ["shape", "moment"]
     assert faults_of(done[-1][1])[:-1] == faults_of(done[-2][1])
 
@@ -281,18 +281,18 @@ def test_the_next_call_goes_on_unless_a_file_has_changed(tmp_path):
     def system(case):
         return LOST if case.seed % 3 else RunOutcome("valid", "", "", moments={DUMP: 2})
 
-    path, folder = describe(tmp_path), tmp_path / "results/mine/1-explore"
+    path, directory = describe(tmp_path), tmp_path / "results/mine/1-explore"
     whole = play(search_of(path), system, 16)
     search = search_of(path)
     play(search, system, 7)
-    folder.mkdir(parents=True)
-    save_state(folder, search.state)
+    directory.mkdir(parents=True)
+    save_state(directory, search.state)
     again = search_of(path)
     _, again.state = find_state(tmp_path / "results", "mine", again.state.fingerprint)
     assert play(again, system, 9) == whole[7:]
     (tmp_path / "serve.sh").write_text("sleep 600")
     assert find_state(tmp_path / "results", "mine", search_of(path).state.fingerprint) is None
-    (folder / "explore-real.json").write_text("{")
+    (directory / "explore-real.json").write_text("{")
     assert find_state(tmp_path / "results", "mine", again.state.fingerprint) is None
 
 
@@ -341,7 +341,7 @@ def test_a_file_becomes_a_pattern_that_finds_it(path, pattern):
     assert pattern is None or PurePath(path).match(pattern)
 
 
-def test_the_command_takes_a_description_a_shipped_system_or_a_campaign(tmp_path):
+def test_the_command_takes_a_description_a_built_in_system_or_a_campaign(tmp_path):
     path = describe(tmp_path)
     (tmp_path / "mixed.yaml").write_text("cases: [{systems: raft}, {systems: [{mine.yaml: {size: 2}}]}]")
     (tmp_path / "simulated.yaml").write_text("systems: raft")

@@ -121,7 +121,9 @@ def test_what_was_found_with_a_hint_is_marked() -> None:
     ) in wording(page)
 
 
-def test_options_that_bring_out_a_bug_are_set_and_its_timeouts_are_not_drawn(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_options_that_bring_out_a_bug_are_set_and_its_timeouts_are_not_randomized(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(bugs_of("raft")["votes-twice"], "shows_with", {"election_seconds": 0.11})
     case = case_of("raft", "votes-twice")
     assert case.has_hint
@@ -159,18 +161,18 @@ def test_protocols_and_bugs_can_be_chosen() -> None:
         (["--minutes", "nan"], snapshot("nan is not a number of minutes")),
     ],
 )
-def test_impossible_arguments_are_answered_with_one_sentence_and_code_3(arguments: list[str], sentence: str) -> None:
-    answer = rashomon("selftest", *arguments)
-    assert answer.exit_code == 3, answer.output
-    assert sentence in wording(" ".join(answer.output.split()))
-    assert answer.output.count("\n") == 1
+def test_impossible_arguments_are_rejected_with_one_sentence_and_code_3(arguments: list[str], sentence: str) -> None:
+    result = rashomon("selftest", *arguments)
+    assert result.exit_code == 3, result.output
+    assert sentence in wording(" ".join(result.output.split()))
+    assert result.output.count("\n") == 1
 
 
 def test_a_dry_run_lists_the_cases() -> None:
-    answer = rashomon("selftest", "--system", "raft", "--dry-run")
-    assert answer.exit_code == 0
-    assert snapshot("bug       raft votes-twice\n") in wording(answer.output)
-    assert "correct   raft\n" in answer.output
+    result = rashomon("selftest", "--system", "raft", "--dry-run")
+    assert result.exit_code == 0
+    assert snapshot("bug       raft votes-twice\n") in wording(result.output)
+    assert "correct   raft\n" in result.output
 
 
 # The outcomes
@@ -285,7 +287,7 @@ def test_the_result_as_markdown() -> None:
 @pytest.mark.parametrize(
     "text", ["", "[]", "{}", '{"rows": [{}]}', as_json_text(summary_of(ROWS)).replace("bug", "fly")]
 )
-def test_other_files_are_refused(tmp_path: Path, text: str) -> None:
+def test_other_files_are_rejected(tmp_path: Path, text: str) -> None:
     (tmp_path / "selftest.json").write_text(text)
     with pytest.raises(BadInput, check=message_contains(snapshot("is not the result of a selftest"))):
         read(tmp_path / "selftest.json")
@@ -330,8 +332,8 @@ def first_finding(case: Case) -> tuple[int, FindingKind]:
 @pytest.mark.long
 def test_the_command_saves_the_table_and_the_runs_with_findings(tmp_path: Path) -> None:
     chosen = ["--system", "paxos", "--bug", "same-number-twice"]
-    answer = rashomon("selftest", *chosen, "--runs", 20, "--jobs", 1, "--shrink", "--results", tmp_path)
-    assert answer.exit_code == 0, answer.output
+    result = rashomon("selftest", *chosen, "--runs", 20, "--jobs", 1, "--shrink", "--results", tmp_path)
+    assert result.exit_code == 0, result.output
     (data,) = tmp_path.glob("selftest/*-selftest/selftest.json")
     (row,) = read(data).rows
     assert (row.name, row.outcome, row.problem) == ("same-number-twice", FOUND, None)

@@ -53,7 +53,7 @@ from rashomon.node.protocols.multi_paxos import MultiPaxos
 from tests.simulator.test_simulation import Sulks, spec_of_alone
 from tests.support.snapshots import matches, message_contains, message_matches, wording
 
-MOST_ATTEMPTS = 400
+MAX_ATTEMPTS = 400
 
 
 def spec(seed: int, bug: str | None = None, protocol: str = "multi-paxos", **more: object) -> RunSpec:
@@ -127,10 +127,10 @@ def test_minimize_leaves_out_everything_if_nothing_is_needed() -> None:
 @pytest.mark.parametrize("protocol", ["multi-paxos", "primary-backup", "raft"])
 def test_a_scenario_repeats_its_run(protocol: str) -> None:
     """Up to the phases that a scenario doesn't have: healing, recovery and final reads."""
-    drawn = spec(11, protocol=protocol, duration_seconds=4.5)
-    simulated = simulate(drawn, trace=True)
-    again = simulate(as_scenario(drawn, simulated))
-    end = drawn.duration_seconds * 1e9
+    original = spec(11, protocol=protocol, duration_seconds=4.5)
+    simulated = simulate(original, trace=True)
+    again = simulate(as_scenario(original, simulated))
+    end = original.duration_seconds * 1e9
 
     def client_events(events: list) -> list:
         return [
@@ -149,9 +149,9 @@ def test_a_scenario_has_the_effects_of_faults_on_messages_to_the_nanosecond() ->
 
     streams = [stream("reorder", late_ms=700), stream("duplicate", within_ms=40), stream("disk-slow", target="all")]
     network = SimulationSpec(lost=0.02, duplicated=0.02, late=0.02, old_copies=0.5, uneven_ms=20)
-    drawn = spec(4, nemesis=NemesisSpec(name="rough", streams=streams), duration_seconds=5.0, simulation=network)
-    simulated = simulate(drawn, trace=True)
-    script = as_scenario(drawn, simulated)
+    original = spec(4, nemesis=NemesisSpec(name="rough", streams=streams), duration_seconds=5.0, simulation=network)
+    simulated = simulate(original, trace=True)
+    script = as_scenario(original, simulated)
     assert script.scenario is not None and any(fate.startswith("late ") for fate in script.scenario.messages.values())
     again = simulate(script, trace=True)
 
@@ -163,8 +163,8 @@ def test_a_scenario_has_the_effects_of_faults_on_messages_to_the_nanosecond() ->
 
 
 def test_faults_of_a_scenario_name_their_replicas() -> None:
-    drawn = spec(3)
-    script = as_scenario(drawn, simulate(drawn, trace=True)).scenario
+    original = spec(3)
+    script = as_scenario(original, simulate(original, trace=True)).scenario
     assert script is not None and script.faults
     assert all(re.fullmatch(r"n[1-3]", fault.options["target"]) for fault in script.faults)
     assert any("@" in name for name in script.messages)
@@ -172,8 +172,8 @@ def test_faults_of_a_scenario_name_their_replicas() -> None:
 
 @pytest.mark.slow
 def test_a_saved_scenario_is_read_back(tmp_path: Path) -> None:
-    drawn = spec(3)
-    script = as_scenario(drawn, simulate(drawn, trace=True))
+    original = spec(3)
+    script = as_scenario(original, simulate(original, trace=True))
     script.save(tmp_path / "run.yaml")
     assert read_spec(tmp_path) == script
 
@@ -201,7 +201,7 @@ def cut_off(options: dict[str, object], begin: float) -> ScenarioFault:
 
 def run_with_bug(faults: list[ScenarioFault], messages: dict[str, str]) -> RunSpec:
     """A leader acknowledges writes that no other replica has. Then a client reads from the next leader."""
-    asked = [("write", 0, "n1", 0.5), ("write", 0, "n1", 1.0), ("read", 1, "n2", 2.5), ("read", 1, "n2", 3.0)]
+    requested = [("write", 0, "n1", 0.5), ("write", 0, "n1", 1.0), ("read", 1, "n2", 2.5), ("read", 1, "n2", 3.0)]
     operations = [
         {
             "at_seconds": at,
@@ -211,7 +211,7 @@ def run_with_bug(faults: list[ScenarioFault], messages: dict[str, str]) -> RunSp
             "key": "k",
             "value": at if f == "write" else None,
         }
-        for f, process, replica, at in asked
+        for f, process, replica, at in requested
     ]
     script = ScenarioSpec.model_validate({"operations": operations, "faults": faults, "messages": messages})
     return spec(
@@ -281,7 +281,7 @@ def narrative(*steps: dict[str, object]) -> list[str]:
 
 
 PREPARE = {"type": "prepare", "ballot": [3, 1]}
-ASK = {"what": "request", "client": "p0", "sequence": 0, "operation": {"f": "read", "key": "k", "value": None}}
+REQUEST = {"what": "request", "client": "p0", "sequence": 0, "operation": {"f": "read", "key": "k", "value": None}}
 
 
 def test_a_narrative_says_which_replica_did_what() -> None:
@@ -307,17 +307,20 @@ def test_a_narrative_says_which_replica_did_what() -> None:
     ]
 
 
-def test_only_the_first_answer_to_a_request_is_shown() -> None:
-    answer = {"what": "reply", "client": "p0", "sequence": 0, "outcome": {"type": "ok", "result": None}}
-    assert narrative(ASK, answer, answer) == ["p0 sends to n1: read k", snapshot("n1 replies to p0's read k: ok, null")]
+def test_only_the_first_reply_to_a_request_is_shown() -> None:
+    reply = {"what": "reply", "client": "p0", "sequence": 0, "outcome": {"type": "ok", "result": None}}
+    assert narrative(REQUEST, reply, reply) == [
+        "p0 sends to n1: read k",
+        snapshot("n1 replies to p0's read k: ok, null"),
+    ]
 
 
 def test_replicas_that_persist_the_same_record_share_a_line() -> None:
     writes = [
         {"what": "append", "replica": name, "record": {"type": "promise", "ballot": [3, 1]}} for name in ("n2", "n3")
     ]
-    assert narrative(*writes, ASK) == [snapshot("n2 n3 persist: promise ballot 3.1"), "p0 sends to n1: read k"]
-    assert narrative(writes[0], ASK, writes[1])[::2] == [
+    assert narrative(*writes, REQUEST) == [snapshot("n2 n3 persist: promise ballot 3.1"), "p0 sends to n1: read k"]
+    assert narrative(writes[0], REQUEST, writes[1])[::2] == [
         snapshot("n2 persists: promise ballot 3.1"),
         snapshot("n3 persists: promise ballot 3.1"),
     ]
@@ -326,7 +329,7 @@ def test_replicas_that_persist_the_same_record_share_a_line() -> None:
 def test_repeated_lines_are_counted_until_the_next_milestone() -> None:
     again = [{"what": "send", "time": time, "peer": "n2", "key": str(time), "message": PREPARE} for time in range(5)]
     line = "n1 -> n2: prepare ballot 3.1"
-    lines = narrative(*again[:3], {**ASK, "time": 3}, *again[3:])
+    lines = narrative(*again[:3], {**REQUEST, "time": 3}, *again[3:])
     assert lines == [f"{line} [3 times]", "p0 sends to n1: read k", f"{line} [2 times]"]
 
 
@@ -336,16 +339,16 @@ def test_every_message_has_a_format(protocol: str) -> None:
     """The format fits all messages and records of a run with many faults."""
     kind: type[Protocol] = PROTOCOLS[protocol]
     steps = simulate(spec(5, protocol=protocol, duration_seconds=5.0), trace=True).trace or []
-    said = [step["message"] for step in steps if step["what"] == "send" and "type" in step["message"]]
-    said = [
+    entries = [step["message"] for step in steps if step["what"] == "send" and "type" in step["message"]]
+    entries = [
         line
-        for line in said
+        for line in entries
         if line["type"] not in kind.background_messages and line["type"] not in ("ok", "fail", "info")
     ]
-    said += [step["record"] for step in steps if step["what"] == "append"]
-    for line in said:
+    entries += [step["record"] for step in steps if step["what"] == "append"]
+    for line in entries:
         assert kind.describe(line) != describe_message(line), line
-    assert len({line["type"] for line in said}) >= 3
+    assert len({line["type"] for line in entries}) >= 3
 
 
 # Seeded bugs
@@ -362,21 +365,21 @@ def test_every_message_has_a_format(protocol: str) -> None:
     ],
 )
 def test_a_seeded_bug_shrinks_to_a_few_faults_and_operations(bug: str) -> None:
-    drawn, kind = first_finding(bug, seeds=60)
-    shrunk = shrink(drawn, kind, limit_seconds=600, max_attempts=MOST_ATTEMPTS)
+    original, kind = first_finding(bug, seeds=60)
+    shrunk = shrink(original, kind, limit_seconds=600, max_attempts=MAX_ATTEMPTS)
     assert shrunk.finding.kind == kind
     assert shrunk.after.faults <= 5 and shrunk.after.operations <= 12, shrunk.after
-    assert shrunk.after.seconds < drawn.duration_seconds
+    assert shrunk.after.seconds < original.duration_seconds
     again = check_run(shrunk.spec, simulate(shrunk.spec))[0]
     assert kind in [finding.kind for finding in again], "what is saved does not show it"
-    told = [line.text for line in narrate_shrunk_run(shrunk)]
-    assert told and not any("heartbeat" in text for text in told)
+    trace_lines = [line.text for line in narrate_shrunk_run(shrunk)]
+    assert trace_lines and not any("heartbeat" in text for text in trace_lines)
 
 
 @pytest.mark.slow
 def test_shrinking_can_be_cancelled() -> None:
-    drawn, kind = first_finding("majority-off-by-one", seeds=60)
-    shrunk = shrink(drawn, kind, cancelled=lambda: True)
+    original, kind = first_finding("majority-off-by-one", seeds=60)
+    shrunk = shrink(original, kind, cancelled=lambda: True)
     assert shrunk.attempts == 0 and not shrunk.minimal and shrunk.after == shrunk.before
 
 
@@ -401,9 +404,9 @@ def long_run(seconds: float) -> RunSpec:
 @pytest.mark.slow
 def test_a_simulation_ends_in_the_middle_when_the_user_interrupts(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shrink_module, "EXTRA_SECONDS", 0.0)
-    asked = itertools.count()
+    requested = itertools.count()
     with pytest.raises(KeyboardInterrupt, check=message_contains(snapshot("before a smaller run"))):
-        shrink(long_run(36_000), FindingKind("linearizable", "lost write"), cancelled=lambda: next(asked) > 3)
+        shrink(long_run(36_000), FindingKind("linearizable", "lost write"), cancelled=lambda: next(requested) > 3)
 
 
 @pytest.mark.slow
@@ -415,8 +418,8 @@ def test_a_simulation_ends_in_the_middle_when_the_time_is_up(monkeypatch: pytest
 
 def test_passes_end_at_once_when_the_budget_is_used_up(monkeypatch: pytest.MonkeyPatch) -> None:
     """For a scenario with thousands of operations, continuing to prepare attempts would take minutes."""
-    drawn, _ = first_finding("majority-off-by-one", seeds=60)
-    script = as_scenario(drawn, simulate(drawn, trace=True))
+    original, _ = first_finding("majority-off-by-one", seeds=60)
+    script = as_scenario(original, simulate(original, trace=True))
     shrinker = Shrinker(script, check_run(script, simulate(script))[0][0], ShrinkBudget(600, 0, lambda: False))
     prepared = []
     attempt = shrinker._try
@@ -425,9 +428,9 @@ def test_passes_end_at_once_when_the_budget_is_used_up(monkeypatch: pytest.Monke
     assert len(prepared) == 1 and not shrinker.minimal
 
 
-def save_with_results(folder: Path, drawn: RunSpec, operations: int) -> FindingKind:
+def save_with_results(directory: Path, original: RunSpec, operations: int) -> FindingKind:
     """Save the run, and a `results.json` that says how many operations it has, and when the findings were made."""
-    found = check_run(drawn, simulate(drawn))[0]
+    found = check_run(original, simulate(original))[0]
     checks = [
         {
             "checker": finding.kind.checker,
@@ -435,16 +438,16 @@ def save_with_results(folder: Path, drawn: RunSpec, operations: int) -> FindingK
         }
         for finding in found
     ]
-    folder.mkdir()
-    drawn.save(folder / "run.yaml")
+    directory.mkdir()
+    original.save(directory / "run.yaml")
     counts = {"ok": operations, "fail": 0, "info": 0}
-    (folder / "results.json").write_text(json.dumps({"operations": counts, "checks": checks}))
+    (directory / "results.json").write_text(json.dumps({"operations": counts, "checks": checks}))
     return found[0].kind
 
 
 def test_only_the_beginning_of_a_long_run_is_simulated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    drawn, _ = first_finding("majority-off-by-one", seeds=60)
-    kind = save_with_results(tmp_path / "run", drawn, 56_692)
+    original, _ = first_finding("majority-off-by-one", seeds=60)
+    kind = save_with_results(tmp_path / "run", original, 56_692)
     ends = []
     whole = shrink_module.simulate_and_check
 
@@ -459,7 +462,7 @@ def test_only_the_beginning_of_a_long_run_is_simulated(tmp_path: Path, monkeypat
     assert snapshot("the run has 56,692 operations; those after the first such finding are dropped") in wording(
         outcome.output
     )
-    assert ends[0] is not None and ends[0] < drawn.duration_seconds * 1e9
+    assert ends[0] is not None and ends[0] < original.duration_seconds * 1e9
 
 
 @pytest.mark.slow
@@ -479,8 +482,8 @@ def test_the_first_sigterm_ends_the_command_and_it_shows_its_progress_until_then
 
 @pytest.mark.slow
 def test_what_an_interrupted_search_has_found_is_saved_whole(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    drawn, _ = first_finding("majority-off-by-one", seeds=60)
-    kind = save_with_results(tmp_path / "run", drawn, 56_692)
+    original, _ = first_finding("majority-off-by-one", seeds=60)
+    kind = save_with_results(tmp_path / "run", original, 56_692)
     attempt, calls = Shrinker._try, itertools.count()
 
     def interrupted(shrinker: Shrinker, **changes: object) -> bool:
@@ -500,11 +503,11 @@ def test_what_an_interrupted_search_has_found_is_saved_whole(tmp_path: Path, mon
 
 @pytest.mark.slow
 def test_the_command_prints_the_narrative_and_saves_a_run_that_can_be_replayed(tmp_path: Path) -> None:
-    drawn, kind = first_finding("majority-off-by-one", seeds=60)
-    folder = tmp_path / "run"
-    folder.mkdir()
-    drawn.save(folder / "run.yaml")
-    command = ["shrink", str(folder), "--results", str(tmp_path), "--kind", kind.anomaly, "--time-limit", "0.5"]
+    original, kind = first_finding("majority-off-by-one", seeds=60)
+    directory = tmp_path / "run"
+    directory.mkdir()
+    original.save(directory / "run.yaml")
+    command = ["shrink", str(directory), "--results", str(tmp_path), "--kind", kind.anomaly, "--time-limit", "0.5"]
     outcome = CliRunner().invoke(main, command)
     assert outcome.exit_code == 0, outcome.output
     assert "operations" in outcome.output and "rashomon replay" in outcome.output
@@ -518,7 +521,7 @@ def test_the_command_prints_the_narrative_and_saves_a_run_that_can_be_replayed(t
 
 
 @pytest.mark.parametrize(
-    ("changes", "arguments", "said"),
+    ("changes", "arguments", "entries"),
     [
         ({"cluster": "local"}, [], snapshot("only simulated runs can be shrunk")),
         (
@@ -529,21 +532,21 @@ def test_the_command_prints_the_narrative_and_saves_a_run_that_can_be_replayed(t
     ],
 )
 def test_the_command_says_in_a_sentence_why_a_run_can_not_be_shrunk(
-    tmp_path: Path, changes: dict, arguments: list[str], said: str
+    tmp_path: Path, changes: dict, arguments: list[str], entries: str
 ) -> None:
-    folder = tmp_path / "run"
-    folder.mkdir()
-    spec(1, **changes).save(folder / "run.yaml")
-    outcome = CliRunner().invoke(main, ["shrink", str(folder), *arguments])
-    assert outcome.exit_code == 3 and said in wording(outcome.output)
+    directory = tmp_path / "run"
+    directory.mkdir()
+    spec(1, **changes).save(directory / "run.yaml")
+    outcome = CliRunner().invoke(main, ["shrink", str(directory), *arguments])
+    assert outcome.exit_code == 3 and entries in wording(outcome.output)
 
 
 @pytest.mark.parametrize(
-    ("cluster", "case", "told"),
+    ("cluster", "case", "trace_lines"),
     [("simulated", "a", ["repeat", "shrink"]), ("simulated", "a shrunk", ["repeat"]), ("local", "a", ["repeat"])],
 )
 def test_a_run_with_a_finding_prints_the_commands_that_repeat_and_shrink_it(
-    cluster: str, case: str, told: list[str]
+    cluster: str, case: str, trace_lines: list[str]
 ) -> None:
     result = {"verdict": "violation", "as_expected": True, "findings_total": 1, "notes": [], "case": case}
     result |= {
@@ -554,14 +557,14 @@ def test_a_run_with_a_finding_prints_the_commands_that_repeat_and_shrink_it(
     print_verdict(out, parse_results(Path("results/a b"), result))
     assert isinstance(out.file, io.StringIO)
     commands = {"repeat": "rashomon replay 'results/a b'", "shrink": "rashomon shrink 'results/a b'"}
-    said = [name for name, command in commands.items() if f"{name}: {command}\n" in out.file.getvalue()]
-    assert said == told
+    entries = [name for name, command in commands.items() if f"{name}: {command}\n" in out.file.getvalue()]
+    assert entries == trace_lines
 
 
-def test_an_unknown_kind_of_finding_is_answered_with_the_kinds_of_the_run(tmp_path: Path) -> None:
-    drawn, _ = first_finding("majority-off-by-one", seeds=60)
-    folder = tmp_path / "run"
-    folder.mkdir()
-    drawn.save(folder / "run.yaml")
-    outcome = CliRunner().invoke(main, ["shrink", str(folder), "--kind", "purple"])
+def test_an_unknown_kind_of_finding_is_rejected_with_the_kinds_of_the_run(tmp_path: Path) -> None:
+    original, _ = first_finding("majority-off-by-one", seeds=60)
+    directory = tmp_path / "run"
+    directory.mkdir()
+    original.save(directory / "run.yaml")
+    outcome = CliRunner().invoke(main, ["shrink", str(directory), "--kind", "purple"])
     assert outcome.exit_code == 3 and "purple" in outcome.output

@@ -50,13 +50,15 @@ CALM = spec(1, nemesis=NemesisSpec(), simulation=SimulationSpec(liveness_seconds
 def test_a_similar_run_is_small_and_has_nothing_new() -> None:
     large = spec(7, replicas=5)
     pool = {(choice.fault, str(choice.options)) for stream in large.nemesis.streams for choice in stream.choices}
-    longest = {choice.fault: choice.for_seconds for stream in large.nemesis.streams for choice in stream.choices}
+    max_seconds_by_fault = {
+        choice.fault: choice.for_seconds for stream in large.nemesis.streams for choice in stream.choices
+    }
     for number in range(300):
         small = generate_similar_run(large, number)
         RunSpec.model_validate(small.model_dump())
         choices = [choice for stream in small.nemesis.streams for choice in stream.choices]
         assert {(choice.fault, str(choice.options)) for choice in choices} <= pool, number
-        assert all(choice.for_seconds <= longest[choice.fault] for choice in choices), number
+        assert all(choice.for_seconds <= max_seconds_by_fault[choice.fault] for choice in choices), number
         assert small.simulation.model_copy(update={"liveness_seconds": 0}) in (
             SimulationSpec(liveness_seconds=0),
             large.simulation.model_copy(update={"liveness_seconds": 0}),
@@ -73,7 +75,7 @@ def test_a_similar_run_depends_on_the_run_and_a_number_alone() -> None:
     assert generate_similar_run(large, 3).seed != generate_similar_run(spec(8), 3).seed
 
 
-def test_a_similar_run_has_at_least_the_replicas_asked_for() -> None:
+def test_a_similar_run_has_at_least_the_requested_replicas() -> None:
     assert {generate_similar_run(spec(7, replicas=5), number, min_replicas=4).replicas for number in range(50)} == {
         4,
         5,
@@ -155,12 +157,12 @@ def test_a_scenario_for_fewer_replicas_names_no_others() -> None:
 def test_a_run_begins_later_with_another_leader_if_the_finding_stays(monkeypatch: pytest.MonkeyPatch) -> None:
     """n2 leads when it is cut off, since n1 was killed before. Swapped, n1 leads from the beginning."""
     monkeypatch.setattr(passes, "MAX_SMALL_FAULTS", 0)
-    asked = [("write", 0, "n1", 0.3), ("write", 0, "n2", 2.0), ("read", 1, "n3", 4.5), ("read", 1, "n1", 5.0)]
+    requested = [("write", 0, "n1", 0.3), ("write", 0, "n2", 2.0), ("read", 1, "n3", 4.5), ("read", 1, "n1", 5.0)]
     operations = [
         ScenarioOperation(
             at_seconds=at, process=process, replica=replica, f=f, key="k", value=at if f == "write" else None
         )
-        for f, process, replica, at in asked
+        for f, process, replica, at in requested
     ]
     cut = ScenarioFault(
         fault="partition", options={"shape": "isolate", "target": "n2"}, at_seconds=1.9, until_seconds=5.5
@@ -190,29 +192,32 @@ def test_a_run_begins_later_with_another_leader_if_the_finding_stays(monkeypatch
 @pytest.mark.parametrize("seed", range(5))
 def test_final_reads_of_pinned_clients_are_repeated_by_the_scenario(seed: int) -> None:
     """Final reads follow the leader. The pinned clients of a scenario don't. In both, nothing is sent again by then."""
-    drawn = spec(seed, protocol="raft", clients=ClientsSpec(concurrency=4, rate_per_second=30, mode="pinned"))
-    drawn = drawn.model_copy(update={"duration_seconds": 3.0})
-    simulated = simulate(drawn, trace=True)
+    original = spec(seed, protocol="raft", clients=ClientsSpec(concurrency=4, rate_per_second=30, mode="pinned"))
+    original = original.model_copy(update={"duration_seconds": 3.0})
+    simulated = simulate(original, trace=True)
     begin = next(event["time"] for event in simulated.events if event.get("value") == FINAL_READS)
 
-    def answered(events: list) -> dict:
+    def completed(events: list) -> dict:
         late = [event for event in events if event["time"] >= begin and event["type"] == "ok" and event["f"] == "read"]
         return {(event["process"], event["key"]): event.get("result") for event in late}
 
-    asked = answered(simulated.events)
-    assert len(asked) >= 5 and asked.items() <= answered(simulate(as_scenario(drawn, simulated)).events).items()
+    requested = completed(simulated.events)
+    assert (
+        len(requested) >= 5
+        and requested.items() <= completed(simulate(as_scenario(original, simulated)).events).items()
+    )
 
 
 def test_clients_that_all_use_one_replica_are_repeated_by_the_scenario() -> None:
     clients = ClientsSpec(concurrency=4, rate_per_second=30, mode="n2")
-    drawn = spec(1, protocol="raft", clients=clients).model_copy(update={"duration_seconds": 3.0})
-    simulated = simulate(drawn, trace=True)
+    original = spec(1, protocol="raft", clients=clients).model_copy(update={"duration_seconds": 3.0})
+    simulated = simulate(original, trace=True)
 
     def sent(events: list) -> list:
         begun = [event for event in events if event["type"] == "invoke" and isinstance(event["process"], int)]
         return [(event["process"], event["replica"], event["key"]) for event in begun]
 
-    again = sent(simulate(as_scenario(drawn, simulated)).events)
+    again = sent(simulate(as_scenario(original, simulated)).events)
     assert len(again) > 50 and {replica for _, replica, _ in again} == {"n2"}
     assert again[:50] == sent(simulated.events)[:50], "the final reads are closer together"
 
@@ -220,10 +225,10 @@ def test_clients_that_all_use_one_replica_are_repeated_by_the_scenario() -> None
 @pytest.mark.slow
 def test_a_violated_invariant_is_kept_even_if_it_is_not_the_first_one() -> None:
     """Then attempts must not stop at the first violation."""
-    drawn = spec(9, "same-ballot-twice", duration_seconds=2.5)
-    seen = [result.kind for result in check_run(drawn, simulate(drawn))[0] if result.kind.checker == "invariants"]
+    original = spec(9, "same-ballot-twice", duration_seconds=2.5)
+    seen = [result.kind for result in check_run(original, simulate(original))[0] if result.kind.checker == "invariants"]
     assert len(seen) >= 2, seen
-    shrunk = shrink(drawn, seen[-1], limit_seconds=600, max_attempts=30)
+    shrunk = shrink(original, seen[-1], limit_seconds=600, max_attempts=30)
     assert shrunk.finding.kind == seen[-1] and shrunk.after.operations < shrunk.before.operations / 2
 
 
@@ -231,19 +236,21 @@ def test_a_violated_invariant_is_kept_even_if_it_is_not_the_first_one() -> None:
 def test_a_run_that_loses_its_finding_as_a_scenario_is_replaced_by_a_similar_one(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    drawn, kind = spec(1, "majority-off-by-one"), None
+    original, kind = spec(1, "majority-off-by-one"), None
     same_finding, calls = shrink_module._same_finding, itertools.count()
     monkeypatch.setattr(
         shrink_module, "_same_finding", lambda *arguments: same_finding(*arguments) if next(calls) else None
     )
-    shrunk = shrink(drawn, kind, limit_seconds=600, max_attempts=300)
+    shrunk = shrink(original, kind, limit_seconds=600, max_attempts=300)
     assert (
-        shrunk.from_similar_run and shrunk.spec.seed != drawn.seed and shrunk.after.operations <= MAX_SMALL_OPERATIONS
+        shrunk.from_similar_run
+        and shrunk.spec.seed != original.seed
+        and shrunk.after.operations <= MAX_SMALL_OPERATIONS
     )
     assert shrunk.finding.kind in [result.kind for result in check_run(shrunk.spec, simulate(shrunk.spec))[0]]
     calls = itertools.count()
     with pytest.raises(NotReproduced, match="converted to a scenario"):
-        shrink(drawn, kind, limit_seconds=600, max_attempts=0)
+        shrink(original, kind, limit_seconds=600, max_attempts=0)
 
 
 def test_the_command_says_if_the_result_is_from_a_similar_run() -> None:
@@ -272,8 +279,8 @@ def test_a_budget_is_used_up_by_attempts_and_in_shares() -> None:
 
 @pytest.mark.slow
 def test_perturbing_never_loses_the_finding() -> None:
-    drawn = spec(1, "majority-off-by-one")
-    shrunk = shrink(drawn, limit_seconds=600, max_attempts=25)
+    original = spec(1, "majority-off-by-one")
+    shrunk = shrink(original, limit_seconds=600, max_attempts=25)
     shrinker = Shrinker(shrunk.spec, shrunk.finding, ShrinkBudget(600, 40, lambda: False))
     while not shrinker._is_used_up():
         before = shrinker.smallest
@@ -301,8 +308,8 @@ def test_perturbing_never_loses_the_finding() -> None:
     ],
 )
 def test_a_bug_that_needs_a_coincidence_shrinks_to_a_readable_run(protocol: str, bug: str, options: dict) -> None:
-    drawn, kind = found(protocol, bug, options)
-    shrunk = shrink(drawn, kind, limit_seconds=600, max_attempts=4_000)
+    original, kind = found(protocol, bug, options)
+    shrunk = shrink(original, kind, limit_seconds=600, max_attempts=4_000)
     assert shrunk.after.operations <= MAX_SMALL_OPERATIONS and shrunk.after.faults <= MAX_SMALL_FAULTS, shrunk.after
     assert kind in [result.kind for result in check_run(shrunk.spec, simulate(shrunk.spec))[0]]
 

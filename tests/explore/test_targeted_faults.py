@@ -14,7 +14,7 @@ from rashomon.harness.explore.targeted_faults import possible_triggers
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import ExploreSpec, FaultStream, RunSpec
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
-from tests.explore.test_draw_run import DEFAULT_FAULTS, case_with
+from tests.explore.test_generate_run import DEFAULT_FAULTS, case_with
 
 SEEDS = range(150)
 
@@ -28,8 +28,8 @@ def triggered_streams(case: RunSpec) -> list[FaultStream]:
 @pytest.mark.slow
 def test_some_runs_have_triggered_faults_of_the_campaign() -> None:
     case = case_with(*DEFAULT_FAULTS, system={"name": "raft"})
-    drawn = [generate_run(case, seed) for seed in SEEDS]
-    with_triggers = sum(any(stream.trigger for stream in spec.nemesis.streams) for spec in drawn)
+    generated = [generate_run(case, seed) for seed in SEEDS]
+    with_triggers = sum(any(stream.trigger for stream in spec.nemesis.streams) for spec in generated)
     assert 0.25 * len(SEEDS) < with_triggers < 0.55 * len(SEEDS)
     assert {stream.choices[0].fault for stream in triggered_streams(case)} == {
         "kill",
@@ -103,7 +103,7 @@ def is_isolated_leader(stream: FaultStream) -> bool:
     return choice.fault == "partition" and options.items() <= choice.options.items() and choice.for_seconds >= 3.0
 
 
-def test_a_campaign_may_ask_for_an_isolated_leader() -> None:
+def test_a_campaign_may_request_an_isolated_leader() -> None:
     case = case_with("partition", explore={"triggers": {"partition": ["isolate-leader"]}})
     longest = [
         max((stream.choices[0].for_seconds for stream in generate_run(case, seed).nemesis.streams), default=0)
@@ -113,7 +113,7 @@ def test_a_campaign_may_ask_for_an_isolated_leader() -> None:
 
 
 @pytest.mark.parametrize("given", [{"wipe": ["send vote"]}, {"kill": ["isolate-leader"]}, {"kill": ["sends vote"]}])
-def test_impossible_triggers_are_refused(given: dict[str, list[str]]) -> None:
+def test_impossible_triggers_are_rejected(given: dict[str, list[str]]) -> None:
     with pytest.raises(ValidationError):
         ExploreSpec.model_validate({"triggers": given})
 

@@ -16,9 +16,9 @@ from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocols import PROTOCOLS
 
-FOLDER = Path(__file__).parent
-SCENARIOS = {file.stem: file for file in sorted(FOLDER.glob("[0-9]*.yaml"))}
-UNANSWERED = {"43_leaders_need_no_timeout"}
+DIRECTORY = Path(__file__).parent
+SCENARIOS = {file.stem: file for file in sorted(DIRECTORY.glob("[0-9]*.yaml"))}
+STALLING_BUGS = {"43_leaders_need_no_timeout"}
 """Bugs that stall the cluster. Clients see no wrong data, but a response that the scenario expects never arrives."""
 
 
@@ -39,10 +39,10 @@ def verdicts(spec: RunSpec) -> dict[str, str]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_clients_see_wrong_data_or_no_answer_only_with_the_mistake(name: str) -> None:
+def test_clients_see_wrong_data_or_no_response_only_with_the_bug(name: str) -> None:
     (spec,) = load_campaign(SCENARIOS[name])
     found = verdicts(spec)
-    if name in UNANSWERED:
+    if name in STALLING_BUGS:
         assert found["scenario"] == "unknown"
     else:
         assert "violation" in found.values()
@@ -51,6 +51,6 @@ def test_clients_see_wrong_data_or_no_answer_only_with_the_mistake(name: str) ->
 
 def test_the_files_to_be_explored_name_the_same_classes() -> None:
     for name, scenario in SCENARIOS.items():
-        specs = [*load_campaign(scenario), *load_campaign(FOLDER / "explore" / f"{name}.yaml")]
+        specs = [*load_campaign(scenario), *load_campaign(DIRECTORY / "explore" / f"{name}.yaml")]
         shown, explored = ([part for part in (spec.system.name, spec.machine) if ":" in part] for spec in specs)
         assert len(shown) == 1 and explored == shown

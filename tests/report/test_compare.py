@@ -13,11 +13,11 @@ from rashomon.harness.report.compare import ComparedStep, align, find_divergence
 from rashomon.harness.report.narration.narrator import Line
 from tests.support.snapshots import wording
 
-ASKED = Line(1, "request", "client sends to n1: read x", "n1")
+REQUEST = Line(1, "request", "client sends to n1: read x", "n1")
 KILLED = Line(0, "fault", "n1 is killed", "n1")
 
 
-def answered(result, time=9):
+def reply(result, time=9):
     return Line(time, "reply", f"n2 replies: {result}", "n2")
 
 
@@ -25,32 +25,32 @@ def leads(replica, time=5):
     return Line(time, "role", f"{replica} becomes leader", replica)
 
 
-def test_what_both_runs_have_stands_in_one_row():
+def test_an_event_of_both_runs_is_in_one_row():
     message = Line(2, "message", "n1 -> n2: accept", "n1")
-    rows = align([ASKED, answered(1)], [ASKED, message, answered(2)])
-    assert rows == [ComparedStep(ASKED, ASKED), ComparedStep(None, message), ComparedStep(answered(1), answered(2))]
+    rows = align([REQUEST, reply(1)], [REQUEST, message, reply(2)])
+    assert rows == [ComparedStep(REQUEST, REQUEST), ComparedStep(None, message), ComparedStep(reply(1), reply(2))]
 
 
-def test_runs_part_at_the_takeover_before_the_first_answer_that_differs():
-    first, second = [KILLED, leads("n2"), answered("null")], [KILLED, leads("n3"), answered(1)]
+def test_runs_diverge_at_the_takeover_before_the_first_differing_reply():
+    first, second = [KILLED, leads("n2"), reply("null")], [KILLED, leads("n3"), reply(1)]
     rows = align(first, second)
     assert rows[find_divergence(rows)] == ComparedStep(leads("n2"), leads("n3"))
 
 
-def test_a_takeover_by_another_replica_than_the_one_that_answered_is_not_where_runs_part():
-    rows = align([KILLED, leads("n3"), answered("ok")], [KILLED, leads("n3"), answered("not the leader")])
-    assert rows[find_divergence(rows)] == ComparedStep(answered("ok"), answered("not the leader"))
+def test_a_takeover_by_another_replica_than_the_responder_is_not_the_divergence():
+    rows = align([KILLED, leads("n3"), reply("ok")], [KILLED, leads("n3"), reply("not the leader")])
+    assert rows[find_divergence(rows)] == ComparedStep(reply("ok"), reply("not the leader"))
 
 
-def test_without_a_takeover_runs_part_at_the_answer():
-    rows = align([KILLED, answered("null")], [KILLED, answered(1)])
-    assert rows[find_divergence(rows)] == ComparedStep(answered("null"), answered(1))
+def test_without_a_takeover_runs_diverge_at_the_reply():
+    rows = align([KILLED, reply("null")], [KILLED, reply(1)])
+    assert rows[find_divergence(rows)] == ComparedStep(reply("null"), reply(1))
 
 
-def test_runs_with_the_same_answers_part_at_the_first_event_that_one_lacks():
+def test_runs_with_the_same_replies_diverge_at_the_first_unshared_event():
     message = Line(2, "message", "n1 -> n2: accept", "n1")
-    assert find_divergence(align([ASKED, answered(1)], [ASKED, message, answered(1)])) is None
-    rows = align([ASKED, answered(1)], [ASKED, KILLED, answered(1)])
+    assert find_divergence(align([REQUEST, reply(1)], [REQUEST, message, reply(1)])) is None
+    rows = align([REQUEST, reply(1)], [REQUEST, KILLED, reply(1)])
     assert rows[find_divergence(rows)] == ComparedStep(None, KILLED)
 
 
@@ -65,9 +65,9 @@ def test_the_command_plays_a_scenario_on_two_systems(tmp_path):
 
     assert page.count('/report.html">') == 2 and "compare.html" in (tmp_path / "lost-write" / "index.html").read_text()
 
-    folders = [str(path) for path in sorted((tmp_path / "lost-write").iterdir()) if path.is_dir()]
-    (Path(folders[0]) / "trace.jsonl").unlink()  # as after a run on real replicas
-    again = CliRunner().invoke(main, ["compare", *folders, "--results", str(tmp_path / "new")])
+    directories = [str(path) for path in sorted((tmp_path / "lost-write").iterdir()) if path.is_dir()]
+    (Path(directories[0]) / "trace.jsonl").unlink()  # as after a run on real replicas
+    again = CliRunner().invoke(main, ["compare", *directories, "--results", str(tmp_path / "new")])
     assert again.exit_code == 0 and again.output.count("n1 is killed") == again.output.count("n1 restarts") == 2
     assert '<a href="../lost-write/' in (tmp_path / "new" / "compare.html").read_text("utf-8")
 
@@ -77,7 +77,7 @@ def test_other_systems_can_be_named(tmp_path):
     assert done.exit_code == 0 and done.output.count("The write survived") == 2
 
 
-def test_what_can_not_be_compared_is_refused(tmp_path):
+def test_incomparable_runs_are_rejected(tmp_path):
     for arguments, sentence in (
         (["quickstart", "--systems", "raft,multi-paxos"], snapshot("has no `scenario`")),
         (["lost-write", "--systems", "raft"], snapshot("exactly two systems")),

@@ -29,9 +29,9 @@ SECOND_VOTE = Finding("invariants", RULE, "A replica voted twice in one term.\nn
 STORED_SECOND_VOTE = Finding("invariants", RULE, "At 1.000 s: n1 voted for n2 and for n3.")
 
 
-def reported(directory: Path, finding: Finding, gone: str = "") -> RunResult:
+def reported(directory: Path, finding: Finding, lost: str = "") -> RunResult:
     """Save a run with this finding, write its report, and return its result with the report's headline."""
-    checks = [CheckResult(finding.checker, "violation", "a summary", [finding], gone=gone)]
+    checks = [CheckResult(finding.checker, "violation", "a summary", [finding], gone=lost)]
     result = RunRecord(spec_of(), directory, datetime.now(UTC), checks=checks).results()
     write_results(result)
     return replace(result, headline=make_report(directory)[1].headline)
@@ -82,7 +82,7 @@ def test_an_invariant_is_named_only_as_the_rule_that_was_violated(
 
 
 def test_the_number_of_lost_writes_is_printed_once(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    print_verdict(console(), reported(tmp_path, STALE_READ, gone="at least 3 acknowledged writes were lost (key x)"))
+    print_verdict(console(), reported(tmp_path, STALE_READ, lost="at least 3 acknowledged writes were lost (key x)"))
     output = capsys.readouterr().out
     assert output.count("3 acknowledged writes") == 1 and "(key x)" in output
 

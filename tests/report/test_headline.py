@@ -29,9 +29,9 @@ def read(*findings):
     )
 
 
-def title(verdict, findings, gone="", kept=None, roles=(), faults=(), gone_keys=()):
-    results = {"verdict": verdict, "gone": gone, "kept": kept}
-    return headline(summarize(parse_results(Path("run"), results)), Causes(findings, roles, faults, gone_keys))
+def title(verdict, findings, lost_summary="", kept=None, roles=(), faults=(), lost_keys=()):
+    results = {"verdict": verdict, "gone": lost_summary, "kept": kept}
+    return headline(summarize(parse_results(Path("run"), results)), Causes(findings, roles, faults, lost_keys))
 
 
 def leads(replica, began, ended, term=""):
@@ -62,8 +62,8 @@ def test_of_several_leaders_only_terms_say_who_took_over():
     [[], [leads("n2", 0, 10)], [leads("n1", 0, 10)], [leads("n2", 0, 3), leads("n2", 5, 10)], [leads("n2", 5, 10)]],
 )
 def test_without_a_takeover_after_the_write_the_headline_says_only_what_was_seen(roles):
-    gone = "at least 13 acknowledged writes are gone (keys x; acknowledged at 2.0 s)"
-    assert title("violation", read(finding()), gone, roles=roles) == snapshot(
+    lost_summary = "at least 13 acknowledged writes are gone (keys x; acknowledged at 2.0 s)"
+    assert title("violation", read(finding()), lost_summary, roles=roles) == snapshot(
         "At least 13 acknowledged writes are gone"
     )
     assert title("violation", read(finding()), roles=roles) == snapshot("A write was lost")
@@ -79,7 +79,7 @@ def test_a_stale_read_of_a_replica_that_was_cut_off():
     assert title("violation", stale, faults=[slow, cut]) == snapshot("Stale read: n2 was cut off, with a faulty clock")
     missed = read(finding())
     assert title("violation", missed, faults=[cut]) == snapshot("Stale read: n2 was cut off")
-    assert title("violation", missed, faults=[cut], gone_keys={"x"}) == snapshot("A write was lost"), "by everybody"
+    assert title("violation", missed, faults=[cut], lost_keys={"x"}) == snapshot("A write was lost"), "by everybody"
 
 
 def test_a_write_that_a_primary_acknowledged_while_it_was_cut_off():
@@ -93,7 +93,7 @@ def test_a_write_that_a_primary_acknowledged_while_it_was_cut_off():
 
 
 def test_of_two_primaries_the_one_that_was_cut_off_may_stay():
-    lost, cut, gone = read(finding()), [cut_off("n2", 1, 5)], {"x"}
+    lost, cut, lost_summary = read(finding()), [cut_off("n2", 1, 5)], {"x"}
     roles = [leads("n2", 0, 3, "1"), leads("n2", 3, 10, "3"), leads("n1", 2, 6, "2")]
     assert title("violation", lost, roles=roles, faults=cut) == snapshot(
         "A write was lost: n2 stayed leader without it"
@@ -101,7 +101,7 @@ def test_of_two_primaries_the_one_that_was_cut_off_may_stay():
     assert title("violation", lost, roles=roles) == snapshot("A write was lost"), "n2 wasn't cut off"
     still_cut = [cut_off("n2", 1, 10)]
     assert title("violation", lost, roles=roles, faults=still_cut) == snapshot("Stale read: n2 was cut off")
-    assert title("violation", lost, roles=roles[:1], faults=cut, gone_keys=gone) == snapshot("A write was lost")
+    assert title("violation", lost, roles=roles[:1], faults=cut, lost_keys=lost_summary) == snapshot("A write was lost")
 
 
 def test_a_replica_that_still_reaches_a_majority_was_not_cut_off():
@@ -110,7 +110,7 @@ def test_a_replica_that_still_reaches_a_majority_was_not_cut_off():
     assert title("violation", read(finding("stale read")), roles=roles, faults=[pair]) == "Stale read"
 
 
-def test_followers_that_acknowledged_what_is_lost_may_have_refused_it():
+def test_followers_that_acknowledged_a_lost_write_may_have_rejected_it():
     def followers(*roles, findings=None):
         found = findings or [finding(), finding(key="y")]
         return Causes(read(*found), roles, []).followers_that_acknowledged()
@@ -122,13 +122,13 @@ def test_followers_that_acknowledged_what_is_lost_may_have_refused_it():
     assert followers(leads("n3", 0, 10), findings=[finding("stale read")]) == [], "nothing is gone"
 
 
-def test_one_accident_is_one_group_however_many_keys_it_cost():
+def test_findings_with_one_cause_form_one_group_across_keys():
     roles = [leads("n1", 0, 4), leads("n2", 5, 10)]
     groups = Causes(read(finding(), finding("stale read"), finding(key="y")), roles, []).group_by_cause()
     assert [[member.key for member in group.findings] for group in groups] == [["x", "y"], ["x"]]
 
 
-def test_a_stale_read_that_missed_a_write_which_is_gone_is_called_a_lost_write(tmp_path):
+def test_a_stale_read_that_missed_a_lost_write_is_called_a_lost_write(tmp_path):
     """The second of two writes is lost. The read that missed the first write was only stale."""
 
     def event(time, kind, process, f, **more):

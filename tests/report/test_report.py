@@ -67,8 +67,8 @@ class Page(HTMLParser):
         return json.loads(self.scripts[0])  # type: ignore[no-any-return]
 
 
-def read_page(folder: Path) -> Page:
-    return Page(write_report(folder).read_text("utf-8"))
+def read_page(directory: Path) -> Page:
+    return Page(write_report(directory).read_text("utf-8"))
 
 
 @pytest.fixture(scope="module")
@@ -77,18 +77,22 @@ def violation(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.slow
-def test_errors_of_the_client_are_counted_and_its_mistakes_come_first(violation: Path, tmp_path: Path) -> None:
-    folder = shutil.copytree(violation, tmp_path / "run")
-    results = json.loads((folder / "results.json").read_text("utf-8"))
-    mistake = {"f": "read", "error": "IndexError", "text": NASTY, "count": 1771}
-    results["client_errors"] = [{**mistake, "is_mistake": True}, {"f": "write", "text": "TimeoutError", "count": 3}, 5]
-    (folder / "results.json").write_text(json.dumps(results), "utf-8")
-    page = read_page(folder)
+def test_errors_of_the_client_are_counted_and_its_bugs_come_first(violation: Path, tmp_path: Path) -> None:
+    directory = shutil.copytree(violation, tmp_path / "run")
+    results = json.loads((directory / "results.json").read_text("utf-8"))
+    client_bug = {"f": "read", "error": "IndexError", "text": NASTY, "count": 1771}
+    results["client_errors"] = [
+        {**client_bug, "is_mistake": True},
+        {"f": "write", "text": "TimeoutError", "count": 3},
+        5,
+    ]
+    (directory / "results.json").write_text(json.dumps(results), "utf-8")
+    page = read_page(directory)
     assert snapshot("A bug in the client: 1,771 read operations ended with </script>") in wording(page.text)
     assert "TimeoutError" in page.text
     del results["client_errors"]  # as of an earlier version
-    (folder / "results.json").write_text(json.dumps(results), "utf-8")
-    assert "TimeoutError" not in read_page(folder).text
+    (directory / "results.json").write_text(json.dumps(results), "utf-8")
+    assert "TimeoutError" not in read_page(directory).text
 
 
 def test_the_verdict_the_findings_and_the_command_are_shown(violation: Path) -> None:
@@ -111,19 +115,19 @@ def test_the_parts_of_the_run_are_named(violation: Path) -> None:
 
 
 def test_a_seeded_bug_is_named(violation: Path, tmp_path: Path) -> None:
-    folder = Path(shutil.copytree(violation, tmp_path / "run"))
-    results = json.loads((folder / "results.json").read_text("utf-8"))
+    directory = Path(shutil.copytree(violation, tmp_path / "run"))
+    results = json.loads((directory / "results.json").read_text("utf-8"))
     results["system"]["bugs"] = ["replies-before-commit"]
-    (folder / "results.json").write_text(json.dumps(results), "utf-8")
-    assert snapshot("seeded bug: replies-before-commit, snapshot_every=500") in wording(read_page(folder).text)
+    (directory / "results.json").write_text(json.dumps(results), "utf-8")
+    assert snapshot("seeded bug: replies-before-commit, snapshot_every=500") in wording(read_page(directory).text)
 
 
 def test_messages_are_described_in_the_words_of_the_protocol(violation: Path, tmp_path: Path) -> None:
-    folder = Path(shutil.copytree(violation, tmp_path / "run"))
+    directory = Path(shutil.copytree(violation, tmp_path / "run"))
     message = {"type": "accept", "ballot": [1, 1], "entries": []}
     step = {"time": 5, "what": "send", "replica": "n1", "peer": "n2", "key": "n1->n2 accept 1", "message": message}
-    (folder / "trace.jsonl").write_text(json.dumps(step) + "\n", "utf-8")
-    assert snapshot("accept: nothing (ballot 1.1)") in wording(read_page(folder).text)
+    (directory / "trace.jsonl").write_text(json.dumps(step) + "\n", "utf-8")
+    assert snapshot("accept: nothing (ballot 1.1)") in wording(read_page(directory).text)
 
 
 def test_the_verdict_comes_before_everything_else(violation: Path) -> None:
@@ -162,7 +166,7 @@ def test_script_json_reads_back_as_it_was_and_can_end_no_element() -> None:
     assert not set("<>&\u2028\u2029") & set(text)
 
 
-def test_the_drawn_operations_are_those_of_the_history(violation: Path) -> None:
+def test_the_rendered_operations_match_the_history(violation: Path) -> None:
     run = read_run_directory(violation)
     operations = read_operations(run.events)
     data = read_page(violation).data
@@ -200,34 +204,34 @@ def test_more_operations_than_a_page_holds_leaves_a_stretch_around_the_finding(v
 
 @pytest.mark.slow
 def test_the_size_stays_within_reason(tmp_path: Path) -> None:
-    folder = SampleRun(pause_ms=8, faults=some_faults()).write(tmp_path)
-    assert len(read_operations(read_run_directory(folder).events)) > 2_000
-    assert write_report(folder).stat().st_size < 600_000
+    directory = SampleRun(pause_ms=8, faults=some_faults()).write(tmp_path)
+    assert len(read_operations(read_run_directory(directory).events)) > 2_000
+    assert write_report(directory).stat().st_size < 600_000
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("missing", FILES)
 def test_a_report_is_written_whatever_is_missing(violation: Path, tmp_path: Path, missing: str) -> None:
-    folder = Path(shutil.copytree(violation, tmp_path / "run"))
-    (folder / missing).unlink()
-    assert f"{missing} is missing" in read_page(folder).text
+    directory = Path(shutil.copytree(violation, tmp_path / "run"))
+    (directory / missing).unlink()
+    assert f"{missing} is missing" in read_page(directory).text
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("torn", FILES)
 def test_a_report_is_written_whatever_is_cut_short(violation: Path, tmp_path: Path, torn: str) -> None:
-    folder = Path(shutil.copytree(violation, tmp_path / "run"))
-    whole = (folder / torn).read_bytes()
+    directory = Path(shutil.copytree(violation, tmp_path / "run"))
+    whole = (directory / torn).read_bytes()
     for share in (0.0, 0.31, 0.999):
-        (folder / torn).write_bytes(whole[: int(len(whole) * share)])
-        assert "Rashomon" in read_page(folder).text
+        (directory / torn).write_bytes(whole[: int(len(whole) * share)])
+        assert "Rashomon" in read_page(directory).text
 
 
 def test_a_malformed_line_ends_the_history_and_is_shown(violation: Path, tmp_path: Path) -> None:
-    folder = Path(shutil.copytree(violation, tmp_path / "run"))
-    lines = (folder / "history.jsonl").read_text("utf-8").splitlines()
-    (folder / "history.jsonl").write_text("\n".join([*lines[:100], "nonsense", *lines[100:]]) + "\n", "utf-8")
-    page = read_page(folder)
+    directory = Path(shutil.copytree(violation, tmp_path / "run"))
+    lines = (directory / "history.jsonl").read_text("utf-8").splitlines()
+    (directory / "history.jsonl").write_text("\n".join([*lines[:100], "nonsense", *lines[100:]]) + "\n", "utf-8")
+    page = read_page(directory)
     assert snapshot("history.jsonl is damaged") in wording(page.text) and "101" in page.text
     assert 0 < len(page.data["operations"]["call"]) <= 100
 
@@ -257,16 +261,16 @@ def test_a_run_without_results_has_no_verdict(tmp_path: Path) -> None:
 
 
 def test_interruption_taint_and_a_broken_history_are_shown_at_the_top(violation: Path, tmp_path: Path) -> None:
-    folder = Path(shutil.copytree(violation, tmp_path / "run"))
-    results = json.loads((folder / "results.json").read_text("utf-8"))
+    directory = Path(shutil.copytree(violation, tmp_path / "run"))
+    results = json.loads((directory / "results.json").read_text("utf-8"))
     results.update(
         interrupted=True,
         tainted="the proxy server was restarted",
         audit=["process 3 has two open operations"],
         caveats=["no operation succeeded during 2 of 2 kill"],
     )
-    (folder / "results.json").write_text(json.dumps(results), "utf-8")
-    text = read_page(folder).text
+    (directory / "results.json").write_text(json.dumps(results), "utf-8")
+    text = read_page(directory).text
     assert snapshot("The run was interrupted") in wording(text)
     assert snapshot("the proxy server was restarted") in wording(text)
     assert snapshot("process 3 has two open operations") in wording(text)
@@ -274,33 +278,33 @@ def test_interruption_taint_and_a_broken_history_are_shown_at_the_top(violation:
 
 
 def test_the_rate_during_a_fault_comes_with_the_time_in_which_it_was_counted(violation: Path, tmp_path: Path) -> None:
-    folder = Path(shutil.copytree(violation, tmp_path / "run"))
-    results = json.loads((folder / "results.json").read_text("utf-8"))
+    directory = Path(shutil.copytree(violation, tmp_path / "run"))
+    results = json.loads((directory / "results.json").read_text("utf-8"))
     fault = {"number": 6, "fault": "kill"}
     progress = {**fault, "from": 13.66, "to": 15.219, "per_second": 0.0}
     statistics = {"recoveries": [{**fault, "healed_at": 20.117, "seconds": 0.044}], "progress": [progress]}
     results["checks"] = [{"checker": "availability", "verdict": "valid", "statistics": statistics}]
-    (folder / "results.json").write_text(json.dumps(results), "utf-8")
-    assert "6kill13.660 to 15.219 s044 ms" in read_page(folder).text
+    (directory / "results.json").write_text(json.dumps(results), "utf-8")
+    assert "6kill13.660 to 15.219 s044 ms" in read_page(directory).text
 
 
-def test_in_a_story_a_violated_invariant_comes_after_the_answer_that_broke_it(violation: Path, tmp_path: Path) -> None:
-    folder = Path(shutil.copytree(violation, tmp_path / "run"))
+def test_in_a_trace_a_violated_invariant_comes_after_the_reply_that_broke_it(violation: Path, tmp_path: Path) -> None:
+    directory = Path(shutil.copytree(violation, tmp_path / "run"))
     times = (
         "   0.080  p0 asks n1",
         "   0.081  INVARIANT VIOLATED: one. Why",
         "   0.081  n1 answers",
         "   0.082  p1 asks n1",
     )
-    (folder / "story.txt").write_text("\n".join([*times, "", "the finding"]), "utf-8")
-    asked, violated, answered, later = times
-    assert "\n".join([asked, answered, violated, later, "", "the finding"]) in read_page(folder).text
+    (directory / "story.txt").write_text("\n".join([*times, "", "the finding"]), "utf-8")
+    requested, violated, replied, later = times
+    assert "\n".join([requested, replied, violated, later, "", "the finding"]) in read_page(directory).text
 
 
 def test_only_the_end_of_a_log_is_carried(violation: Path, tmp_path: Path) -> None:
-    folder = Path(shutil.copytree(violation, tmp_path / "run"))
-    (folder / "logs" / "n1.log").write_text("".join(f"line {number}\n" for number in range(50_000)), "utf-8")
-    log = read_run_directory(folder).logs["n1"].splitlines()
+    directory = Path(shutil.copytree(violation, tmp_path / "run"))
+    (directory / "logs" / "n1.log").write_text("".join(f"line {number}\n" for number in range(50_000)), "utf-8")
+    log = read_run_directory(directory).logs["n1"].splitlines()
     assert len(log) == LOG_LINES
     assert log[-1] == "line 49999"
 
@@ -327,11 +331,11 @@ def test_faults_with_their_evidence() -> None:
     inject = {"process": "nemesis", "f": "inject", "fault": "kill", "number": 4}
     heal = {**inject, "f": "heal"}
     details = {"targets": ["n1"], "roles": {"n1": "leader"}, "description": "kill n1"}
-    gone = {"effective": True, "detail": "n1 is down", "measurements": [{"replica": "n1", "state": "down"}]}
+    down = {"effective": True, "detail": "n1 is down", "measurements": [{"replica": "n1", "state": "down"}]}
     (fault,) = find_injections(
         [
             {**inject, "time": 10, "type": "invoke"},
-            {**inject, **details, "time": 90, "type": "ok", "applied": 20, "evidence": gone},
+            {**inject, **details, "time": 90, "type": "ok", "applied": 20, "evidence": down},
             {**heal, "time": 100, "type": "invoke"},
             {**heal, "time": 130, "type": "fail", "error": "n1 does not answer"},
         ]
@@ -453,7 +457,7 @@ def test_an_unknown_outcome_stays_open_to_the_end_of_the_picture() -> None:
     assert bars["process 3"].open and not bars["process 2"].open
 
 
-def test_arrows_lead_from_a_transaction_to_those_that_come_later() -> None:
+def test_edges_lead_from_a_transaction_to_later_transactions() -> None:
     proof = [
         replace(operation("1", 1000, 50), name="T1", before=("T2",)),
         replace(operation("2", 1010, 50), name="T2", before=("T1", "T9")),
@@ -466,7 +470,7 @@ def test_arrows_lead_from_a_transaction_to_those_that_come_later() -> None:
     assert same.top == same.bottom and same.left > same.right
 
 
-def test_any_proof_can_be_drawn() -> None:
+def test_any_proof_can_be_rendered() -> None:
     random = Random(seed := 20261121)
     for _ in range(300):
         proof = [
@@ -505,8 +509,10 @@ def records(plain: str, **parts: st.SearchStrategy[Any]) -> st.SearchStrategy[di
 
 
 times = st.integers(-(10**9), 10**12) | junk
-described = records("f key value result process replica", type=st.sampled_from(["ok", "info"]), call=times)
-findings = records("anomaly sentence key checker", operations=st.lists(described | junk, max_size=3), prefix_end=times)
+operation_records = records("f key value result process replica", type=st.sampled_from(["ok", "info"]), call=times)
+findings = records(
+    "anomaly sentence key checker", operations=st.lists(operation_records | junk, max_size=3), prefix_end=times
+)
 figures = records("success_fraction other", recoveries=st.lists(records("number fault seconds") | junk, max_size=2))
 verdicts = st.sampled_from(["valid", "violation", "unknown"]) | junk
 checks = records(

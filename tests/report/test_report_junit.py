@@ -16,10 +16,10 @@ from tests.support.sample_run import KINDS, NASTY, SampleRun
 from tests.support.snapshots import wording
 
 
-def write_results(folder: Path, **results: Any) -> Path:
-    folder.mkdir(parents=True, exist_ok=True)
-    (folder / "results.json").write_text(json.dumps({"case": folder.name, "expect": "valid", **results}), "utf-8")
-    return folder
+def write_results(directory: Path, **results: Any) -> Path:
+    directory.mkdir(parents=True, exist_ok=True)
+    (directory / "results.json").write_text(json.dumps({"case": directory.name, "expect": "valid", **results}), "utf-8")
+    return directory
 
 
 def case_of(path: Path) -> ElementTree.Element:
@@ -49,11 +49,11 @@ def test_a_violation_fails_with_the_sentences_of_its_findings(tmp_path: Path) ->
     assert "rashomon replay results/sample/" in (failure.text or "")
 
 
-def test_page_and_junit_file_say_how_many_operations_are_gone(tmp_path: Path) -> None:
-    gone = "at least 7 acknowledged writes are gone"
-    folder = write_results(tmp_path / "a", verdict="violation", as_expected=False, gone=gone)
-    assert gone in write_report(folder).read_text("utf-8")
-    assert gone in (case_of(folder / "junit.xml").findtext("failure") or "")
+def test_page_and_junit_file_say_how_many_operations_are_lost(tmp_path: Path) -> None:
+    lost_summary = "at least 7 acknowledged writes are gone"
+    directory = write_results(tmp_path / "a", verdict="violation", as_expected=False, lost_summary=lost_summary)
+    assert lost_summary in write_report(directory).read_text("utf-8")
+    assert lost_summary in (case_of(directory / "junit.xml").findtext("failure") or "")
 
 
 def test_a_violation_that_was_expected_passes_and_its_absence_fails(tmp_path: Path) -> None:
@@ -66,9 +66,9 @@ def test_a_violation_that_was_expected_passes_and_its_absence_fails(tmp_path: Pa
 
 def test_commands_share_the_file_of_a_campaign(tmp_path: Path) -> None:
     """Three runs with different cases write at the same time. Then one of the cases is written again."""
-    folders = [write_results(tmp_path / name, verdict="valid", as_expected=True) for name in ("a", "b", "c")]
+    directories = [write_results(tmp_path / name, verdict="valid", as_expected=True) for name in ("a", "b", "c")]
     with ThreadPoolExecutor(3) as threads:
-        list(threads.map(lambda folder: write_junit(tmp_path, [folder]), folders))
+        list(threads.map(lambda directory: write_junit(tmp_path, [directory]), directories))
     write_junit(tmp_path, [write_results(tmp_path / "a-2", case="a", verdict="violation", as_expected=False)])
     suite = ElementTree.parse(tmp_path / "junit.xml").getroot().find("testsuite")
     assert suite is not None
@@ -76,7 +76,7 @@ def test_commands_share_the_file_of_a_campaign(tmp_path: Path) -> None:
     assert {case.get("name") for case in suite.iter("testcase")} == {"a", "b", "c"}
 
 
-def test_what_could_not_be_judged_is_an_error_with_the_reason(tmp_path: Path) -> None:
+def test_an_undecided_result_is_an_error_with_the_reason(tmp_path: Path) -> None:
     write_results(tmp_path / "unknown", verdict="unknown", as_expected=False, reason="no fault took effect")
     KINDS["failed"](tmp_path / "failed")
     KINDS["empty"](tmp_path / "empty")

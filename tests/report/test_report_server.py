@@ -42,5 +42,5 @@ def test_a_web_page_can_not_read_reports(tmp_path: Path) -> None:
     assert client.get("/", headers={"Host": "127.0.0.1:8000"}).status_code == 200
 
 
-def test_an_empty_folder_says_how_to_fill_it(tmp_path: Path) -> None:
+def test_an_empty_directory_says_how_to_fill_it(tmp_path: Path) -> None:
     assert "rashomon run" in make_app(tmp_path).test_client().get("/").text

@@ -124,9 +124,9 @@ class Browser:
 
     def evaluate(self, expression: str) -> Any:
         """The JSON value of a JavaScript expression, awaited if it is a promise."""
-        answer = self._call("Runtime.evaluate", expression=expression, awaitPromise=True, returnByValue=True)
-        assert "exceptionDetails" not in answer, answer["exceptionDetails"]
-        return answer["result"].get("value")
+        response = self._call("Runtime.evaluate", expression=expression, awaitPromise=True, returnByValue=True)
+        assert "exceptionDetails" not in response, response["exceptionDetails"]
+        return response["result"].get("value")
 
     def mouse(self, kind: str, x: float, y: float, **more: Any) -> None:
         """Send a mouse event (`mouseMoved`, `mousePressed`, `mouseReleased` or `mouseWheel`) and wait for the page to
@@ -166,12 +166,12 @@ class Browser:
         os.write(self._to_browser, json.dumps(message).encode() + b"\0")
         limit = time.monotonic() + LIMIT_SECONDS
         while True:
-            answer = self._receive(limit)
-            if answer.get("id") == self._sent:
-                assert "error" not in answer, (method, answer["error"])
-                result: dict[str, Any] = answer["result"]
+            response = self._receive(limit)
+            if response.get("id") == self._sent:
+                assert "error" not in response, (method, response["error"])
+                result: dict[str, Any] = response["result"]
                 return result
-            self._handle(answer)
+            self._handle(response)
 
     def _receive(self, limit: float) -> dict[str, Any]:
         while b"\0" not in self._received:

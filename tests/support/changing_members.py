@@ -67,7 +67,7 @@ class ChangingMembers(Protocol):
         self._store(record)
         self.io.append(record)
         self.open[len(self.log)] = request
-        self._answer()
+        self._respond()
 
     def on_timer(self, name: str) -> None:
         self.io.set_timer("send", 0.05)
@@ -79,14 +79,14 @@ class ChangingMembers(Protocol):
     def on_message(self, sender: str, message: Message) -> None:
         if message["type"] == "stored":
             self.stored[sender] = message["count"]
-            self._answer()
+            self._respond()
             return
         for record in message["records"][max(0, len(self.log) - message["first"]) :]:
             self._store(record)
             self.io.append(record)
         self.io.send(sender, {"type": "stored", "count": len(self.log)})
 
-    def _answer(self) -> None:
+    def _respond(self) -> None:
         members = Members(self.members)
         for index, request in list(self.open.items()):
             if members.agree({self.io.id, *(peer for peer, count in self.stored.items() if count >= index)}):

@@ -20,13 +20,13 @@ class _Handler(BaseHTTPRequestHandler):
     values: dict[str, Any] = {}
 
     def do_GET(self) -> None:
-        self._answer(self.values.get(self.path))
+        self._respond(self.values.get(self.path))
 
     def do_PUT(self) -> None:
         self.values[self.path] = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        self._answer(None)
+        self._respond(None)
 
-    def _answer(self, value: Any) -> None:
+    def _respond(self, value: Any) -> None:
         body = json.dumps(value).encode()
         self.send_response(200)
         self.send_header("Content-Length", str(len(body)))

@@ -146,7 +146,7 @@ def _auction(house: State, f: str, value: Any, result: Any) -> tuple[Any, State]
     if f == "register":
         return (FALSE if value in people else TRUE), (people | {value}, auctions)
     lots: dict[str, Any] = dict(auctions)
-    answer: Any
+    response: Any
     if f == "look":
         return (("list", *lots[value][1:]) if value in lots else None), house
     _, person, name, *amount = value
@@ -155,7 +155,7 @@ def _auction(house: State, f: str, value: Any, result: Any) -> tuple[Any, State]
     if f == "open" and name in lots:
         return "there is one already", house
     if f == "open":
-        answer, lots[name] = TRUE, (person, "open", None, 0)
+        response, lots[name] = TRUE, (person, "open", None, 0)
     elif name not in lots:
         return "no such auction", house
     else:
@@ -167,10 +167,10 @@ def _auction(house: State, f: str, value: Any, result: Any) -> tuple[Any, State]
         if f == "close" and person != seller:
             return "not yours", house
         if f == "bid":
-            answer, lots[name] = TRUE, (seller, mode, person, amount[0])
+            response, lots[name] = TRUE, (seller, mode, person, amount[0])
         else:
-            answer, lots[name] = ("list", bidder, highest), (seller, "closed", bidder, highest)
-    return answer, (people, frozenset(lots.items()))
+            response, lots[name] = ("list", bidder, highest), (seller, "closed", bidder, highest)
+    return response, (people, frozenset(lots.items()))
 
 
 def _revisions(store: State, f: str, key_and_value: Any, result: Any) -> tuple[Any, State]:
@@ -199,7 +199,7 @@ def _revisions(store: State, f: str, key_and_value: Any, result: Any) -> tuple[A
 
 def _transactions(store: State, _: str, key_and_value: Any, result: Any) -> tuple[Any, State]:
     held = dict(store)
-    answer = []
+    response = []
     for _, f, key, value in key_and_value[1][1:]:
         before = held.get(key)
         if f == "r":
@@ -210,8 +210,8 @@ def _transactions(store: State, _: str, key_and_value: Any, result: Any) -> tupl
             held[key] = (*before, value)
         else:
             held[key] = ("list", value) if before is None else ("list", before, value)
-        answer.append(("list", f, key, value))
-    return ("list", *answer), frozenset((key, value) for key, value in held.items() if value is not None)
+        response.append(("list", f, key, value))
+    return ("list", *response), frozenset((key, value) for key, value in held.items() if value is not None)
 
 
 class Service(NamedTuple):
@@ -301,8 +301,8 @@ def _has_order(model: Service, history: Sequence[JsonOperation]) -> bool:
         for bit, before, after, f, value, result, says_nothing in steps:
             if done & (bit | after) or before & missing:
                 continue
-            answer, next_state = execute(state, f, value, result)
-            if says_nothing or answer is ANY or answer == result:
+            response, next_state = execute(state, f, value, result)
+            if says_nothing or response is ANY or response == result:
                 reached = (done | bit, next_state)
                 if reached not in seen:
                     seen.add(reached)

@@ -36,24 +36,24 @@ CAMPAIGN = {
 
 
 def run_until(
-    folder: Path, is_enough: Callable[[list[Event]], object], script: Any = f"exec {STORE}", **campaign: Any
+    directory: Path, is_enough: Callable[[list[Event]], object], script: Any = f"exec {STORE}", **campaign: Any
 ) -> tuple[dict[str, Any], list[Event]]:
     """Return the results and the history."""
     require_networks()
-    (folder / "store.yaml").write_text(f"run: {json.dumps(script)}{DESCRIPTION}")
-    (folder / "trial.yaml").write_text(json.dumps({**CAMPAIGN, **campaign}))
-    (case,) = load_campaign(folder / "trial.yaml")
+    (directory / "store.yaml").write_text(f"run: {json.dumps(script)}{DESCRIPTION}")
+    (directory / "trial.yaml").write_text(json.dumps({**CAMPAIGN, **campaign}))
+    (case,) = load_campaign(directory / "trial.yaml")
     interrupt = threading.Event()
 
     def history() -> list[Event]:
-        return [json.loads(line) for line in (folder / "run/history.jsonl").read_text().split("\n")[:-1]]
+        return [json.loads(line) for line in (directory / "run/history.jsonl").read_text().split("\n")[:-1]]
 
     class Ends(NoProgress):
         def tick(self, *arguments: object) -> None:
             if is_enough(history()):
                 interrupt.set()
 
-    return run(case, folder / "run", Ends(), interrupt).as_json(), history()
+    return run(case, directory / "run", Ends(), interrupt).as_json(), history()
 
 
 def completed(history: list[Event], f: str) -> list[Event]:

@@ -461,14 +461,21 @@ def random_history(rng: random.Random, registers: str = "") -> list[Transaction]
     result may be changed.
     """
     count, keys = rng.choice([2, 3, 3, 4, 4, 4, 5]), rng.choice([1, 2, 2, 3])
-    fresh, together, told = rng.choice([0, 0.5, 1, 1]), rng.choice([0, 1, 1, 1, 1]), rng.choice([0.3, 1, 1])
+    fresh, together, undelivered = rng.choice([0, 0.5, 1, 1]), rng.choice([0, 1, 1, 1, 1]), rng.choice([0.3, 1, 1])
     crashed, failed = rng.choice([0, 0, 0.3]), rng.choice([0, 0, 0.2])
     has_homes = rng.random() < 0.5
     """Whether each key is written on one replica only."""
     forks = rng.random() < 0.2
     """Whether some only write one key, and others read two: so a long fork is likely."""
     if forks:
-        count, keys, has_homes, together, fresh, told = rng.choice([4, 4, 5]), 2, True, 1, 1, rng.choice([0, 0.3])
+        count, keys, has_homes, together, fresh, undelivered = (
+            rng.choice([4, 4, 5]),
+            2,
+            True,
+            1,
+            1,
+            rng.choice([0, 0.3]),
+        )
     times = sorted(rng.sample(range(4 * count), 2 * count))
     if rng.random() < 0.5:
         rng.shuffle(times)
@@ -503,7 +510,7 @@ def random_history(rng: random.Random, registers: str = "") -> list[Transaction]
             _apply(states[replica], steps)
             waiting.append((1 - replica, steps))
         for place, (other, written) in reversed(list(enumerate(waiting))):
-            if rng.random() < told:
+            if rng.random() < undelivered:
                 _apply(states[other], written)
                 del waiting[place]
         history.append(Transaction(process, kind, call, end, steps))

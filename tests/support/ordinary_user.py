@@ -28,14 +28,14 @@ exec setpriv --reuid {NOBODY} --regid {NOBODY} --clear-groups "$@"
 """
 
 
-def as_ordinary_user(folder: Path) -> list[str]:
-    """Return a command prefix that drops root privileges. The command can write only to its home directory, `folder`."""
+def as_ordinary_user(directory: Path) -> list[str]:
+    """Return a command prefix that drops root privileges. The command can write only to its home directory, `directory`."""
     if os.getuid() != 0:
         return []
-    needed = [Path(sys.base_prefix), Path(sys.prefix), Path(rashomon.__file__).parents[1], folder]
+    needed = [Path(sys.base_prefix), Path(sys.prefix), Path(rashomon.__file__).parents[1], directory]
     closed = {
         next((parent for parent in reversed(path.parents) if not parent.stat().st_mode & 1), None) for path in needed
     }
-    variables = {"NEEDED": needed, "CLOSED": filter(None, closed), "HOME": [folder]}
+    variables = {"NEEDED": needed, "CLOSED": filter(None, closed), "HOME": [directory]}
     settings = [f"{name}={' '.join(map(str, paths))}" for name, paths in variables.items()]
     return ["env", *settings, "unshare", "--mount", "sh", "-euc", _SCRIPT, "sh"]

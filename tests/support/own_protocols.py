@@ -145,11 +145,11 @@ class Registers(Protocol):
         if kind in ("ask", "store"):
             if kind == "store" and self.store(key, message["copy"]):
                 self.io.append({"key": key, "copy": message["copy"]})
-            answer = {**message, "type": f"{kind}-done", "copy": self.values.get(key, [[0, ""], None])}
+            response = {**message, "type": f"{kind}-done", "copy": self.values.get(key, [[0, ""], None])}
             if sender == self.io.id:
-                self.on_message(sender, answer)
+                self.on_message(sender, response)
             else:
-                self.io.send(sender, answer)
+                self.io.send(sender, response)
         elif task := self.find_task(message):
             self.on_answer(sender, task, message)
 

@@ -220,10 +220,10 @@ class _Connection(StreamRequestHandler):
                     length = int(header.partition(b":")[2]) if header.startswith(b"content-length:") else length
                 if request.startswith(b"GET"):
                     self._send(b"", b"200 OK")  # the harness checks whether the replica is up, or whether a fault works
-                elif not self._answer(json.loads(self.rfile.read(length))):
+                elif not self._respond(json.loads(self.rfile.read(length))):
                     return
 
-    def _answer(self, body: dict[str, Any]) -> bool:
+    def _respond(self, body: dict[str, Any]) -> bool:
         """Respond to one operation, possibly misbehaving. Return whether to keep the connection open."""
         rng = self.server.rng
         ways = {"well": 100 - sum(MISBEHAVIOURS.values())} | MISBEHAVIOURS
@@ -235,11 +235,11 @@ class _Connection(StreamRequestHandler):
         if way in ("reset before", "close before"):
             return False
         if way in ("refuse", "refuse with 503"):
-            answer = {"type": "fail", "error": "told to refuse"}
+            response = {"type": "fail", "error": "told to refuse"}
         else:
             self.store.send((body["client"], body["sequence"], body["operation"]))
-            answer = self.store.recv()
-        content = json.dumps({"id": body["id"], **answer}).encode()
+            response = self.store.recv()
+        content = json.dumps({"id": body["id"], **response}).encode()
         if way == "previous first" and self.previous:
             self.wfile.write(self.previous)
         self.previous = _response(b"200 OK", content)

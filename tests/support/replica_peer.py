@@ -73,7 +73,7 @@ class Peer:
         try:
             with connection, connection.makefile("rb") as stream:
                 while body := self._read(stream):
-                    if not self._answer(connection, body):
+                    if not self._respond(connection, body):
                         return
         except OSError:
             return
@@ -81,7 +81,7 @@ class Peer:
             with self._lock:
                 self._open.discard(connection)
 
-    def _answer(self, connection: socket.socket, body: dict[str, Any]) -> bool:
+    def _respond(self, connection: socket.socket, body: dict[str, Any]) -> bool:
         """Whether the connection stays open."""
         self.requests += 1
         behaviour = self.behaviour
@@ -97,10 +97,10 @@ class Peer:
             return True
         self.bodies.append(body)
         self.batches.append(body["messages"])
-        answer = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nDate: today\r\n\r\n{}"
-        step = 1 if behaviour == "byte by byte" else len(answer)
-        for place in range(0, len(answer), step):
-            connection.sendall(answer[place : place + step])
+        response = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nDate: today\r\n\r\n{}"
+        step = 1 if behaviour == "byte by byte" else len(response)
+        for place in range(0, len(response), step):
+            connection.sendall(response[place : place + step])
         return behaviour != "accept and close"
 
     @staticmethod

@@ -74,8 +74,8 @@ class _StoreMachine:
 
     def do(self, f: str, value: Any) -> Any:
         number = self._store.revision + self._store.changes(f, *value)
-        self._store, answer = self._store.apply(f, *value, number)
-        return answer
+        self._store, response = self._store.apply(f, *value, number)
+        return response
 
 
 def long_store_history(

@@ -136,12 +136,12 @@ def random_history(rng: random.Random, model: str, most: int = 8) -> tuple[list[
         part = specification.part(key)
         wanted = {"null": None, "true": True, "token": number}[open_results]
         for _ in range(3):  # a rejected operation is usually generated again
-            f, draw = rng.choice(functions)
-            value = draw(values)
+            f, generate = rng.choice(functions)
+            value = generate(values)
             argument = specification.argument({"key": key, "value": value})
-            answer, state = specification.execute(states[part], f, argument, wanted)
-            is_refused = answer == FALSE or (model == "revisions" and f in ("txn", "delete") and FALSE in answer)
-            if not is_refused or rng.random() < 0.2:
+            response, state = specification.execute(states[part], f, argument, wanted)
+            is_rejected = response == FALSE or (model == "revisions" and f in ("txn", "delete") and FALSE in response)
+            if not is_rejected or rng.random() < 0.2:
                 break
         effect = 2 * number  # the time at which the operation takes effect
         operation = {"f": f, "key": key, "value": value, "replica": f"n{number}"}
@@ -152,8 +152,8 @@ def random_history(rng: random.Random, model: str, most: int = 8) -> tuple[list[
         elif chance < crashed + failed:
             operation |= {"type": "fail", "return": effect + 1}
         else:
-            is_silent = answer is ANY or (f in specification.may_be_silent and open_results == "null")
-            result = None if is_silent else plain(answer)
+            is_silent = response is ANY or (f in specification.may_be_silent and open_results == "null")
+            result = None if is_silent else plain(response)
             operation |= {"type": "ok", "result": result, "return": effect + rng.randint(0, overlap)}
         if operation["type"] == "ok" or (operation["type"] == "info" and rng.random() < 0.5):
             states[part] = state
@@ -177,10 +177,10 @@ def _name_processes(history: list[JsonOperation]) -> None:
 
 def _spoil(rng: random.Random, model: str, history: list[JsonOperation], values: Values) -> None:
     """Change the results of one to three operations, usually to a written value or to the result of another operation."""
-    answered = [op for op in history if op["type"] == "ok"]
-    for operation in rng.sample(answered, min(len(answered), rng.choice([1, 1, 2, 3]))):
+    completed = [op for op in history if op["type"] == "ok"]
+    for operation in rng.sample(completed, min(len(completed), rng.choice([1, 1, 2, 3]))):
         f, result = operation["f"], operation["result"]
-        results = [op["result"] for op in answered if op["f"] == f]
+        results = [op["result"] for op in completed if op["f"] == f]
         if model == "revisions":
             operation["result"] = rng.choice([_with_another_part(rng, f, result, values), rng.choice(results)])
         elif model == "transactions":
@@ -204,18 +204,20 @@ def _with_another_part(rng: random.Random, f: str, result: Any, values: Values) 
     step = rng.choice([-1, 1])
     if f == "put":
         return max(0, result + step)
-    answer = list(result)
-    place = rng.randint(1, min(3, len(answer)))  # from the end: its revision, that of the key's last change, the value
+    response = list(result)
+    place = rng.randint(
+        1, min(3, len(response))
+    )  # from the end: its revision, that of the key's last change, the value
     if place == 3:
-        answer[-3] = values.old()
-    elif place == 1 or len(answer) > 2:
-        answer[-place] = max(0, answer[-place] + step)
+        response[-3] = values.old()
+    elif place == 1 or len(response) > 2:
+        response[-place] = max(0, response[-place] + step)
     elif f == "delete":
-        answer[0] = not answer[0]
+        response[0] = not response[0]
     elif f == "range":
-        entries = answer[0].items()
-        answer[0] = {key: [rng.choice([held, values.old()]), at] for key, (held, at) in entries if rng.random() < 0.7}
-    return answer
+        entries = response[0].items()
+        response[0] = {key: [rng.choice([held, values.old()]), at] for key, (held, at) in entries if rng.random() < 0.7}
+    return response
 
 
 def _with_another_read(rng: random.Random, history: list[JsonOperation], result: Any) -> Any:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import os
 
-ASKED = os.environ.get("RASHOMON_SOUNDNESS")
+REQUESTED_COUNT = os.environ.get("RASHOMON_SOUNDNESS")
 
 
 def history_count(otherwise: int, at_most: int | None = None) -> int:
     """Return how many histories to compare: `RASHOMON_SOUNDNESS`, at most `at_most`; `otherwise` if it isn't set."""
-    if ASKED is None:
+    if REQUESTED_COUNT is None:
         return otherwise
-    return int(ASKED) if at_most is None else min(int(ASKED), at_most)
+    return int(REQUESTED_COUNT) if at_most is None else min(int(REQUESTED_COUNT), at_most)
 
 
 def report(name: str, compared: int, explained: int) -> None:

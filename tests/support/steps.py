@@ -10,12 +10,12 @@ from tests.support.fake_clients import Clients
 from tests.support.fake_network import Answer, FakeNetwork
 
 
-def wait_for_answer(net: FakeNetwork, answer: Answer, limit: float = 5.0, invariants_hold: bool = True) -> Outcome:
+def wait_for_answer(net: FakeNetwork, response: Answer, limit: float = 5.0, invariants_hold: bool = True) -> Outcome:
     """Wait for the reply. No invariant may be violated by then, unless the scenario tests a violation."""
-    assert net.run_until(lambda: answer.outcome is not None, limit), net.log()
-    assert answer.outcome is not None
+    assert net.run_until(lambda: response.outcome is not None, limit), net.log()
+    assert response.outcome is not None
     assert not (invariants_hold and net.invariants.violations)
-    return answer.outcome
+    return response.outcome
 
 
 def wait_until_equal(net: FakeNetwork) -> None:

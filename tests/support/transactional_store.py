@@ -83,10 +83,10 @@ class Client:
     def ask(self, *request):
         self.stream.write(json.dumps(request) + "\n")
         self.stream.flush()
-        answer = json.loads(self.stream.readline())
-        if answer == "refused":
+        response = json.loads(self.stream.readline())
+        if response == "refused":
             raise Refused("another transaction has written this key")
-        return answer
+        return response
 
     def close(self):
         self.stream.close()

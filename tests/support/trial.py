@@ -28,12 +28,12 @@ def with_short_recovery(campaign: str) -> str:
 class Trial:
     """Runs `rashomon` with a private state directory, so that a test can see what it leaves behind."""
 
-    def __init__(self, folder: Path, own_state: bool = True) -> None:
+    def __init__(self, directory: Path, own_state: bool = True) -> None:
         """Containers need the shared state directory, because its lock ensures that only one command uses them at a time."""
-        self.folder = folder
-        self.state = folder / "state"
+        self.folder = directory
+        self.state = directory / "state"
         self.state.mkdir()
-        self.results = folder / "results"
+        self.results = directory / "results"
         self._own_state = own_state
         self.prefix: list[str] = []
         """The prefix of every command line."""

@@ -58,8 +58,8 @@ def as_map(event: dict[str, Any]) -> str:
     return f"{{{', '.join(parts)}}}".replace('["append"', "[:append").replace('["r"', "[:r")
 
 
-def write(folder: Path, kind: str, history: list[dict[str, Any]]) -> Path:
-    file = folder / f"history.{kind}"
+def write(directory: Path, kind: str, history: list[dict[str, Any]]) -> Path:
+    file = directory / f"history.{kind}"
     if kind == "edn":
         file.write_text("\n".join(map(as_map, history)))
     elif kind == "jsonl":

@@ -13,7 +13,7 @@ from rashomon.harness.checkers.checker import run_checker
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
 
-FOLDER = Path(__file__).parent
+DIRECTORY = Path(__file__).parent
 CORRECT = {
     "abd": "abd:Abd",
     "chain_replication": "chain_replication:ChainReplication",
@@ -21,22 +21,22 @@ CORRECT = {
     "viewstamped": "viewstamped:Viewstamped",
     "zab": "zab:Zab",
 }
-MISTAKES = [file.name.removesuffix(".scenario.yaml") for file in sorted(FOLDER.glob("*.scenario.yaml"))]
+BUGS = [file.name.removesuffix(".scenario.yaml") for file in sorted(DIRECTORY.glob("*.scenario.yaml"))]
 
 
 @pytest.fixture(autouse=True)
-def modules_beside_the_campaigns(monkeypatch: pytest.MonkeyPatch) -> None:
+def protocols_on_import_path(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let campaigns find the protocols, as the command line does."""
-    monkeypatch.syspath_prepend(str(FOLDER))
+    monkeypatch.syspath_prepend(str(DIRECTORY))
 
 
-def protocol_of(mistake: str) -> str:
-    return next(protocol for protocol in CORRECT if mistake.startswith(f"{protocol}_"))
+def protocol_of(bug: str) -> str:
+    return next(protocol for protocol in CORRECT if bug.startswith(f"{protocol}_"))
 
 
-def corrected(spec: RunSpec, mistake: str) -> RunSpec:
+def corrected(spec: RunSpec, bug: str) -> RunSpec:
     """Return the same run with the correct protocol in place of the buggy variant."""
-    system = spec.system.model_copy(update={"name": CORRECT[protocol_of(mistake)]})
+    system = spec.system.model_copy(update={"name": CORRECT[protocol_of(bug)]})
     return spec.model_copy(update={"system": system})
 
 
@@ -47,25 +47,25 @@ def verdicts(spec: RunSpec) -> set[str]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("mistake", MISTAKES)
-def test_only_the_mistake_breaks_the_promise(mistake: str) -> None:
-    (spec,) = load_campaign(FOLDER / f"{mistake}.scenario.yaml")
+@pytest.mark.parametrize("bug", BUGS)
+def test_only_the_bug_breaks_the_promise(bug: str) -> None:
+    (spec,) = load_campaign(DIRECTORY / f"{bug}.scenario.yaml")
     assert "violation" in verdicts(spec)
-    assert verdicts(corrected(spec, mistake)) == {"valid"}
+    assert verdicts(corrected(spec, bug)) == {"valid"}
 
 
-@pytest.mark.parametrize("mistake", MISTAKES)
-def test_the_campaign_to_be_explored_is_that_of_the_correct_protocol(mistake: str) -> None:
-    (explored,) = load_campaign(FOLDER / f"{mistake}.yaml")
-    (shown,) = load_campaign(FOLDER / f"{mistake}.scenario.yaml")
-    (correct,) = load_campaign(FOLDER / f"{protocol_of(mistake)}.yaml")
+@pytest.mark.parametrize("bug", BUGS)
+def test_the_campaign_to_be_explored_is_that_of_the_correct_protocol(bug: str) -> None:
+    (explored,) = load_campaign(DIRECTORY / f"{bug}.yaml")
+    (shown,) = load_campaign(DIRECTORY / f"{bug}.scenario.yaml")
+    (correct,) = load_campaign(DIRECTORY / f"{protocol_of(bug)}.yaml")
     assert explored.system == shown.system
     names = {"campaign": correct.campaign, "case": correct.case}
-    assert corrected(explored, mistake).model_copy(update=names) == correct
+    assert corrected(explored, bug).model_copy(update=names) == correct
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("protocol", CORRECT)
 def test_no_violation_of_the_correct_protocol(protocol: str) -> None:
-    (spec,) = load_campaign(FOLDER / f"{protocol}.yaml")
+    (spec,) = load_campaign(DIRECTORY / f"{protocol}.yaml")
     assert verdicts(spec) == {"valid"}

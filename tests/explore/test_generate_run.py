@@ -49,7 +49,7 @@ def test_a_run_depends_on_case_and_seed_alone() -> None:
     assert len({generate_run(case, seed).as_yaml() for seed in SEEDS}) == len(SEEDS)
 
 
-def test_a_drawn_run_is_an_ordinary_run() -> None:
+def test_a_generated_run_is_an_ordinary_run() -> None:
     case = case_with(*DEFAULT_FAULTS, case="multi-paxos, register, everything, seed 1")
     spec = generate_run(case, 1742)
     assert RunSpec.model_validate(spec.model_dump(mode="json")) == spec
@@ -57,7 +57,7 @@ def test_a_drawn_run_is_an_ordinary_run() -> None:
     assert (spec.seed, spec.cluster, spec.explore) == (1742, "simulated", None)
 
 
-def test_every_drawn_fault_is_supported_by_the_cluster() -> None:
+def test_every_generated_fault_is_supported_by_the_cluster() -> None:
     for protocol in ("multi-paxos", "primary-backup"):
         case = case_with(*FAULTS, system={"name": protocol})
         for seed in SEEDS:
@@ -83,7 +83,7 @@ def test_runs_have_subsets_of_the_faults() -> None:
     assert sorted(map(len, sets))[len(sets) // 2] <= 4, "most runs have few faults: under many a cluster gets nowhere"
 
 
-def test_only_faults_of_the_case_are_drawn() -> None:
+def test_only_faults_of_the_case_are_generated() -> None:
     case = case_with("kill", "pause")
     assert {choice.fault for seed in SEEDS for choice in choices_of(generate_run(case, seed))} == {"kill", "pause"}
     assert not any(choices_of(generate_run(case_with(), seed)) for seed in SEEDS)
@@ -139,7 +139,7 @@ def test_one_more_fault_changes_nothing_else() -> None:
             [choice for stream in spec.nemesis.streams if not stream.at_seconds for choice in stream.choices]
             for spec in (few, more)
         ]
-        options = [[choice.options for choice in drawn if choice.fault != "reset"] for drawn in choices]
+        options = [[choice.options for choice in generated if choice.fault != "reset"] for generated in choices]
         assert options[0] == options[1] or not options[1] or len(choices[0]) == 1
 
 
@@ -170,40 +170,42 @@ def test_all_timeouts_are_changed_by_the_same_factor() -> None:
     assert not any("failure_timeout_seconds" in options for options in unchanged)
 
 
-def test_options_of_the_protocol_are_drawn_from_the_values_in_the_campaign() -> None:
+def test_options_of_the_protocol_are_chosen_from_the_values_in_the_campaign() -> None:
     protocol = {"name": "multi-paxos", "options": {"window": 3, "snapshot_every": 1000}, "bugs": ["sync-skipped"]}
     case = case_with(system=protocol, explore={"options": {"answer_seconds": [1.0, 2.0]}})
-    drawn = [generate_run(case, seed).system for seed in SEEDS]
-    assert {generated_spec.options["answer_seconds"] for generated_spec in drawn} == {1.0, 2.0}
-    assert {generated_spec.options["window"] for generated_spec in drawn} == {3}
-    assert {generated_spec.options["snapshot_every"] for generated_spec in drawn} == {2, 5, 20, 100, 1000}
-    assert all(generated_spec.bugs == ["sync-skipped"] for generated_spec in drawn)
+    generated = [generate_run(case, seed).system for seed in SEEDS]
+    assert {generated_spec.options["answer_seconds"] for generated_spec in generated} == {1.0, 2.0}
+    assert {generated_spec.options["window"] for generated_spec in generated} == {3}
+    assert {generated_spec.options["snapshot_every"] for generated_spec in generated} == {2, 5, 20, 100, 1000}
+    assert all(generated_spec.bugs == ["sync-skipped"] for generated_spec in generated)
 
 
-def test_the_network_is_drawn_unless_the_campaign_sets_it() -> None:
-    drawn = [generate_run(case_with(), seed).simulation for seed in SEEDS]
+def test_the_network_is_randomized_unless_the_campaign_sets_it() -> None:
+    generated = [generate_run(case_with(), seed).simulation for seed in SEEDS]
     for field in ("lost", "duplicated", "late", "overtaking", "clock_drift"):
-        without_problem = sum(getattr(simulation, field) == 0 for simulation in drawn)
+        without_problem = sum(getattr(simulation, field) == 0 for simulation in generated)
         assert 0.3 * len(SEEDS) < without_problem < 0.8 * len(SEEDS), field
     given = case_with(simulation={"delay_ms": 7.0})
     assert all(generate_run(given, seed).simulation == given.simulation for seed in SEEDS)
     without_check = [generate_run(case_with(simulation={"liveness_seconds": 0.0}), seed).simulation for seed in SEEDS]
-    assert without_check == [generated_spec.model_copy(update={"liveness_seconds": 0.0}) for generated_spec in drawn]
-    not_drawn = case_with(explore=ExploreSpec(network=False))
-    assert all(generate_run(not_drawn, seed).simulation == not_drawn.simulation for seed in SEEDS)
+    assert without_check == [
+        generated_spec.model_copy(update={"liveness_seconds": 0.0}) for generated_spec in generated
+    ]
+    fixed_network = case_with(explore=ExploreSpec(network=False))
+    assert all(generate_run(fixed_network, seed).simulation == fixed_network.simulation for seed in SEEDS)
 
 
 def test_a_minority_is_cut_off_only_as_partitions_of_the_campaign_do() -> None:
-    def drawn(*faults: Any) -> set[str]:
+    def generated(*faults: Any) -> set[str]:
         return {generate_run(case_with(*faults), seed).simulation.minority for seed in SEEDS}
 
-    assert drawn("kill") == {"killed"}
-    assert drawn("partition") == {"killed", "isolated", "deaf", "mute"}
-    assert drawn(("partition", {"shape": "halves"})) == {"killed", "isolated"}
-    assert drawn(("partition", {"shape": "one-way", "direction": "incoming"})) == {"killed", "deaf"}
+    assert generated("kill") == {"killed"}
+    assert generated("partition") == {"killed", "isolated", "deaf", "mute"}
+    assert generated(("partition", {"shape": "halves"})) == {"killed", "isolated"}
+    assert generated(("partition", {"shape": "one-way", "direction": "incoming"})) == {"killed", "deaf"}
 
 
-def test_clients_are_drawn_within_the_limits_of_the_case() -> None:
+def test_clients_are_randomized_within_the_limits_of_the_case() -> None:
     for seed in SEEDS:
         clients = generate_run(
             case_with(clients={"concurrency": 6, "rate_per_second": 40, "timeout_seconds": 1.0}), seed
@@ -231,7 +233,7 @@ def test_clients_wait_longer_than_an_operation_takes_on_the_network() -> None:
     assert {generate_run(far, seed).clients.timeout_seconds for seed in SEEDS} == {far.clients.timeout_seconds}
 
 
-def test_no_equal_values_are_drawn_for_a_checker_that_skips_their_keys() -> None:
+def test_no_equal_values_are_generated_for_a_checker_that_skips_their_keys() -> None:
     case = case_with("kill")
     assert any(generate_run(case, seed).workload.options.get("near_values") for seed in SEEDS)
     measured = case.model_copy(update={"checks": case.checks.model_copy(update={"checkers": ["staleness"]})})
@@ -248,16 +250,16 @@ def test_timeouts_of_the_protocol_are_not_shortened_on_a_slow_network() -> None:
 
 @pytest.mark.slow
 def test_bursts_begin_when_a_leader_is_cut_off() -> None:
-    drawn = [run for seed in SEEDS if (run := generate_run(case_with("partition"), seed)).clients.bursts_at]
-    assert drawn
-    for run in drawn:
+    generated = [run for seed in SEEDS if (run := generate_run(case_with("partition"), seed)).clients.bursts_at]
+    assert generated
+    for run in generated:
         cuts = [
             injection.at_seconds for injection in plan_injections(run.nemesis.streams, run.duration_seconds, run.seed)
         ]
         assert all(0 < min(abs(burst - cut) for cut in cuts) < 0.02 for burst in run.clients.bursts_at)
         assert RunSpec.model_validate_json(run.model_dump_json()) == run
-    for not_drawn in (case_with("kill"), case_with("partition", explore=ExploreSpec(bursts=False))):
-        assert not any(generate_run(not_drawn, seed).clients.bursts_at for seed in SEEDS)
+    for fixed_network in (case_with("kill"), case_with("partition", explore=ExploreSpec(bursts=False))):
+        assert not any(generate_run(fixed_network, seed).clients.bursts_at for seed in SEEDS)
     pinned = case_with(
         "partition", clients={"mode": "pinned", "attempts": 2, "concurrency": 150, "timeout_seconds": 0.001}
     )
@@ -269,13 +271,13 @@ def test_bursts_begin_when_a_leader_is_cut_off() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name in WORKLOADS if WORKLOADS[name].machine])
-def test_options_of_every_workload_are_drawn_and_valid(name: str) -> None:
+def test_options_of_every_workload_are_generated_and_valid(name: str) -> None:
     case = case_with(workload={"name": name})
-    drawn = [WORKLOADS[name].Options.model_validate(generate_run(case, seed).workload.options) for seed in SEEDS]
+    generated = [WORKLOADS[name].Options.model_validate(generate_run(case, seed).workload.options) for seed in SEEDS]
     options = {**WORKLOADS[name].traits.option_values, **WORKLOADS[name].traits.more_option_values}
     assert options
     for option, values in options.items():
-        assert {getattr(generated_spec, option) for generated_spec in drawn} == set(values), option
+        assert {getattr(generated_spec, option) for generated_spec in generated} == set(values), option
 
 
 def test_the_option_space_has_every_fault_and_only_options_that_exist() -> None:
