@@ -24,8 +24,9 @@ from rashomon.harness.cli.shrink import narrate_shrunk_run
 from rashomon.harness.cli.verdict import print_verdict
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.explore.shrink import shrink as shrink_module
+from rashomon.harness.explore.shrink.budget import ShrinkBudget
 from rashomon.harness.explore.shrink.ddmin import minimize
-from rashomon.harness.explore.shrink.passes import ShrinkBudget, Shrinker
+from rashomon.harness.explore.shrink.passes import Shrinker
 from rashomon.harness.explore.shrink.shrink import NotReproduced, RunSize, ShrinkResult, shrink
 from rashomon.harness.explore.shrink.to_scenario import as_scenario
 from rashomon.harness.explore.simulate_and_check import FindingKind, check_run

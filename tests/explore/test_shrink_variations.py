@@ -14,10 +14,10 @@ from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.cli.shrink import print_sizes
 from rashomon.harness.explore.shrink import passes
 from rashomon.harness.explore.shrink import shrink as shrink_module
+from rashomon.harness.explore.shrink.budget import ShrinkBudget
 from rashomon.harness.explore.shrink.passes import (
     MAX_SMALL_FAULTS,
     MAX_SMALL_OPERATIONS,
-    ShrinkBudget,
     Shrinker,
 )
 from rashomon.harness.explore.shrink.scenario_edits import keep_replicas, start_at, swap_replicas

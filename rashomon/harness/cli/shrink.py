@@ -29,7 +29,8 @@ from rashomon.harness.cli.options import (
 from rashomon.harness.cli.terminal import LiveDisplay, console, counted, print_finding
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, BadInput
 from rashomon.harness.explore.executor import RemoteExecutor
-from rashomon.harness.explore.shrink.passes import EXTRA_SECONDS, RunSize, ShrinkBudget
+from rashomon.harness.explore.shrink.budget import EXTRA_SECONDS, ShrinkBudget
+from rashomon.harness.explore.shrink.passes import RunSize
 from rashomon.harness.explore.shrink.shrink import ShrinkResult, out_of_time_error, shrink, shrink_in_parallel
 from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, check_run
 from rashomon.harness.report.narration.details import narrate_details

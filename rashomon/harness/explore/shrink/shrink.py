@@ -25,7 +25,8 @@ from functools import partial
 
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.executor import POLL_SECONDS, RemoteExecutor, as_rashomon_error
-from rashomon.harness.explore.shrink.passes import EXTRA_SECONDS, Progress, RunSize, ShrinkBudget, Shrinker
+from rashomon.harness.explore.shrink.budget import EXTRA_SECONDS, ShrinkBudget
+from rashomon.harness.explore.shrink.passes import Progress, RunSize, Shrinker
 from rashomon.harness.explore.shrink.to_scenario import as_scenario
 from rashomon.harness.explore.shrink.variations import generate_similar_run
 from rashomon.harness.explore.simulate_and_check import (
