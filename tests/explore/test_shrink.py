@@ -372,7 +372,7 @@ def test_a_seeded_bug_shrinks_to_a_few_faults_and_operations(bug: str) -> None:
     assert shrunk.after.faults <= 5 and shrunk.after.operations <= 12, shrunk.after
     assert shrunk.after.seconds < original.duration_seconds
     again = check_run(shrunk.spec, simulate(shrunk.spec))[0]
-    assert kind in [finding.kind for finding in again], "what is saved does not show it"
+    assert kind in [finding.kind for finding in again], "the saved run does not have the finding"
     trace_lines = [line.text for line in narrate_shrunk_run(shrunk)]
     assert trace_lines and not any("heartbeat" in text for text in trace_lines)
 

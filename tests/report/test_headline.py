@@ -89,7 +89,7 @@ def test_a_write_that_a_primary_acknowledged_while_it_was_cut_off():
         assert title("violation", read(finding(anomaly)), roles=[leads("n2", 1, 10)], faults=[cut]) == expected
 
     own = read(finding("stale read", reader="n1"))
-    assert title("violation", own, faults=[cut]) == expected, "and then it doesn't know it itself"
+    assert title("violation", own, faults=[cut]) == expected, "n1 itself then returns a stale read"
 
 
 def test_of_two_primaries_the_one_that_was_cut_off_may_stay():
@@ -117,9 +117,11 @@ def test_followers_that_acknowledged_a_lost_write_may_have_rejected_it():
 
     assert followers(leads("n3", 0, 10)) == ["n1"]
     assert followers(leads("n1", 0, 10)) == []
-    assert followers(leads("n1", 0, 1), leads("n3", 1, 10)) == [], "it may have led when it was asked"
-    assert followers() == [], "nobody leads"
-    assert followers(leads("n3", 0, 10), findings=[finding("stale read")]) == [], "nothing is gone"
+    assert followers(leads("n1", 0, 1), leads("n3", 1, 10)) == [], (
+        "n1 may have been the leader when the request arrived"
+    )
+    assert followers() == [], "there is no leader"
+    assert followers(leads("n3", 0, 10), findings=[finding("stale read")]) == [], "no write is lost"
 
 
 def test_findings_with_one_cause_form_one_group_across_keys():
