@@ -16,8 +16,11 @@ settings.load_profile("rashomon")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """A shell starts what it puts into the background with Ctrl-C ignored, and nohup ignores the end of the terminal. Tests
-    send these signals, to this process and to its children, which would inherit that."""
+    """Undo inherited settings that ignore signals.
+
+    A shell starts background jobs with Ctrl-C ignored, and nohup ignores hangups. Tests send these signals to this
+    process and to its children, which would inherit those settings.
+    """
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
     if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:

@@ -25,7 +25,7 @@ from tests.support.snapshots import wording
 
 @pytest.fixture(autouse=True)
 def private_state_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Every command first cleans up what killed runs have left. Here it must not see the runs of others."""
+    """Use a private state directory. Every command cleans up after killed runs, and must not see the runs of other tests."""
     (tmp_path / "state").mkdir()
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "state"))
 

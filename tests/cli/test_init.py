@@ -1,4 +1,4 @@
-"""`rashomon init`: what it writes is a campaign that can be run."""
+"""`rashomon init` writes a campaign that can be run."""
 
 from __future__ import annotations
 

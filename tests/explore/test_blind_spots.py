@@ -45,7 +45,7 @@ def promise_of(protocol: type[Any], like: str = "raft") -> RunSpec:
 
 
 def first_finding(case: RunSpec, runs: int) -> tuple[int, str]:
-    """Return the first seed whose run has a finding, and what it is."""
+    """Return the first seed whose run has a finding, together with that finding."""
     for seed in range(1, runs + 1):
         if findings := explore_run(case, seed).findings:
             return seed, str(findings[0].kind)
@@ -117,7 +117,7 @@ class ShortLog(Log):
 
 
 class RoundedNumbers(KeyValue):
-    """A compare-and-set takes a number for the one before it."""
+    """Bug: a compare-and-set confuses a number with the number before it."""
 
     def execute(self, operation: Operation) -> Executed:
         if operation["f"] == "cas":

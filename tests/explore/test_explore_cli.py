@@ -223,7 +223,7 @@ def test_ctrl_c_leaves_a_summary(tmp_path: Path) -> None:
 
 
 class DerivedProtocol(PrimaryBackup):
-    """Promises what primary-backup promises."""
+    """A protocol that makes the same promises as primary-backup."""
 
 
 def test_a_file_that_names_only_a_protocol_gets_what_it_promises_to_survive(tmp_path: Path) -> None:

@@ -61,7 +61,7 @@ def search_of(path: Path, seed=1, **campaign):
 
 
 def play(search, system, runs):
-    """Let `system` say what each run shows. Returns the trials with their cases."""
+    """Run the search with `system` providing the outcome of each run. Return the trials with their cases."""
     done = []
     while len(done) < runs and (trial := search.next_trial()) is not None:
         (case,) = load_entry(trial.entry)

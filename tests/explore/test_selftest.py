@@ -1,4 +1,4 @@
-"""The selftest: which cases it has, what counts as found, and its result as a table. Most run functions are fake."""
+"""The selftest's cases, its criteria for a found bug, and its result table. Most run functions are fake."""
 
 from __future__ import annotations
 
@@ -200,7 +200,7 @@ def summary_of(rows: Sequence[SelftestRow], **more: Any) -> SelftestSummary:
 
 
 RAFT = [case_of("raft", "votes-twice"), case_of("raft", "handled-twice"), case_of("raft", "")]
-"""A bug, a harmless one, and the correct protocol."""
+"""A bug, a harmless variant, and the correct protocol."""
 
 
 def test_a_finding_of_a_correct_protocol_is_a_false_alarm() -> None:

@@ -1,4 +1,4 @@
-"""Shrinking: what is left out, what is kept, and that runs with seeded bugs become small."""
+"""Shrinking removes irrelevant parts of a run, keeps the finding, and makes runs with seeded bugs small."""
 
 from __future__ import annotations
 

@@ -315,7 +315,7 @@ def test_a_bug_that_needs_a_coincidence_shrinks_to_a_readable_run(protocol: str,
 
 
 def found(protocol: str, bug: str, options: dict) -> tuple[RunSpec, FindingKind]:
-    """The first run with a finding of this bug, and its kind: one that clients see, if there is one."""
+    """Return the first run with a finding of this bug, and the finding's kind. Findings that clients see are preferred."""
     more: dict[str, object] = {}
     if protocol == "read-only-replicas":
         more = {"workload": {"name": "register", "options": {"cas": 0}}, "checks": {"checkers": ["invariants"]}}

@@ -1,4 +1,4 @@
-"""The headline of a report: what happened and why, if the run shows it."""
+"""The headline of a report says what happened, and also why if the run shows the cause."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_who_took_over_without_the_write_is_named():
 
 
 def test_of_several_leaders_only_terms_say_who_took_over():
-    """Without them each may lead a part of the keys, and another one than that of this key may have taken over."""
+    """Without terms, each leader may lead only some keys, so the replica that took over may not be this key's leader."""
     for others in ([leads("n3", 0, 4)], [leads("n3", 0, 10)], [leads("n1", 4, 10)]):
         roles = [leads("n1", 0, 4), leads("n2", 5, 10), *others]
         assert title("violation", read(finding()), roles=roles) == snapshot("A write was lost")

@@ -16,7 +16,7 @@ SECOND = 1_000_000_000
 
 
 def write_logs(run: Path, **logs: list[tuple[float, str]]) -> None:
-    """Lines with their seconds; the first one has 0, and is from before the clients began."""
+    """Log lines with their times in seconds. The first line has time 0 and was written before the clients started."""
     (run / "logs").mkdir()
     with (run / "log-times.jsonl").open("w") as times:
         for replica, lines in logs.items():

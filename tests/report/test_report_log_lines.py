@@ -1,4 +1,4 @@
-"""The lines of replicas' logs on the time axis: their times, which ones a page shows, and that they can do no harm."""
+"""Replicas' log lines on the time axis: their times, their selection for the page, and their escaping."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The server of results: what it shows, and what it keeps to itself."""
+"""The results server serves the reports and does not expose other files."""
 
 from __future__ import annotations
 

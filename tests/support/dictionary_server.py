@@ -1,9 +1,9 @@
-"""A dictionary behind HTTP, with the standard library alone.
+"""An HTTP key-value server that uses only the standard library.
 
     python dictionary_server.py 127.0.0.1 8000
 
-`GET /x` returns the value of `x` as JSON, `PUT /x` sets it. Replicas don't replicate, and keep nothing on disk: three of them
-are not linearizable, and a single one only until it is restarted.
+`GET /x` returns the value of `x` as JSON, and `PUT /x` sets it. The server neither replicates nor writes to disk. So
+three replicas are not linearizable, and a single replica is linearizable only until it restarts.
 """
 
 from __future__ import annotations

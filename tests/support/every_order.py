@@ -79,7 +79,7 @@ IMPOSSIBLE = ("impossible",)
 
 
 def _true_or(result: Any) -> Any:
-    """Return what says that it was done: true, or null."""
+    """Return the result that indicates success: true or null."""
     return None if result is None else TRUE
 
 

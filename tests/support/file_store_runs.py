@@ -1,4 +1,4 @@
-"""Runs of `file_store.py` that end when their history shows what a test waits for."""
+"""Runs of `file_store.py` that end as soon as their history meets a test's condition."""
 
 from __future__ import annotations
 

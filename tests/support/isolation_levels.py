@@ -343,7 +343,9 @@ def _read_committed(history: Sequence[Transaction], before: Pairs) -> bool:
 
 
 def _reads_only_written_values(history: Sequence[Transaction]) -> bool:
-    """Whether each value that was read was written to that key by some transaction, even a failed one."""
+    """Return whether each value that was read was written to that key by some transaction, even if that transaction
+    failed.
+    """
     steps = [(transaction.type, *step) for transaction in history for step in transaction.steps]
     written = {(key, value) for _, f, key, value in steps if f != "r"}
     return all(
@@ -428,7 +430,7 @@ def random_anomaly(rng: random.Random, registers: str = "") -> list[Transaction]
 
 
 def read_before_writing(rng: random.Random, history: Iterable[Transaction]) -> None:
-    """Let each transaction read a register before it writes it, mostly what the one before it wrote."""
+    """Make each transaction read a register before writing it. The read usually returns the value of the previous writer."""
     written: dict[Any, list[Any]] = {}
     for txn in history:
         for step in list(txn.steps):

@@ -17,7 +17,7 @@ from rashomon.harness.history.operations import HistoryOperation
 from tests.support.brute import operation
 
 WrongEnd = list[tuple[str, Any, Any]]
-"""Operations to append, the last one with a wrong result: function, value, result."""
+"""The operations to append, each as (function, value, result). The last operation has a wrong result."""
 
 
 class Machine(Protocol):

@@ -133,7 +133,7 @@ class NotingClient(HttpClient):
 
 
 def disagreements(history: Iterable[Event], executions: Sequence[Execution]) -> list[str]:
-    """Compare each operation of the history with what was carried out. Returns a sentence for each that disagrees."""
+    """Compare each operation of the history with the executions. Return a sentence for each disagreement."""
     executed = defaultdict(list)
     for execution in executions:
         executed[execution.client, execution.sequence].append(execution)
@@ -141,9 +141,9 @@ def disagreements(history: Iterable[Event], executions: Sequence[Execution]) -> 
     numbers: Counter[Any] = Counter()
     found: list[str] = []
     begins: list[tuple[int, str]] = []
-    """The run began at this time at the latest, since nothing is executed before it is invoked ..."""
+    """Upper bounds on the start time of the run, because no operation is executed before it is invoked."""
     completes: list[tuple[int, str]] = []
-    """... and at this time at the earliest, since what is `ok` is executed before it completes."""
+    """Lower bounds on the start time of the run, because an `ok` operation is executed before it completes."""
     for event in history:
         process = event.get("process")
         if not isinstance(process, int):

@@ -1,4 +1,4 @@
-"""A store that numbers its changes, and long histories of it: linearizable ones, and ones with an error near the end."""
+"""A store with revision numbers, and long histories of it that are linearizable or have a violation near the end."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ def with_old_revision(history: list[HistoryOperation]) -> list[HistoryOperation]
 
 
 def with_wrong_value(history: list[HistoryOperation]) -> list[HistoryOperation]:
-    """A read returns another value than the one that was put at the revision it names."""
+    """Make a read return a value that differs from the value that was put at the revision that the read reports."""
     late = _late(history, lambda op: op.f == "get" and op.result[1] > 0)
     return _with(history, late, result=[late.result[0] - 1, *late.result[1:]])
 

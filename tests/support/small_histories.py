@@ -1,7 +1,7 @@
-"""Small random histories of every model: equal times, odd values, operations of unknown outcome, failed ones.
+"""Generates small random histories of every model, with equal times, unusual values, unknown outcomes and failures.
 
-The services of `every_order` give the results, and more than half of the histories are spoiled afterwards. Imports nothing of
-the checker.
+The services of `every_order` compute the results, and more than half of the histories are corrupted afterwards. This
+module imports nothing from the checker.
 """
 
 from __future__ import annotations
@@ -166,7 +166,7 @@ def random_history(rng: random.Random, model: str, most: int = 8) -> tuple[list[
 
 
 def _name_processes(history: list[JsonOperation]) -> None:
-    """Let as few processes as possible carry out the operations, each one after the other."""
+    """Assign the operations to as few processes as possible, so that the operations of a process do not overlap."""
     free_after: list[float] = []
     for operation in sorted(history, key=lambda op: op["call"]):
         free = [process for process, end in enumerate(free_after) if end < operation["call"]]
@@ -221,7 +221,7 @@ def _with_another_part(rng: random.Random, f: str, result: Any, values: Values) 
 
 
 def _with_another_read(rng: random.Random, history: list[JsonOperation], result: Any) -> Any:
-    """Return the steps of a transaction, one of which read something else: mostly what another transaction read or wrote."""
+    """Return the steps of a transaction with one read changed, usually to a value that another transaction read or wrote."""
     reads = [place for place, (f, _, _) in enumerate(result) if f == "r"]
     if not reads:
         return result

@@ -1,4 +1,4 @@
-"""Tests any protocol on the fake network with random faults under load, and checks what its clients saw."""
+"""Runs any protocol on the fake network under load and random faults, and checks the clients' history."""
 
 from __future__ import annotations
 
@@ -114,7 +114,7 @@ class RandomFaults:
 
 
 def members_of(net: FakeNetwork) -> list[str]:
-    """Return the replicas that count now, by what the one says that has applied most."""
+    """Return the current members, according to the replica that has applied the most entries."""
     latest = max((net[name].status() for name in net.replicas), key=lambda status: status["commit_index"])
     return list(latest.get("members", net.replicas))
 

@@ -1,4 +1,4 @@
-"""Clients for the fake network that send transactions, and the verdict of the checker `isolation` on what they saw."""
+"""Clients that send transactions on the fake network, and the `isolation` checker's verdict on their history."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class TransactionClients:
             self._begin_client()
 
     def stop(self) -> None:
-        """Begin no more transactions. Open ones continue."""
+        """Begin no more transactions. Pending transactions continue."""
         self.working = False
 
     def check(self) -> CheckResult:

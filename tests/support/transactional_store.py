@@ -1,10 +1,10 @@
-"""A small store with transactions, and its client: a described system for tests. `python transactional_store.py PORT`
+"""A small transactional store and its client, used as an external system in tests.
 
-Each level does less than the one before:
+Start it with `python transactional_store.py PORT`. Its isolation levels, from strongest to weakest, are:
 
-    serializable        one transaction at a time
-    read committed      what is written is locked until the end, and others read what was there before
-    none                nothing is locked: a list is written as it was found, so that values of others are lost
+    serializable        Transactions run one at a time.
+    read committed      Written keys are locked until the end, and other transactions read the previous values.
+    none                Nothing is locked. A list is written back as it was read, so concurrent appends are lost.
 """
 
 import json

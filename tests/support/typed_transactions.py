@@ -13,9 +13,10 @@ from rashomon.harness.history.formats import edn
 
 
 def transactions(text: str) -> list[list[list[Any]]]:
-    """`+x1 x=1,2 | x=`: the first one appends 1 to x and reads [1, 2], the second one reads an empty x.
+    """Parse transactions from a short notation.
 
-    Registers: `x:1 x~1 y~` writes 1 to x and reads it, and finds nothing in y.
+    In `+x1 x=1,2 | x=`, the first transaction appends 1 to x and reads [1, 2], and the second reads an empty x. For
+    registers, `x:1 x~1 y~` writes 1 to x, reads 1 from x, and finds y empty.
     """
     return [[step(word) for word in transaction.split()] for transaction in text.split("|")]
 
@@ -31,9 +32,10 @@ def step(word: str) -> list[Any]:
 
 
 def events(text: str, overlapping: bool = True) -> list[dict[str, Any]]:
-    """Return a history in which all transactions overlap, or each begins when the last one has returned.
+    """Return a history in which either all transactions overlap, or each begins after the previous transaction has
+    returned.
 
-    `!` before a transaction: it failed; `?`: its outcome is unknown.
+    The prefix `!` marks a failed transaction, and `?` marks a transaction with an unknown outcome.
     """
     calls, ends = [], []
     for process, transaction in enumerate(text.split("|")):
