@@ -22,21 +22,21 @@ type request struct{ f, from, value string }
 const unknown = "?" // the result of an operation that never returned
 
 // execute returns the result of a request and the next state. States are strings. In a collection, a comma follows each value.
-func execute(model, state string, one request) (string, string) {
-	switch one.f {
+func execute(model, state string, op request) (string, string) {
+	switch op.f {
 	case "read", "get", "contains":
 		return state, state
 	case "write", "put":
-		return "null", one.value
+		return "null", op.value
 	case "append":
-		return "null", strings.TrimPrefix(state, "null") + one.value
+		return "null", strings.TrimPrefix(state, "null") + op.value
 	case "cas":
-		if state != one.from {
+		if state != op.from {
 			return "false", state
 		}
-		return "true", one.value
+		return "true", op.value
 	case "enqueue", "push":
-		return "null", state + one.value + ","
+		return "null", state + op.value + ","
 	case "dequeue":
 		if first, rest, found := strings.Cut(state, ","); found {
 			return first, rest
@@ -56,28 +56,28 @@ func execute(model, state string, one request) (string, string) {
 		if state != "null" {
 			return "false", state
 		}
-		return "true", one.value
+		return "true", op.value
 	case "release":
-		if state != one.value {
+		if state != op.value {
 			return "false", state
 		}
 		return "true", "null"
 	}
-	panic("unknown function " + one.f)
+	panic("unknown function " + op.f)
 }
 
 func byElement(history []porcupine.Operation) [][]porcupine.Operation {
-	places := map[string]int{}
+	indexByElement := map[string]int{}
 	parts := [][]porcupine.Operation{}
-	for _, one := range history {
-		element := one.Input.(request).value
-		place, known := places[element]
+	for _, op := range history {
+		element := op.Input.(request).value
+		index, known := indexByElement[element]
 		if !known {
-			place = len(parts)
-			places[element] = place
+			index = len(parts)
+			indexByElement[element] = index
 			parts = append(parts, nil)
 		}
-		parts[place] = append(parts[place], one)
+		parts[index] = append(parts[index], op)
 	}
 	return parts
 }
@@ -113,18 +113,18 @@ func read(path string) []porcupine.Operation {
 	history := []porcupine.Operation{}
 	lines := bufio.NewReader(file)
 	for {
-		var one porcupine.Operation
+		var op porcupine.Operation
 		var input request
 		var result string
-		_, err := fmt.Fscanln(lines, &one.ClientId, &one.Call, &one.Return, &input.f, &input.from, &input.value, &result)
+		_, err := fmt.Fscanln(lines, &op.ClientId, &op.Call, &op.Return, &input.f, &input.from, &input.value, &result)
 		if err != nil {
 			return history
 		}
-		if one.Return < 0 {
-			one.Return, result = math.MaxInt64, unknown
+		if op.Return < 0 {
+			op.Return, result = math.MaxInt64, unknown
 		}
-		one.Input, one.Output = input, result
-		history = append(history, one)
+		op.Input, op.Output = input, result
+		history = append(history, op)
 	}
 }
 
