@@ -93,7 +93,7 @@ def test_a_write_that_a_primary_acknowledged_while_it_was_cut_off():
 
 
 def test_of_two_primaries_the_one_that_was_cut_off_may_stay():
-    lost, cut, lost_summary = read(finding()), [cut_off("n2", 1, 5)], {"x"}
+    lost, cut, keys = read(finding()), [cut_off("n2", 1, 5)], {"x"}
     roles = [leads("n2", 0, 3, "1"), leads("n2", 3, 10, "3"), leads("n1", 2, 6, "2")]
     assert title("violation", lost, roles=roles, faults=cut) == snapshot(
         "A write was lost: n2 stayed leader without it"
@@ -101,7 +101,7 @@ def test_of_two_primaries_the_one_that_was_cut_off_may_stay():
     assert title("violation", lost, roles=roles) == snapshot("A write was lost"), "n2 wasn't cut off"
     still_cut = [cut_off("n2", 1, 10)]
     assert title("violation", lost, roles=roles, faults=still_cut) == snapshot("Stale read: n2 was cut off")
-    assert title("violation", lost, roles=roles[:1], faults=cut, lost_keys=lost_summary) == snapshot("A write was lost")
+    assert title("violation", lost, roles=roles[:1], faults=cut, lost_keys=keys) == snapshot("A write was lost")
 
 
 def test_a_replica_that_still_reaches_a_majority_was_not_cut_off():
