@@ -11,7 +11,9 @@ import pytest
 
 from rashomon.harness.clusters.power import why_no_tracing
 
-_CODE = "from rashomon.harness.clusters.networks.wire_process import why_no_networks; print(why_no_networks() or '')"
+_CODE = (
+    "from rashomon.harness.clusters.networks.wire_process import why_no_namespaces; print(why_no_namespaces() or '')"
+)
 
 
 def require_networks(*prefix: str) -> None:
