@@ -1,4 +1,4 @@
-"""A mistake in the traits of a user's class is rejected when the campaign is loaded."""
+"""An error in the traits of a user's class is rejected when the campaign is loaded."""
 
 from __future__ import annotations
 

@@ -137,7 +137,7 @@ SEARCHES = [
     ("{violation: [stale read, lost write]}", 2, 0),
     ("violation", 1, 0),
 ]
-"""What is expected, how many seeds of `FOUND_BY_SEED` a search tries, and its exit code."""
+"""Rows of the expected result, the number of `FOUND_BY_SEED` seeds that a search tries, and the search's exit code."""
 FOUND_BY_SEED = {1: [INVARIANT], 2: [STALE], 3: [LOST, STALE], 4: []}
 
 

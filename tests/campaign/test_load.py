@@ -1,4 +1,4 @@
-"""Campaign files: the cases that they define, and the sentence for each mistake in them."""
+"""Tests the cases that campaign files define, and the error message for each kind of invalid campaign."""
 
 from __future__ import annotations
 

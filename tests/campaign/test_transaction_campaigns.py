@@ -1,4 +1,6 @@
-"""Campaigns with transactions: which level is demanded, who is asked, and what is refused before anything starts."""
+"""Tests campaigns with transactions: the required isolation level, the replicas that clients contact, and the settings
+that are rejected before a run starts.
+"""
 
 from __future__ import annotations
 

@@ -22,11 +22,11 @@ from tests.support import ROOT
 CHECKERS = Path(checkers.__file__).parent
 MANUAL = ROOT / "docs" / "concepts" / "anomalies.md"
 NAMED_BY = {"Explanation": 0, "accuse": 0}
-"""Who is given a name, and as which argument."""
+"""Maps each callable that takes an anomaly name to the index of that argument."""
 
 
 def strings(node: ast.AST) -> Iterator[str]:
-    """Those that an expression may come to: of a condition only what follows from it."""
+    """Yield the strings that an expression can evaluate to. Strings in the test of a conditional expression are skipped."""
     if isinstance(node, ast.Constant) and isinstance(node.value, str):
         yield node.value
     elif isinstance(node, ast.IfExp):
@@ -34,7 +34,7 @@ def strings(node: ast.AST) -> Iterator[str]:
 
 
 def names_given() -> Iterator[tuple[str, str]]:
-    """(file, name) of every violation that is named with a string where it is told."""
+    """Yield (file, anomaly name) for every violation whose name is a string literal at the place where it is reported."""
     for source in sorted(CHECKERS.rglob("*.py")):
         for node in ast.walk(ast.parse(source.read_text())):
             if isinstance(node, ast.Call):

@@ -84,7 +84,7 @@ def test_recovery_is_measured_from_the_healing_to_the_next_success() -> None:
         (1.05, "ok", ("inject", 1)),
         (2.0, "invoke", ("heal", 1)),
         (2.5, "ok", ("heal", 1)),
-        (3.95, "invoke", ("heal", 2)),  # of an injection that nobody began: not counted
+        (3.95, "invoke", ("heal", 2)),  # heals an injection that never began, so it is not counted
     )
     (recovery,) = found["recoveries"]
     assert recovery == {"number": 1, "fault": "kill", "healed_at": 2.5, "seconds": 0.59}

@@ -53,7 +53,7 @@ def verdict(checker: str, text: str) -> str:
     return check(checker, events_of(parse(text))).verdict
 
 
-# ---- small stories
+# ---- small histories
 
 GOOD = {
     "nothing in common": "1wx1 2wy2 3rx1 3ry- 4ry2 4rx-",

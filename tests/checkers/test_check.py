@@ -46,7 +46,7 @@ ETCD = "INFO  jepsen.util - {}\t:{}\t:{}\t{}\n"
 
 @pytest.fixture(autouse=True)
 def nothing_to_clean_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What other runs on this machine have left behind is none of these tests' business."""
+    """Keep these tests independent of anything that other runs have left on this machine."""
     monkeypatch.setattr("rashomon.harness.clusters.cleanup.clean_up", list)
 
 
@@ -115,7 +115,7 @@ class Name(StrEnum):
 
 
 class Scalar:
-    """What numpy and pandas return for an element of an array."""
+    """Imitates the scalar that numpy and pandas return for an array element."""
 
     ndim = 0
 
@@ -260,7 +260,7 @@ def test_a_model_of_ones_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     assert check(history, "tests.support.models:Auction").verdict == "valid"
     history[1]["result"] = True
     assert check(history, models.Auction()).verdict == "violation"
-    # One in the working folder is found too.
+    # A module in the working directory is found too.
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend("/nowhere")
     source = Path(models.__file__).read_text()

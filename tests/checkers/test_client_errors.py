@@ -1,4 +1,4 @@
-"""Errors of a client: which are its own mistakes, how they are counted, and when they make a verdict doubtful."""
+"""Tests client errors: which errors are bugs in the client, how errors are counted, and when they cast doubt on a verdict."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ def find(key):
 
 
 def answer(folder: Path, read: str, not_done: str = "()", timeout: float = 1.0, **request: Any) -> dict[str, Any]:
-    """What a client whose method `read` consists of this line answers to a request."""
+    """Return the outcome of a request to a client whose `read` method consists of the given line."""
     (folder / "lib").mkdir()
     (folder / "lib" / "library.py").write_text(LIBRARY)
     head = f"import sys; sys.path.insert(0, {str(folder / 'lib')!r})"
@@ -899,7 +899,7 @@ def test_a_check_without_a_single_success_stops_the_run(
 
 
 def guarded(statement: str, clause: str) -> str:
-    """The body of a method that turns what `clause` catches into a refusal."""
+    """Return the body of a method that reports the exceptions caught by `clause` as a rejected operation."""
     return f"try:\n            {statement}\n        {clause}:\n            raise Refused('no')"
 
 

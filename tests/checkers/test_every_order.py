@@ -1,7 +1,8 @@
-"""`check` against a brute force that was written from the manual: small random histories of every model.
+"""Compares `check` with a brute-force checker written from the manual, on small random histories of every model.
 
-The verdict must be right, and never `unknown`. The operations of each finding must contradict each other whatever else
-happened: they have no order even if every other operation may have happened as recorded, or not at all.
+The verdict must be correct and never `unknown`. The operations of each finding must contradict each other regardless of
+the rest of the history. That is, they have no linearization even if every other operation may either have happened as
+recorded or not at all.
 """
 
 from __future__ import annotations

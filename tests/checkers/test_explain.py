@@ -1,4 +1,4 @@
-"""What findings say: one history for each anomaly and model, and how small they are on random corrupted histories."""
+"""Tests the text of findings with one history per anomaly and model, and their size on random corrupted histories."""
 
 from __future__ import annotations
 
@@ -500,7 +500,7 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
         ),
     ),
 }
-"""By name: the model, the history, and what is said of it: the anomaly, how many operations are shown, and some words."""
+"""Maps a case name to the model, the history, the expected anomaly, the number of operations shown, and expected text."""
 
 
 @pytest.mark.parametrize("name", ANOMALIES)
@@ -688,7 +688,10 @@ LONG = ("counter, amounts", "kv, few values", "queue, few values", "stack, few v
     "name", [pytest.param(name, marks=pytest.mark.long) if name in LONG else name for name in MAKERS]
 )
 def test_findings_are_small(name: str) -> None:
-    """On random corrupted histories: at most 4 operations at the median, and 8 at most. `RASHOMON_SOUNDNESS` asks for 200."""
+    """Findings on random corrupted histories have a median of at most 4 operations and a maximum of 8.
+
+    Setting `RASHOMON_SOUNDNESS` raises the number of histories to 200.
+    """
     seed, wanted = 62, history_count(2 if name in ("queue, few values", "stack, few values") else 4, at_most=200)
     chance, model = random.Random(seed), MAKERS[name].model
     sizes: list[int] = []
@@ -721,7 +724,7 @@ def test_what_is_not_verified_is_marked() -> None:
 
 
 def test_findings_end_soon_after_the_limit() -> None:
-    """What they may take more is told in the documentation: a tenth of the limit, and 5 seconds at most."""
+    """The documentation allows explanations to exceed the time limit by a tenth, and by at most 5 seconds."""
     assert (EXTRA_TIME_SHARE, MAX_EXTRA_SECONDS) == (0.1, 5.0)
 
 
@@ -732,7 +735,7 @@ def test_a_logs_places() -> None:
 
 @pytest.mark.parametrize("model", [Register(), KeyValue()])
 def test_what_was_seen_of_a_refused_cas_is_told(model: Model) -> None:
-    """It was carried out, and tried once more: the second time it was refused."""
+    """The cas was applied and then retried. The retry was rejected."""
     write, read = ("write", "read") if isinstance(model, Register) else ("put", "get")
     history = [
         at(1, write, 1, None, 1, 3.5),
@@ -752,7 +755,7 @@ def test_what_was_seen_of_a_refused_cas_is_told(model: Model) -> None:
 
 @pytest.mark.parametrize("name", ["queue", "stack"])
 def test_nothing_is_said_of_what_came_out_as_if_it_had_not(name: str) -> None:
-    """After the first finding its last operation is forgotten; what is told next still knows of it."""
+    """The last operation of the first finding is removed from the history. Later findings must still take it into account."""
     put, take = ("enqueue", "dequeue") if name == "queue" else ("push", "pop")
     values, then, lost = ((7, 12, 18), 18, 7) if name == "queue" else ((18, 12, 7), 7, 18)
     puts = [at(1, put, value, None, place, place + 0.5) for place, value in enumerate(values)]

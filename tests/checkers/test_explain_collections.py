@@ -32,7 +32,7 @@ def row(
 
 
 def findings(model: str, *rows: dict[str, Any]) -> list[Finding]:
-    """Of rows that are told as those of processes 1, 2 and so on."""
+    """Return the findings for the rows, which are assigned to processes 1, 2 and so on."""
     result = check([{"process": number, **one} for number, one in enumerate(rows, start=1)], model)
     assert result.verdict == "violation"
     for finding in result.findings:
@@ -510,7 +510,7 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
         ],
     ),
 }
-"""By name: the model, the rows, and of each finding its name, some words, and who is shown."""
+"""Maps a case name to the model, the rows, and each finding's anomaly, expected text and processes shown."""
 
 
 @pytest.mark.parametrize("name", TOLD)
@@ -542,7 +542,7 @@ def _asked(chance: random.Random, model: str, number: int, count: int) -> tuple[
 
 
 def any_record(chance: random.Random, model: str, most: int = 6) -> PairedOperations:
-    """A few operations that overlap, crash and fail, with any answers."""
+    """Generate a few operations that overlap, crash and fail, with arbitrary results."""
     count = chance.randint(2, most)
     made = []
     for number in range(1, count + 1):
@@ -670,7 +670,7 @@ def test_what_is_called_lost_is_not_found_later(model: str) -> None:
         record = any_record(chance, model, 9)
         puts = [one.value for one in record.operations if one.f in ("add", "append", "enqueue", "push")]
         if len(set(puts)) < len(puts):
-            continue  # what is found may be the other one of two equal values
+            continue  # a later operation may have found a second copy of the same value
         for finding in Linearizable().check_record(record, machine, Limits()).findings:
             if not finding.anomaly.startswith("lost"):
                 continue

@@ -1,4 +1,4 @@
-"""What a violation's finding says: one history for each anomaly, minimal proofs, shortest prefixes."""
+"""Tests the findings of a violation: one history per anomaly, minimal proofs, and shortest prefixes."""
 
 from __future__ import annotations
 

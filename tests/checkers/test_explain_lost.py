@@ -1,4 +1,4 @@
-"""Findings say "lost" only of what nobody can see any more; and of several findings the plainest one comes first."""
+"""Tests that findings call a write "lost" only if no client can see it anymore, and that the simplest finding comes first."""
 
 from __future__ import annotations
 
@@ -52,7 +52,9 @@ MISSES: dict[str, tuple[str, list[Row], list[Row], str]] = {
     "stack": ("stack", [("push", 1, None), ("pop", None, None)], [("pop", None, None)], "lost element"),
     "mailbox": ("mailbox", [("send", "m", None), ("list", None, [])], [("mark", "m", False)], "lost mail"),
 }
-"""By name: the model, a history that ends with an operation that missed something, another one, and what it is then."""
+"""Maps a case name to the model, a history whose last operation missed an update, a further operation, and the anomaly
+expected once that operation is added.
+"""
 
 
 @pytest.mark.parametrize("name", MISSES)

@@ -1,4 +1,6 @@
-"""What findings say of registers, of keys with appends, and of locks: true, once, and of operations that are shown."""
+"""Tests that findings about registers, keys with appends and locks are true, are not repeated, and show the operations
+that they mention.
+"""
 
 from __future__ import annotations
 
@@ -257,7 +259,7 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
         ),
     ),
 }
-"""By name: the model, the history, the anomaly and what is said of it."""
+"""Maps a case name to the model, the history, the expected anomaly and the expected text."""
 
 
 @pytest.mark.parametrize("name", HISTORIES)

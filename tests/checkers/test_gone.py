@@ -1,4 +1,4 @@
-"""What the checker says is gone is compared with brute force over every order of small random histories."""
+"""Compares the operations that the checker reports as lost with a brute-force search over all orders of small histories."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ def test_an_operation_is_gone_exactly_if_no_order_with_it_explains_the_last_read
         early_reads = [read for _, read in seen]
         set_positions_by_time([*changes, *early_reads])
         possible = list(orders(changes, seen))
-        # Whatever was lost: each read has the result of some order of some of the changes.
+        # Each read returns the result of some subset of the changes in some order, so any change may be lost.
         results = [final_state(rng.choice(possible), step) or empty for _ in range(rng.choice([2, 2, 3]))]
         reads = [operation("read", None, _as_json(result), 200 + place, 300) for place, result in enumerate(results)]
         history = set_positions_by_time([*changes, *early_reads, *reads])
@@ -150,7 +150,9 @@ def test_no_more_values_are_gone_than_must_be_for_a_queue_that_is_empty() -> Non
         takes = [change for change in changes if change.f == "dequeue"]
         acknowledged = [change for change in changes if change.type == "ok" and change.f == "enqueue"]
         explained: dict[tuple[Any, ...], int] = {}
-        """By what the dequeues returned: the fewest acknowledged values that were left out, with an empty queue in the end."""
+        """Maps the dequeue results to the smallest number of acknowledged values that must be lost for the queue to end
+        empty.
+        """
         for order in orders(changes):
             if any(take.type == "ok" and take not in order for take in takes):
                 continue

@@ -1,4 +1,4 @@
-"""The checker of transactions: what it says of small histories, whatever their format."""
+"""Tests the results of the transaction checker on small histories in every format."""
 
 from __future__ import annotations
 

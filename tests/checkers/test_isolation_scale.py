@@ -26,12 +26,12 @@ History = list[dict[str, Any]]
 
 @pytest.fixture(scope="module")
 def serial() -> History:
-    """A history with millions of pairs of writes whose order only real time tells."""
+    """Return a history with millions of pairs of writes that only real time orders."""
     return register_history("serial", 6000, 3)
 
 
 def completions(history: History) -> History:
-    """Return the history without anything that tells which transactions overlapped."""
+    """Return the history without any information about which transactions overlapped."""
     return [
         {name: event[name] for name in ("process", "type", "f", "value")} for event in history if event["type"] == "ok"
     ]

@@ -108,7 +108,7 @@ def random_case(rng: random.Random, kind: str, registers: str) -> Case:
     if "initial" in kind:
         case.initial = rng.choice([0, False, "empty", -1.5])
         reads = [step for step in steps if step[0] == "r" and step[1] in registers]
-        if reads and rng.random() < 0.2:  # the value vanished: with an initial value, nobody wrote null
+        if reads and rng.random() < 0.2:  # the value vanished: the key has an initial value, and no client wrote null
             rng.choice(reads)[2] = UNWRITTEN
             case.values[UNWRITTEN] = None
     return case
@@ -165,7 +165,7 @@ def test_transactions_are_judged_as_by_trying_out_everything(
     rng, wanted = random.Random(seed), history_count(60)
     fitting: Counter[str] = Counter()
     broken_alone: Counter[str] = Counter()
-    """By model, in how many histories it is broken, and none that doesn't imply it."""
+    """Counts, for each model, the histories that violate it but satisfy every model that does not imply it."""
     proofs = 0
     for number in range(wanted):
         case = random_case(rng, kind, registers)

@@ -1,4 +1,4 @@
-"""What read uncommitted and read committed forbid without a cycle."""
+"""Tests the anomalies without a dependency cycle that read uncommitted and read committed forbid."""
 
 from __future__ import annotations
 

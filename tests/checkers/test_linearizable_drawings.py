@@ -1,4 +1,4 @@
-"""Histories drawn as bars, in the manual and beside the algorithms: the checker gives the verdict that stands beside them."""
+"""Tests that each timeline diagram in the manual and the source is labeled with the verdict that the checker gives."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def test_drawn_histories_have_the_verdict_beside_them(bars: list[re.Match[str]],
         name = "set"
     for one in history:
         if name == "counter" and one.f == "add":
-            one.value = 1  # drawn with a name instead: add A
+            one.value = 1  # the diagram uses a name instead of an amount: add A
     model = MODELS[name]()
     assert [model.problem(one) for one in history] == [None] * len(history)
     assert decide(history, model, Budget(Limits())).linearizable is is_linearizable

@@ -31,7 +31,7 @@ def as_text(history: list[HistoryOperation]) -> str:
 
 
 def drawn(rng: random.Random, operations: int, initial: Any, arrays: bool) -> list[HistoryOperation]:
-    """Make operations on one key, each at a moment of its interval, and change some results."""
+    """Generate operations on one key, each taking effect at a point in its interval, and then change some results."""
     tokens: list[Any] = [[1], [2], [1, 2], []] if arrays else ["a", "b", "ab", ""]
     weights = [4, 4, 2, rng.choice([0, 1])]
     functions = rng.choice([["append", "get"], ["append", "get", "put"], ["append", "get", "put", "cas", "delete"]])

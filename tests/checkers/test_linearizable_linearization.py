@@ -1,4 +1,4 @@
-"""Linearizations: every valid history gets an order that is verified, and wrong orders are refused."""
+"""Tests that every valid history gets a verified linearization, and that incorrect linearizations are rejected."""
 
 from __future__ import annotations
 

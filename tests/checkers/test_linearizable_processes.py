@@ -1,4 +1,6 @@
-"""Keys checked in several processes: the same results, limits kept whatever a model does, no process left behind."""
+"""Tests checking keys in several processes: results stay the same, limits hold for any model, and no process is left
+behind.
+"""
 
 from __future__ import annotations
 
@@ -86,7 +88,7 @@ def test_a_hard_key_leaves_time_for_the_others(monkeypatch: pytest.MonkeyPatch) 
     assert result.statistics["undecided_keys"] == ["hard"]
     (told,) = result.statistics["undecided"]
     assert told["limit"] == "time"
-    assert told["open"] > 50  # of 61 that nobody can order
+    assert told["open"] > 50  # out of 61 operations that cannot be ordered
     assert told["configurations"] > 0
 
 
@@ -210,7 +212,7 @@ def test_findings_of_a_slow_model_that_can_not_be_sent_are_told_in_time() -> Non
     result = check(bids(*range(1, 12), 5), Slow(), limits=Limits(time_seconds=0.5))
     assert result.verdict == "violation"
     assert result.findings
-    assert Slow.steps < 100  # of 0.02 s each: the limit, what findings may take more, and a few steps
+    assert Slow.steps < 100  # at 0.02 s each: the limit, the extra time for findings, and a few more
 
 
 @pytest.mark.slow

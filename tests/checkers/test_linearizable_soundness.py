@@ -79,7 +79,7 @@ def test_many_small_histories_agree_with_brute_force(seed: int) -> None:
 
 
 def sparse(rng: random.Random, operations: int) -> list[HistoryOperation]:
-    """Make operations on few values with little concurrency: at some moments none is open."""
+    """Generate operations on few values with little concurrency, so that at times no operation is pending."""
     made: list[HistoryOperation] = []
     crashed, refused = rng.choice([0, 0.15, 0.3]), rng.choice([0, 0.3])
     clock, values = 0, [1, 2, 3]

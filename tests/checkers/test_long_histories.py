@@ -1,4 +1,4 @@
-"""Histories that don't fit into the memory limit: they stay on the disk, and are judged in parts of their keys."""
+"""Tests histories that exceed the memory limit. They stay on disk and are checked one group of keys at a time."""
 
 from __future__ import annotations
 

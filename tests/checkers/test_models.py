@@ -126,7 +126,7 @@ def test_models_are_found_by_name() -> None:
 
 
 def random_step(name: str, rng: random.Random, state: Any, number: int) -> tuple[str, Any, Any, Any]:
-    """Return a random operation, and what the reference answers: function, value, next state, result."""
+    """Return a random operation and the reference model's response as (function, value, next state, result)."""
     f, value = REFERENCES[name].ask(rng, number)
     after, result = REFERENCES[name].step(state, f, value)
     return f, value, after, result
@@ -152,7 +152,7 @@ def test_a_model_says_what_its_reference_does(name: str) -> None:
                 if canonical(other) != canonical(result) and not (name == "lock" and f == "acquire"):
                     assert isinstance(model.step(held, wrong), str), f"{other} was accepted, {where}"
             results[f].append(result)
-            if not (name == "lock" and result not in (True, False)):  # a token that nobody heard of isn't known
+            if not (name == "lock" and result not in (True, False)):  # a token that no client received is unknown
                 crashed = operation(0, f, value)
                 assert list(model.step(held, crashed)) == list(answer), where
             if model.pure(true):
@@ -204,7 +204,7 @@ def test_small_histories_of_every_model_agree_with_brute_force(name: str) -> Non
 @pytest.mark.slow
 @pytest.mark.parametrize("name", MODELS)
 def test_many_small_histories_of_every_model_agree_with_brute_force(name: str) -> None:
-    """`RASHOMON_SOUNDNESS` tells how many; `make test-soundness` sets it."""
+    """`RASHOMON_SOUNDNESS` sets the number of histories. `make test-soundness` defines it."""
     compare_with_brute_force(name, seed=2, wanted=history_count(300))
 
 

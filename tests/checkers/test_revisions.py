@@ -36,7 +36,7 @@ FEW_VALUES: list[Any] = [1, True, 1.0, "1", {"a": [0]}, {"a": [False]}]
 
 
 def random_history(rng: random.Random, operations: int, gaps: bool) -> list[HistoryOperation]:
-    """Return operations with random times, and the answers of a store; in most histories, some answers are changed."""
+    """Return operations with random times and the responses of a store. In most histories, some responses are corrupted."""
     span = rng.choice([2, 4, 8]) * operations
     keys = KEYS[: rng.randint(1, 3)]
     store, drawn = Store(0 if gaps else 1, {}), []
@@ -169,7 +169,7 @@ def compare_with_brute_force(seed: int, wanted: int) -> Counter[tuple[bool, bool
 
 
 def check_findings(history: Sequence[HistoryOperation], gaps: bool, where: str) -> None:
-    """Whatever else happened, there must be no order of the operations that a finding shows."""
+    """Assert that the operations shown by a finding have no linearization, regardless of the other operations."""
     result = Linearizable().check_record(PairedOperations(list(history)), Revisions(gaps=gaps), Limits())
     assert result.findings, where
     for finding in result.findings:
@@ -233,7 +233,9 @@ def test_a_gap_is_no_violation_if_revisions_may_jump() -> None:
 
 
 ETCD = ROOT / "tests" / "data" / "etcd.jsonl"
-"""Recorded from etcd 3.4: three members, six clients. The leader was killed. A request without answer made revision 48."""
+"""A history recorded from etcd 3.4 with three members and six clients, in which the leader was killed. A request that
+got no response created revision 48.
+"""
 
 
 def test_a_history_recorded_from_etcd_is_valid() -> None:

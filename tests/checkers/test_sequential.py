@@ -34,7 +34,7 @@ MODELS = ("register", "register", "register", "write-once", "counter", "set", "q
 
 
 def has_interleaving(model: Service, left: Sequence[JsonOperation], states: dict[str, Any]) -> bool:
-    """The definition: try every order in which no operation comes before an answered, earlier one of its process."""
+    """Apply the definition: try every order in which no operation precedes an earlier completed operation of its process."""
     if all(one["type"] != "ok" for one in left):
         return True
     for place, one in enumerate(left):

@@ -40,7 +40,7 @@ def judged(name: str, events: list[Event]) -> CheckResult:
 
 
 def told(name: str, *steps: tuple[Any, ...]) -> CheckResult:
-    """Judge a history given as (process, type, f, value or result): an invocation's value, a completion's result."""
+    """Check a history given as (process, type, f, payload). The payload is an invocation's value or a completion's result."""
     events: list[Event] = []
     for place, (process, kind, f, value) in enumerate(steps):
         event: Event = {"index": place, "time": place * 10**6, "type": kind, "process": process, "f": f, "key": "x"}
@@ -50,7 +50,7 @@ def told(name: str, *steps: tuple[Any, ...]) -> CheckResult:
 
 
 def one_by_one(name: str, *done: tuple[int, str, Any, Any]) -> CheckResult:
-    """Judge operations that came one after the other: (process, f, value, result)."""
+    """Check sequential operations given as (process, f, value, result)."""
     steps = [
         step
         for process, f, value, result in done

@@ -59,7 +59,7 @@ def statistics(*operations: Op) -> tuple[Any, ...]:
 WRITE_1, WRITE_2 = Op(1, "write", 1, 0, 10), Op(1, "write", 2, 20, 30)
 
 
-# ---- small stories
+# ---- small histories
 
 
 def test_who_reads_the_latest_value_is_not_stale() -> None:

@@ -1,4 +1,4 @@
-"""The tiny checker that judges protocols in tests."""
+"""Tests the tiny checker that verifies protocols in tests."""
 
 from __future__ import annotations
 

@@ -279,7 +279,9 @@ def truncated_after_a_violation(case: Case) -> None:
 
 
 def rounded_times(case: Case) -> None:
-    """The order of events counts whatever their times are. Rows have only their times, so they get a warning."""
+    """Event formats are ordered by position, regardless of their times. Rows are ordered only by time, so they get a
+    warning.
+    """
 
     def rounded(row: Row) -> Row:
         return replace(row, call=1_770_000_000, returned=1_770_000_000)

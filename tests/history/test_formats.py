@@ -1,4 +1,4 @@
-"""Histories in every format: read, written, recognised, and refused with file and line."""
+"""Tests reading, writing and detecting every history format, and that errors name the file and line."""
 
 from __future__ import annotations
 
@@ -272,7 +272,7 @@ def test_what_is_written_is_read_as_it_was(tmp_path: Path, format: str, name: st
     for seed in range(15):
         chance = random.Random(f"{name} {seed}")
         history = random_history(chance, REFERENCES[name], 12, 0.2, spoiled=0.5)
-        if format in ("edn", "jepsen-log"):  # there a refusal is a failure, and null no result
+        if format in ("edn", "jepsen-log"):  # these record a rejection as a failure, and null as no result
             history = [one for one in history if not is_refusal(one) and one.result != one.value]
         failed = [history.pop() for _ in range(len(history) // 6)]
         for one in failed:
@@ -673,7 +673,7 @@ def test_edn_of_two_values_is_not_one() -> None:
 
 
 def test_readers_stream(tmp_path: Path) -> None:
-    """Of a file whose end is broken, everything before it arrives first."""
+    """If the end of a file is corrupt, the reader yields everything before it first."""
     endless = "".join(
         f"{{:process {number} :type :invoke :f :read}}\n{{:process {number} :type :ok :f :read :value 1}}\n"
         for number in range(4_000)

@@ -1,4 +1,4 @@
-"""Files as Jepsen and Porcupine write them: logs of every generation, values with keys, and what can't be told from them."""
+"""Tests files as Jepsen and Porcupine write them: logs of every version, values with keys, and ambiguous input."""
 
 from __future__ import annotations
 
@@ -233,7 +233,7 @@ def varied(value: object, chance: random.Random) -> object:
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["register", "kv", "set", "queue", "lock", "log", "counter"])
 def test_keys_that_are_converted_to_operation_maps_are_read_and_separated_by_knossos(tmp_path: Path, name: str) -> None:
-    """Knossos sees process, type, f and value. It takes refusals for failures, so the histories have none."""
+    """Knossos sees process, type, f and value. It treats rejected operations as failures, so the histories contain none."""
     for seed in range(25):
         chance = random.Random(f"{name} {seed}")
         history: list[HistoryOperation] = []

@@ -73,7 +73,9 @@ def random_lines(rng: random.Random, count: int, oddity: float) -> list[str]:
 
 
 def read(path: Path) -> str | list[Any]:
-    """Return all fields of all operations, as text since 1 == true, or the sentence that refuses the file."""
+    """Return all fields of all operations, or the error message if the file is rejected. Fields are strings because 1
+    == True.
+    """
     try:
         record = open_history(path, "jsonl").read()
     except BadInput as error:

@@ -1,4 +1,4 @@
-"""Pairing events: operations, their order, and histories that are refused."""
+"""Tests pairing events into operations, the order of those operations, and the rejection of malformed histories."""
 
 from __future__ import annotations
 

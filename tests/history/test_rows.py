@@ -28,7 +28,7 @@ STALE = "process,f,value,result,call,return\nc1,write,1,,0,1\nc1,write,2,,2,3\nc
 
 @pytest.fixture(autouse=True)
 def nothing_to_clean_up(monkeypatch):
-    """What other runs on this machine have left behind is none of these tests' business."""
+    """Keep these tests independent of anything that other runs have left on this machine."""
     monkeypatch.setattr("rashomon.harness.clusters.cleanup.clean_up", list)
 
 
@@ -42,7 +42,7 @@ def judge(tmp_path: Path, text: str | bytes, name: str = "history.csv") -> tuple
 @pytest.mark.parametrize(
     "text",
     [
-        # A write with an error may not have happened, and a read with one tells nothing.
+        # A write with an error may not have happened, and a read with an error gives no information.
         "f,value,result,call,return,error\nwrite,1,,0,1,\nwrite,2,,2,3,timed out\nread,,1,4,5,\nread,,,6,7,refused\n",
         # It may have happened, too.
         "f,value,result,call,return,error\nwrite,1,,0,1,\nwrite,2,,2,3,timed out\nread,,2,4,5,\n",

@@ -34,7 +34,7 @@ MONTH = 30 * 86_400
 FAILURES = Failures(MONTH, 60, replicas=3, seed=1)
 
 
-# ---- drawing and adding up
+# ---- generating failures and summing downtime
 
 
 def test_a_period_has_the_failures_that_mttf_and_mttr_say() -> None:
@@ -61,7 +61,7 @@ def nines_by_formula(mttf: float, mttr: float, replicas: int, least_down: int) -
     [(MONTH, 60, 3, 1), (MONTH, 60, 3, 2), (MONTH, 60, 3, 3), (7_200, 60, 5, 3), (3_600, 2, 3, 2), (120, 60, 3, 2)],
 )
 def test_the_weights_give_the_binomial_formula(mttf: float, mttr: float, replicas: int, least_down: int) -> None:
-    """For an ideal cluster, which answers unless so many replicas are down."""
+    """Uses an ideal cluster, which responds unless the given number of replicas is down."""
 
     def ideal(span: Span) -> Measured:
         is_steady, is_down = span.seconds > 10, span.down >= least_down
@@ -100,7 +100,7 @@ def lost_by_each_replica(variant: AvailabilityVariant, replay_seconds: float = 0
         for span in (Span(replica, True, 3_600, 1), Span(replica, False, MONTH + 20, 0))
     ]
     measured = measure(variant, FAILURES, spans, replay_seconds)
-    assert all(sum(one.lost.values()) < 5 for one in measured[1::2]), "it goes on when all are back"
+    assert all(sum(one.lost.values()) < 5 for one in measured[1::2]), "service resumes when all replicas are back"
     return [one.lost for one in measured[::2]]
 
 

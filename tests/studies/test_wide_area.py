@@ -85,7 +85,7 @@ def test_a_read_takes_the_way_to_its_copy_and_back(balancer: str, faults: str, o
     took_ms = sorted((one.return_ns - one.call_ns) / 1e6 for one in reads if one.return_ns)
     assert len(took_ms) == len(reads) > 100
     assert 2 * one_way_ms < median(took_ms) < 2 * one_way_ms + 4
-    assert (took_ms[-1] > 2 * 85) == (balancer == "hardware"), "only that asks Tokyo"
+    assert (took_ms[-1] > 2 * 85) == (balancer == "hardware"), "only the hardware balancer sends reads to Tokyo"
 
 
 def test_the_nearest_copy_is_stale_within_its_bound_and_the_origin_is_not() -> None:

@@ -34,7 +34,7 @@ from rashomon.node.protocol import Outcome
 
 WRITE: Operation = {"f": "write", "key": "x", "value": 1}
 Service = Callable[[Send], tuple[float, Outcome]]
-"""How long it takes to answer, and what."""
+"""A fake service. It maps a request to its latency in seconds and its outcome."""
 
 
 class World:
@@ -131,7 +131,7 @@ def test_some_repetitions_come_when_the_cluster_has_long_gone_on() -> None:
     delays = [selector.retry_unknown_delay_seconds() for _ in range(200)]
     late = [delay for delay in delays if delay > 0.25]
     assert 20 <= len(late) <= 60 and 2.0 < max(late) <= 3.0
-    assert max(selector.delay_seconds() for _ in range(200)) <= 0.25, "what had no effect is sent again soon"
+    assert max(selector.delay_seconds() for _ in range(200)) <= 0.25, "a request that had no effect is retried soon"
 
 
 class Unreachable(Client):
@@ -156,9 +156,9 @@ def test_clients_that_cannot_connect_wait_longer_each_time_and_not_together() ->
     assert all(wait[-1] - wait[0] > 0.15 for wait in waits), "they don't begin again together"
     averages = [sum(wait) / len(wait) for wait in waits]
     assert averages[0] < averages[1] < averages[2] and averages[-1] > 0.3
-    assert max(map(max, waits)) <= 1.0, "they notice soon that the cluster answers again"
+    assert max(map(max, waits)) <= 1.0, "clients soon notice that the cluster responds again"
     selectors[0].record(Outcome.fail("not the leader"))
-    assert selectors[0].delay_seconds() <= 0.25, "a replica that refuses can be reached"
+    assert selectors[0].delay_seconds() <= 0.25, "a replica that rejects requests is reachable"
 
 
 def test_recovery_is_noticed_soon_by_clients_that_could_not_connect() -> None:
@@ -222,7 +222,9 @@ def test_clients_follow_the_leader_that_the_harness_knows() -> None:
 
     world = World(moody(3), leaders=leaders)
     world.run(world.clients)
-    assert {send.replica for seconds, send in world.asked if seconds < 5.0} == {"n2"}, "nobody else is known to lead"
+    assert {send.replica for seconds, send in world.asked if seconds < 5.0} == {"n2"}, (
+        "no other replica is known to be the leader"
+    )
     assert {send.replica for seconds, send in world.asked if seconds > 5.0} == {"n3"}
     assert validate(world.events) == []
     world._stop_at = 100.0
@@ -250,7 +252,7 @@ def test_a_process_ends_with_an_unknown_outcome() -> None:
     assert len(set(invoked)) == len(invoked) > 40
     for client in range(4):
         numbers = [ask.number for _, ask in world.asked if int(ask.client[1:]) % 4 == client]
-        assert numbers == list(range(len(numbers))), "its next process goes on counting"
+        assert numbers == list(range(len(numbers))), "the client's next process continues the numbering"
 
 
 def test_clients_end_when_the_history_is_closed() -> None:
@@ -258,7 +260,7 @@ def test_clients_end_when_the_history_is_closed() -> None:
     world.closed = True
     world.run(world.clients)
     assert world.asked == [] and world.events == []
-    assert world.seconds < 1.0, "and nobody goes on"
+    assert world.seconds < 1.0, "no client continues"
 
 
 def test_final_reads_share_the_keys_and_count_what_is_left() -> None:

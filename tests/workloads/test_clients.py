@@ -61,7 +61,7 @@ def hasty(monkeypatch: pytest.MonkeyPatch) -> None:
 def wait_until(condition: Callable[[], bool]) -> None:
     until = time.monotonic() + LIMIT_SECONDS
     while not condition():
-        assert time.monotonic() < until, "waited in vain"
+        assert time.monotonic() < until, "timed out waiting for the condition"
         time.sleep(0.005)
 
 
@@ -111,7 +111,7 @@ def test_only_a_definite_answer_is_definite(
     answer = session.send("n1", WRITE, RequestId("p0", 0))
     assert answer.type == outcome
     assert ("x" in service.values) == executed
-    assert len(service.received) == 1, "sent once, whatever came of it"
+    assert len(service.received) == 1, "the request is sent once, regardless of the outcome"
     assert (answer.error is None) == (outcome == "ok")
 
 
@@ -158,7 +158,7 @@ def test_proxies_in_the_environment_are_ignored(service: FakeService, monkeypatc
 
 @pytest.mark.slow
 def test_every_request_has_the_full_timeout(service: FakeService, session: Connections) -> None:
-    """What the exchange before took of its time is not taken from the next one on the same connection."""
+    """Time used by the previous request on a connection does not shorten the timeout of the next request."""
     service.modes["n1"] = "slow"
     service.delay_seconds = 0.2
     assert [session.send("n1", WRITE, RequestId("p0", sequence)).type for sequence in range(3)] == ["ok"] * 3

@@ -137,7 +137,7 @@ def test_refused_transactions_are_followed_by_new_ones_and_reads_go_everywhere()
     )
     world.run(world.clients)
     asked = [ask for _, ask in world.asked]
-    assert len(asked) > 0.4 * 10 / 0.01 * CLIENTS, "they hardly wait after a refusal"
+    assert len(asked) > 0.4 * 10 / 0.01 * CLIENTS, "clients barely wait after a rejection"
     assert {ask.replica for ask in asked if any(f != "r" for f, _, _ in ask.operation["value"])} <= {"n1", "n2"}
     reads = Counter(ask.replica for ask in asked if all(f == "r" for f, _, _ in ask.operation["value"]))
     assert min(reads[replica] for replica in ("n1", "n2", "n3")) > 0.25 * reads.total()

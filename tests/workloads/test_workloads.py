@@ -154,4 +154,4 @@ def test_keys_are_shared_by_few_and_left_in_time() -> None:
     busy = {workload.plan(0, number)["key"] for number in range(60)} & {f"l0.{epoch}" for epoch in range(9)}
     assert busy == {"l0.0", "l0.1", "l0.2"}
     successor = {workload.plan(9, number)["key"] for number in range(20)}
-    assert "l0.0" not in successor, "nobody knows who holds that lock"
+    assert "l0.0" not in successor, "the holder of that lock is unknown"
