@@ -17,10 +17,10 @@ from tests.support.snapshots import wording
 HTTP = 'http: {port: 80, operations: {read: {request: "GET /{key}", result: ""}, write: {request: "PUT /{key}/{value}"}}}\n'
 
 
-def load(folder: Path, faults: str = "none", description: str = "run: ls\n") -> RunSpec:
-    (folder / "mine.yaml").write_text(HTTP + description)
-    (folder / "campaign.yaml").write_text(f"systems: mine.yaml\nfaults: {faults}\n")
-    return load_campaign(folder / "campaign.yaml")[0]
+def load(directory: Path, faults: str = "none", description: str = "run: ls\n") -> RunSpec:
+    (directory / "mine.yaml").write_text(HTTP + description)
+    (directory / "campaign.yaml").write_text(f"systems: mine.yaml\nfaults: {faults}\n")
+    return load_campaign(directory / "campaign.yaml")[0]
 
 
 @pytest.mark.parametrize(
@@ -37,7 +37,7 @@ def load(folder: Path, faults: str = "none", description: str = "run: ls\n") -> 
         ("{any: {mix: [kill, pause], for_seconds: 0}}", snapshot("for_seconds 0: input should be greater than 0")),
     ],
 )
-def test_a_fault_that_a_described_system_can_not_have(tmp_path: Path, faults: str, advice: str) -> None:
+def test_a_fault_that_an_external_system_does_not_support_is_rejected(tmp_path: Path, faults: str, advice: str) -> None:
     with pytest.raises(BadInput, match=r"campaign\.yaml:2: ") as error:
         load(tmp_path, faults)
     assert advice in wording(str(error.value)) and "cluster: simulated" not in str(error.value)

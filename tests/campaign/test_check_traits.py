@@ -23,7 +23,7 @@ from rashomon.node.protocols.raft import Raft
 
 KEYS = {Raft: "systems", Kill: "faults", Register: "workloads"}
 
-MISTAKES = {
+INVALID_TRAITS = {
     "a dict": (Kill, {"category": "crash"}, snapshot("must be a `FaultTraits(...)`")),
     "another record": (Raft, FaultTraits(), snapshot("must be a `ProtocolTraits(...)`")),
     "category": (
@@ -98,10 +98,10 @@ def define(monkeypatch: pytest.MonkeyPatch, base: type, name: str, traits: objec
     return f"{__name__}:{name}"
 
 
-@pytest.mark.parametrize("mistake", MISTAKES)
-def test_a_mistake_is_rejected(monkeypatch: pytest.MonkeyPatch, mistake: str) -> None:
-    base, traits, expected = MISTAKES[mistake]
-    path = define(monkeypatch, base, mistake.title().replace(" ", ""), traits)
+@pytest.mark.parametrize("error", INVALID_TRAITS)
+def test_invalid_traits_are_rejected(monkeypatch: pytest.MonkeyPatch, error: str) -> None:
+    base, traits, expected = INVALID_TRAITS[error]
+    path = define(monkeypatch, base, error.title().replace(" ", ""), traits)
     with pytest.raises(BadInput) as raised:
         parse_campaign({"cluster": "simulated", "systems": "raft", KEYS[base]: path}, Path("mine.yaml"))
     assert str(raised.value).partition("Mine.traits: ")[2] == expected
@@ -117,7 +117,7 @@ def test_a_triggered_fault_needs_a_target() -> None:
     )
 
 
-def test_an_unrelated_attribute_is_no_mistake() -> None:
+def test_an_unrelated_attribute_is_accepted() -> None:
     for value in ("quick", {"color": "red"}, ["category"]):
         assert traits_problem(type("Mine", (Kill,), {"traits": value, "__module__": __name__})) is None
 
@@ -136,7 +136,7 @@ def test_cost_measures_the_variants_of_a_users_protocol(monkeypatch: pytest.Monk
 
 
 @pytest.mark.parametrize("command", [["cost", "--systems"], ["availability", "--system"]], ids=lambda words: words[0])
-def test_the_studies_reject_a_mistake(monkeypatch: pytest.MonkeyPatch, command: list[str]) -> None:
+def test_the_studies_reject_invalid_traits(monkeypatch: pytest.MonkeyPatch, command: list[str]) -> None:
     path = define(monkeypatch, Raft, f"Wrong{command[0]}", ProtocolTraits(availability_note="{7}"))
     result = CliRunner().invoke(main, [*command, path])
     assert (result.exit_code, "Mine.traits" in result.output) == (3, True), result.output

@@ -43,9 +43,9 @@ def checker_of(anomaly: str) -> str:
     return "invariants" if anomaly == INVARIANT else "linearizable"
 
 
-def results_of(case: RunSpec, folder: Path, found: list[str]) -> RunResult:
+def results_of(case: RunSpec, directory: Path, found: list[str]) -> RunResult:
     checks = [CheckResult(checker_of(name), "violation", "", [Finding(checker_of(name), name, "so")]) for name in found]
-    return RunRecord(case, folder, datetime.now(UTC), checks=[CheckResult("faults", "valid", ""), *checks]).results()
+    return RunRecord(case, directory, datetime.now(UTC), checks=[CheckResult("faults", "valid", ""), *checks]).results()
 
 
 @pytest.mark.parametrize(
@@ -69,12 +69,16 @@ def results_of(case: RunSpec, folder: Path, found: list[str]) -> RunResult:
     ],
 )
 def test_a_run_and_its_reports(tmp_path: Path, expect: str, found: list[str], code: int, mismatch: str | None) -> None:
-    folder = tmp_path / "run"
-    folder.mkdir()
-    results = results_of(cases_of(expect)[0], folder, found)
+    directory = tmp_path / "run"
+    directory.mkdir()
+    results = results_of(cases_of(expect)[0], directory, found)
     assert (run_case.exit_code([results]), results.mismatch, results.expect) == (code, mismatch, "violation")
     write_results(results)
-    pages = [make_report(folder)[0].read_text(), write_index(tmp_path).read_text(), (folder / "junit.xml").read_text()]
+    pages = [
+        make_report(directory)[0].read_text(),
+        write_index(tmp_path).read_text(),
+        (directory / "junit.xml").read_text(),
+    ]
     assert f'failures="{code}"' in pages[2]
     assert all((mismatch or "") in page for page in pages)
 
@@ -94,7 +98,7 @@ def test_a_run_and_its_reports(tmp_path: Path, expect: str, found: list[str], co
         ("[violation]", snapshot("write valid, violation or unknown")),
     ],
 )
-def test_a_mistake_is_rejected_with_its_line(tmp_path: Path, expect: str, sentence: str) -> None:
+def test_an_invalid_expectation_is_rejected_with_its_line(tmp_path: Path, expect: str, sentence: str) -> None:
     (tmp_path / "bad.yaml").write_text(f"systems: raft\nexpect: {expect}\n")
     with pytest.raises(BadInput, match=r"bad\.yaml:2: ") as error:
         load_campaign(tmp_path / "bad.yaml")
@@ -110,7 +114,7 @@ def test_a_user_s_checker_chooses_its_own_names(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("key", "name"), [("x", LOST), ("y", STALE)])
-def test_a_stale_read_of_a_key_whose_writes_are_gone_is_a_lost_write(key: str, name: str) -> None:
+def test_a_stale_read_of_a_key_whose_writes_vanished_is_a_lost_write(key: str, name: str) -> None:
     finding = Finding("linearizable", STALE, "so", key)
     assert anomalies_of([CheckResult("linearizable", "violation", "", [finding], {"gone": {"by_key": {"x": 1}}})]) == [
         name
@@ -142,14 +146,14 @@ FOUND_BY_SEED = {1: [INVARIANT], 2: [STALE], 3: [LOST, STALE], 4: []}
 
 
 @pytest.mark.parametrize(("expect", "tried", "code"), SEARCHES)
-def test_until_violation_passes_over_what_is_only_tolerated(
+def test_until_violation_skips_tolerated_anomalies(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, expect: str, tried: int, code: int
 ) -> None:
     seeds = []
 
-    def run(case: RunSpec, folder: Path, *_: Any, **__: Any) -> RunResult:
+    def run(case: RunSpec, directory: Path, *_: Any, **__: Any) -> RunResult:
         seeds.append(case.seed)
-        return results_of(case, folder, FOUND_BY_SEED[case.seed])
+        return results_of(case, directory, FOUND_BY_SEED[case.seed])
 
     monkeypatch.setattr(run_case, "run", run)
     cases = cases_of(expect, seeds=[*FOUND_BY_SEED], until_violation=True)
@@ -164,7 +168,7 @@ def found_by_seed(case: RunSpec, seed: int) -> ExploredRun:
 
 
 @pytest.mark.parametrize(("expect", "tried", "code"), SEARCHES)
-def test_explore_does_the_same(expect: str, tried: int, code: int) -> None:
+def test_explore_also_skips_tolerated_anomalies(expect: str, tried: int, code: int) -> None:
     with ThreadPoolExecutor(1) as executor:
         exploration = Exploration(
             cases_of(expect), ExplorationBudget(4), jobs=1, run_function=found_by_seed, executor=executor

@@ -23,7 +23,7 @@ from rashomon.node.registry import RenamedWord
 from tests.support import ROOT
 from tests.support.snapshots import message_contains, message_matches, wording
 
-SHIPPED = sorted((ROOT / "campaigns").glob("*.yaml"))
+BUILTIN_CAMPAIGNS = sorted((ROOT / "campaigns").glob("*.yaml"))
 
 
 def load(tmp_path: Path, text: str, overrides: Overrides | None = None) -> list[RunSpec]:
@@ -33,8 +33,8 @@ def load(tmp_path: Path, text: str, overrides: Overrides | None = None) -> list[
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("path", SHIPPED, ids=lambda path: path.stem)
-def test_cases_of_shipped_campaigns_can_be_saved_and_loaded(path: Path, tmp_path: Path) -> None:
+@pytest.mark.parametrize("path", BUILTIN_CAMPAIGNS, ids=lambda path: path.stem)
+def test_cases_of_builtin_campaigns_can_be_saved_and_loaded(path: Path, tmp_path: Path) -> None:
     specs = load_campaign(path)
     assert specs
     for spec in specs:
@@ -44,7 +44,7 @@ def test_cases_of_shipped_campaigns_can_be_saved_and_loaded(path: Path, tmp_path
 
 
 def test_the_campaigns_of_the_manual_exist() -> None:
-    assert {path.stem for path in SHIPPED} >= {"quickstart", "primary-backup", "multi-paxos", "smoke"}
+    assert {path.stem for path in BUILTIN_CAMPAIGNS} >= {"quickstart", "primary-backup", "multi-paxos", "smoke"}
 
 
 def test_one_line_is_a_campaign(tmp_path: Path) -> None:
@@ -83,8 +83,8 @@ def test_defaults_are_filled_in(tmp_path: Path) -> None:
     assert "target" in spec.nemesis.streams[0].choices[0].options
 
 
-def test_clients_of_a_described_system_stay_with_their_replicas_and_keys(tmp_path: Path) -> None:
-    described, stated, shipped = load(
+def test_clients_of_an_external_system_stay_with_their_replicas_and_keys(tmp_path: Path) -> None:
+    external, stated, builtin = load(
         tmp_path,
         """
         cases:
@@ -93,9 +93,9 @@ def test_clients_of_a_described_system_stay_with_their_replicas_and_keys(tmp_pat
           - systems: raft
         """,
     )
-    assert (described.clients.mode, described.workload.options["shared_keys"]) == ("pinned", True)
+    assert (external.clients.mode, external.workload.options["shared_keys"]) == ("pinned", True)
     assert (stated.clients.mode, stated.workload.options["shared_keys"]) == ("leader", False)
-    assert (shipped.clients.mode, shipped.workload.options["shared_keys"]) == ("leader", False)
+    assert (builtin.clients.mode, builtin.workload.options["shared_keys"]) == ("leader", False)
 
 
 def test_cases_inherit_keys_from_the_top_of_the_file(tmp_path: Path) -> None:
@@ -113,7 +113,7 @@ def test_cases_inherit_keys_from_the_top_of_the_file(tmp_path: Path) -> None:
     assert (second.system.name, second.replicas, second.expect) == ("primary-backup", 4, "violation")
 
 
-def test_the_names_of_cases_tell_how_their_clients_differ(tmp_path: Path) -> None:
+def test_case_names_show_how_their_clients_differ(tmp_path: Path) -> None:
     specs = load(
         tmp_path,
         """
@@ -134,7 +134,7 @@ def test_the_names_of_cases_tell_how_their_clients_differ(tmp_path: Path) -> Non
     ]
 
 
-def test_clients_that_can_not_follow_a_leader_are_told_once(tmp_path: Path, caplog) -> None:  # type: ignore[no-untyped-def]
+def test_clients_that_cannot_follow_a_leader_get_a_single_warning(tmp_path: Path, caplog) -> None:  # type: ignore[no-untyped-def]
     operations = '{read: {request: "GET /{key}", result: ""}, write: {request: "PUT /{key}", body: "{value}"}}'
     (tmp_path / "store.yaml").write_text(f"run: exec store\nhttp: {{port: 80, operations: {operations}}}\n")
     load(tmp_path, "{systems: [etcd, store.yaml], clients: {mode: leader}, faults: [none, kill]}")
@@ -148,9 +148,9 @@ def test_clients_that_can_not_follow_a_leader_are_told_once(tmp_path: Path, capl
 
 
 def test_readers_are_not_shown_where_every_other_client_only_reads(tmp_path: Path) -> None:
-    described, shipped = load(tmp_path, "{systems: [etcd, raft]}")
-    assert described.workload.options["shared_keys"] and "readers" not in described.workload.options
-    assert shipped.workload.options["readers"] == 0.0
+    external, builtin = load(tmp_path, "{systems: [etcd, raft]}")
+    assert external.workload.options["shared_keys"] and "readers" not in external.workload.options
+    assert builtin.workload.options["readers"] == 0.0
 
 
 def test_schedules(tmp_path: Path) -> None:
@@ -213,7 +213,9 @@ OLD_WORDS = [
 
 
 @pytest.mark.parametrize(("text", "line", "sentence"), OLD_WORDS, ids=[sentence for _, _, sentence in OLD_WORDS])
-def test_an_old_word_is_taken_for_the_new_one_which_is_named(tmp_path: Path, caplog, text, line, sentence) -> None:  # type: ignore[no-untyped-def]
+def test_a_deprecated_name_is_accepted_and_its_replacement_is_named(
+    tmp_path: Path, caplog, text, line, sentence
+) -> None:  # type: ignore[no-untyped-def]
     old, new = re.findall(r"`(.+?)`", sentence)
     if old == "acknowledge":  # its values have changed, too
         with pytest.raises(BadInput, match=sentence):
@@ -223,7 +225,9 @@ def test_an_old_word_is_taken_for_the_new_one_which_is_named(tmp_path: Path, cap
     assert f".yaml:{line}: {sentence}" in caplog.text
 
 
-def test_an_old_word_is_replaced_whatever_the_message_says(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_deprecated_name_is_replaced_regardless_of_the_message(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(RenamedWord, "__str__", lambda self: "reworded")
     old = load(tmp_path, "protocols:\n  - raft: {flaws: [sync-skipped]}\nclients: {processes: 3}")
     assert old == load(tmp_path, "systems:\n  - raft: {bugs: [sync-skipped]}\nclients: {concurrency: 3}")
@@ -235,7 +239,7 @@ def test_an_error_with_a_line_can_be_sent_to_another_process(tmp_path: Path) -> 
     assert str(pickle.loads(pickle.dumps(caught.value))) == str(caught.value)
 
 
-def test_an_old_word_that_may_mean_two_things_is_refused(tmp_path: Path) -> None:
+def test_an_ambiguous_deprecated_name_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(BadInput, check=message_contains(snapshot("`once` is now `write-once`"))):
         load(tmp_path, "{name: once, systems: paxos, workloads: [once]}")
 
@@ -362,7 +366,7 @@ BAD = [
 
 
 @pytest.mark.parametrize(("text", "line", "part"), BAD, ids=[text[-40:] for text, _, _ in BAD])
-def test_a_mistake_is_one_sentence_with_its_line(tmp_path: Path, text: str, line: int, part: str) -> None:
+def test_an_invalid_campaign_gives_one_message_with_its_line(tmp_path: Path, text: str, line: int, part: str) -> None:
     file = tmp_path / "bad.yaml"
     file.write_text(text)
     with pytest.raises(BadInput) as raised:
@@ -384,7 +388,7 @@ def test_a_mistake_is_one_sentence_with_its_line(tmp_path: Path, text: str, line
     ],
     ids=["seeds", "product", "cases"],
 )
-def test_too_many_cases_are_refused_at_once(tmp_path: Path, text: str) -> None:
+def test_too_many_cases_are_rejected_immediately(tmp_path: Path, text: str) -> None:
     (tmp_path / "many.yaml").write_text(f"systems: raft\n{text}\n")
     before = time.process_time()
     with pytest.raises(BadInput, check=message_matches(snapshot(r"many.yaml:\d: .*more than 10,000"))):
@@ -406,9 +410,9 @@ def test_a_description_is_recognized_by_any_of_its_keys(tmp_path: Path) -> None:
         load(tmp_path, "leader_role: leader\nrun: exec store")
 
 
-def test_a_system_is_no_campaign() -> None:
+def test_a_system_description_is_not_a_campaign() -> None:
     for name in ("etcd", "paxos", "raft"):
-        is_campaign_too = (SHIPPED[0].parent / f"{name}.yaml").exists()
+        is_campaign_too = (BUILTIN_CAMPAIGNS[0].parent / f"{name}.yaml").exists()
         with nullcontext() if is_campaign_too else pytest.raises(BadInput, match=f"{name} is a system"):
             assert campaign.find_campaign(Path(name)).stem == name
 

@@ -28,11 +28,11 @@ class Client:
 """
 
 
-def load(folder: Path, campaign: str, description: str = "", client: str = CLIENT) -> list[RunSpec]:
-    (folder / "client.py").write_text(client)
-    (folder / "mine.yaml").write_text(f"run: ls\nclient: client.py:Client\n{description}\n")
-    (folder / "campaign.yaml").write_text(campaign)
-    return load_campaign(folder / "campaign.yaml")
+def load(directory: Path, campaign: str, description: str = "", client: str = CLIENT) -> list[RunSpec]:
+    (directory / "client.py").write_text(client)
+    (directory / "mine.yaml").write_text(f"run: ls\nclient: client.py:Client\n{description}\n")
+    (directory / "campaign.yaml").write_text(campaign)
+    return load_campaign(directory / "campaign.yaml")
 
 
 def level(case: RunSpec) -> str:
@@ -60,7 +60,7 @@ def level(case: RunSpec) -> str:
         ),
     ],
 )
-def test_the_system_is_held_to_the_level_at_which_it_runs(
+def test_the_system_is_checked_against_the_level_at_which_it_runs(
     tmp_path: Path, description: str, systems: str, demanded: str
 ) -> None:
     (case,) = load(tmp_path, f"systems: [{systems}]", description)
@@ -104,7 +104,7 @@ def test_a_campaign_can_demand_another_level(tmp_path: Path) -> None:
     assert case.checks.options == {"isolation": {"level": "causal"}, "bank": {"level": "serializable"}}
 
 
-def test_transactions_go_to_the_leader_if_somebody_knows_it(tmp_path: Path) -> None:
+def test_transactions_go_to_the_leader_if_it_is_known(tmp_path: Path) -> None:
     (case,) = load(tmp_path, "systems: mine.yaml", "leader_role: primary")
     assert case.clients.mode == "leader"
     (case,) = load(tmp_path, "systems: mine.yaml")
@@ -166,7 +166,7 @@ def test_transactions_go_to_the_leader_if_somebody_knows_it(tmp_path: Path) -> N
         ("systems: mine.yaml", "levels: {serializable: best}", CLIENT, snapshot("unknown isolation level 'best'")),
     ],
 )
-def test_what_can_not_work_is_refused_in_a_sentence(
+def test_unsupported_settings_are_rejected_with_a_message(
     tmp_path: Path, campaign: str, description: str, client: str, sentence: str
 ) -> None:
     with pytest.raises(BadInput) as error:

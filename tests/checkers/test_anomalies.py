@@ -44,22 +44,22 @@ def names_given() -> Iterator[tuple[str, str]]:
 
 
 @pytest.mark.slow
-def test_no_violation_is_given_another_name() -> None:
+def test_every_reported_anomaly_name_is_listed() -> None:
     given = list(names_given())
     assert len(given) > 40
-    assert [one for one in given if one[1] not in ANOMALIES] == []
+    assert [entry for entry in given if entry[1] not in ANOMALIES] == []
 
 
-def test_no_name_stands_here_twice_or_without_use() -> None:
+def test_no_anomaly_name_is_duplicated_or_unused() -> None:
     assert len(set(ANOMALIES)) == len(ANOMALIES)
     sources = "".join(file.read_text() for file in CHECKERS.rglob("*.py") if file.name != "anomalies.py")
     assert [name for name in ANOMALIES if f'"{name}"' not in sources] == []
 
 
 @pytest.mark.parametrize("name", ANOMALIES)
-def test_the_manual_tells_what_it_means(name: str) -> None:
+def test_the_manual_explains_each_anomaly(name: str) -> None:
     names = re.findall(r"^- \*\*([^*]+)\*\*:", MANUAL.read_text(), re.MULTILINE)
-    assert name in [told.strip() for line in names for told in line.split(",")]
+    assert name in [listed.strip() for line in names for listed in line.split(",")]
 
 
 def test_the_manual_explains_all_findings_in_transactions() -> None:

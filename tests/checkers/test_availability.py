@@ -29,9 +29,9 @@ def busy(begin: float, end: float, process: int = 0, kind: str = "ok") -> list[t
     """One operation after the other, a tenth of a second each."""
     steps = round((end - begin) * 10)
     return [
-        moment
+        instant
         for step in range(steps)
-        for moment in ((begin + step / 10, "invoke", process), (begin + step / 10 + 0.09, kind, process))
+        for instant in ((begin + step / 10, "invoke", process), (begin + step / 10 + 0.09, kind, process))
     ]
 
 
@@ -41,7 +41,7 @@ def statistics(*events: tuple[float, str, Any]) -> dict[str, Any]:
     return result.statistics
 
 
-def test_it_counts_what_succeeded() -> None:
+def test_successful_operations_are_counted() -> None:
     found = statistics(*busy(0, 1), *busy(1, 2, kind="fail"), (2.0, "invoke", 0))
     assert found["operations"] == 21
     assert found["succeeded"] == 10
@@ -68,7 +68,7 @@ def test_a_window_may_last_from_the_first_request_or_to_the_end() -> None:
     assert nothing["longest_unavailable_window"] == [1.0, 2.99]
 
 
-def test_silence_is_not_unavailability() -> None:
+def test_time_without_requests_is_not_unavailability() -> None:
     found = statistics(*busy(0, 1), *busy(10, 11))
     assert found["longest_unavailable_seconds"] < 0.2
     one_waits = statistics(*busy(0, 1), (0.5, "invoke", 7), (10.0, "info", 7), *busy(10, 11))
@@ -94,7 +94,7 @@ def test_recovery_is_measured_from_the_healing_to_the_next_success() -> None:
     assert progress["succeeded"] == 0
 
 
-def test_a_service_that_never_recovers_is_told() -> None:
+def test_a_service_that_never_recovers_is_reported() -> None:
     events = history(
         *busy(0, 1),
         *busy(1, 3, kind="fail"),

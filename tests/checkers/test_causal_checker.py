@@ -29,12 +29,12 @@ class Op(NamedTuple):
 def events_of(operations: Iterable[Op]) -> list[Event]:
     """Return the events of operations that came one after the other."""
     events: list[Event] = []
-    for one in operations:
-        f, asked = ("write", one.value) if one.f == "w" else ("read", None)
-        common: Event = {"process": one.process, "f": f, "key": one.key}
-        events.append({**common, "type": "invoke", "value": asked})
-        result = None if one.f == "w" else one.value
-        events.append({**common, "type": one.type, "value": asked, "result": result})
+    for operation in operations:
+        f, argument = ("write", operation.value) if operation.f == "w" else ("read", None)
+        common: Event = {"process": operation.process, "f": f, "key": operation.key}
+        events.append({**common, "type": "invoke", "value": argument})
+        result = None if operation.f == "w" else operation.value
+        events.append({**common, "type": operation.type, "value": argument, "result": result})
     return [{**event, "index": place, "time": place * 1_000_000} for place, event in enumerate(events)]
 
 
@@ -75,7 +75,7 @@ BROKEN = {
 
 
 @pytest.mark.parametrize("name", GOOD)
-def test_what_is_allowed(name: str) -> None:
+def test_causally_consistent_histories_are_valid(name: str) -> None:
     assert verdict("causal", GOOD[name]) == verdict("convergent", GOOD[name]) == "valid"
 
 
@@ -83,19 +83,19 @@ def test_what_is_allowed(name: str) -> None:
 def test_replicas_that_disagree_keep_causality(name: str) -> None:
     assert verdict("causal", DISAGREE[name]) == "valid"
     result = check("convergent", events_of(parse(DISAGREE[name])))
-    assert [one.anomaly for one in result.findings] == ["replicas disagree"]
+    assert [finding.anomaly for finding in result.findings] == ["replicas disagree"]
 
 
 @pytest.mark.parametrize("name", BROKEN)
 def test_broken_causality(name: str) -> None:
     result = check("causal", events_of(parse(BROKEN[name])))
-    assert [one.anomaly for one in result.findings] == [snapshot("overwritten in its past")]
+    assert [finding.anomaly for finding in result.findings] == [snapshot("overwritten in its past")]
     assert verdict("convergent", BROKEN[name]) == "violation"
 
 
-def test_a_finding_tells_the_chain_of_causes() -> None:
+def test_a_finding_shows_the_causal_chain() -> None:
     result = check("causal", events_of(parse("1wx1 9wv7 2rx1 2rv7 2rw- 2wy2 3ry2 3rv- 3rx-")))
-    finding = next(one for one in result.findings if one.key == "x")
+    finding = next(finding for finding in result.findings if finding.key == "x")
     assert finding.sentence == (
         snapshot(
             "A read missed a write that causally precedes it.\n"
@@ -106,7 +106,7 @@ def test_a_finding_tells_the_chain_of_causes() -> None:
             "The write of 1 to x was in the causal past of that read."
         )
     )
-    assert [(one["process"], one["f"]) for one in finding.operations] == [
+    assert [(shown["process"], shown["f"]) for shown in finding.operations] == [
         (1, "write"),
         (2, "read"),
         (2, "write"),
@@ -115,14 +115,14 @@ def test_a_finding_tells_the_chain_of_causes() -> None:
     ]
 
 
-def test_what_a_compare_and_set_found_counts_as_read() -> None:
+def test_the_value_found_by_a_cas_counts_as_read() -> None:
     events = events_of(parse("1wx1 1wx2"))
     swap: Event = {"process": 2, "f": "cas", "key": "x", "index": 4, "time": 4_000_000}
     events += [
         {**swap, "type": "invoke", "value": [1, 3]},
         {**swap, "type": "ok", "value": [1, 3], "result": True, "index": 5, "time": 5_000_000},
     ]
-    later = [{**one, "index": 6 + n, "time": (6 + n) * 1_000_000} for n, one in enumerate(events_of(parse("2rx1")))]
+    later = [{**event, "index": 6 + n, "time": (6 + n) * 1_000_000} for n, event in enumerate(events_of(parse("2rx1")))]
     assert check("causal", events).verdict == "valid"
     assert check("causal", [*events, *later]).verdict == "violation"
 
@@ -135,11 +135,11 @@ def test_what_a_compare_and_set_found_counts_as_read() -> None:
         (parse("2rx5 1wx5"), snapshot("value from the future")),
     ],
 )
-def test_what_nobody_had_written(operations: list[Op], anomaly: str) -> None:
-    assert [one.anomaly for one in check("causal", events_of(operations)).findings] == [anomaly]
+def test_a_read_of_a_value_that_was_never_written(operations: list[Op], anomaly: str) -> None:
+    assert [finding.anomaly for finding in check("causal", events_of(operations)).findings] == [anomaly]
 
 
-def test_what_is_its_own_cause() -> None:
+def test_a_causal_cycle() -> None:
     """Two processes that read each other's write before either had returned."""
     kinds: list[tuple[int, str, str, str, Any]] = [
         (1, "invoke", "read", "x", None),
@@ -159,7 +159,7 @@ def test_what_is_its_own_cause() -> None:
         if p < 3
     ]
     # Without processes 3 and 4 each value was written only after it was read: that alone is impossible.
-    assert {one.anomaly for one in check("causal", events).findings} == {"value from the future"}
+    assert {finding.anomaly for finding in check("causal", events).findings} == {"value from the future"}
 
 
 def test_a_write_of_unknown_outcome_counts_once_it_was_read_and_binds_nothing_else() -> None:
@@ -177,7 +177,7 @@ def test_final_reads_are_sessions_of_their_own() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "1wx1", "1wx1 2wx1 3rx1"], ids=["empty", "no reads", "written twice"])
-def test_what_can_not_be_judged_is_unknown(text: str) -> None:
+def test_a_history_that_cannot_be_checked_is_unknown(text: str) -> None:
     assert verdict("causal", text) == verdict("convergent", text) == "unknown"
 
 
@@ -188,13 +188,13 @@ def causes(operations: Sequence[Op]) -> list[list[bool]]:
     """Return for all pairs whether one operation is a cause of the other."""
     count = len(operations)
     before = [[False] * count for _ in range(count)]
-    for one, other in itertools.combinations(range(count), 2):
-        before[one][other] |= operations[one].process == operations[other].process
-    for one, other in itertools.permutations(range(count), 2):
-        same = operations[one].key == operations[other].key and operations[one].value == operations[other].value
-        before[one][other] |= operations[one].f == "w" and operations[other].f == "r" and same
-    for middle, one, other in itertools.product(range(count), repeat=3):
-        before[one][other] |= before[one][middle] and before[middle][other]
+    for earlier, other in itertools.combinations(range(count), 2):
+        before[earlier][other] |= operations[earlier].process == operations[other].process
+    for earlier, other in itertools.permutations(range(count), 2):
+        same = operations[earlier].key == operations[other].key and operations[earlier].value == operations[other].value
+        before[earlier][other] |= operations[earlier].f == "w" and operations[other].f == "r" and same
+    for middle, earlier, other in itertools.product(range(count), repeat=3):
+        before[earlier][other] |= before[earlier][middle] and before[middle][other]
     return before
 
 
@@ -209,7 +209,11 @@ def is_causal(operations: Sequence[Op]) -> bool:
     for place, read in enumerate(operations):
         if read.f == "w":
             continue
-        past = [n for n, one in enumerate(operations) if before[n][place] and one.f == "w" and one.key == read.key]
+        past = [
+            n
+            for n, operation in enumerate(operations)
+            if before[n][place] and operation.f == "w" and operation.key == read.key
+        ]
         orders = (
             order
             for order in itertools.permutations(past)
@@ -223,7 +227,7 @@ def is_causal(operations: Sequence[Op]) -> bool:
 def is_convergent(operations: Sequence[Op]) -> bool:
     """Whether one order of all writes, which keeps causes, explains every read by the writes among its causes."""
     before = causes(operations)
-    writes = [n for n, one in enumerate(operations) if one.f == "w"]
+    writes = [n for n, operation in enumerate(operations) if operation.f == "w"]
     for order in itertools.permutations(writes):
         if any(before[late][early] for early, late in itertools.combinations(order, 2)):
             continue
@@ -241,8 +245,8 @@ def random_history(rng: random.Random) -> list[Op]:
     operations: list[Op] = []
     for number in range(rng.randrange(3, 9)):
         process, key = rng.randrange(3), rng.choice("xy")
-        written = [one.value for one in operations if one.f == "w" and one.key == key]
-        few = sum(one.f == "w" for one in operations) < 5
+        written = [operation.value for operation in operations if operation.f == "w" and operation.key == key]
+        few = sum(operation.f == "w" for operation in operations) < 5
         if few and rng.random() < 0.45:
             operations.append(Op(process, "w", key, number))
         else:
@@ -255,7 +259,7 @@ def compare_with_brute_force(seeds: Iterable[int]) -> dict[str, int]:
     broken = {"causal": 0, "convergent": 0}
     for seed in seeds:
         operations = random_history(random.Random(f"causal/{seed}"))
-        if all(one.f == "w" for one in operations):
+        if all(operation.f == "w" for operation in operations):
             continue
         for checker, truth in (("causal", is_causal), ("convergent", is_convergent)):
             expected = "valid" if truth(operations) else "violation"
@@ -269,23 +273,23 @@ def compare_with_brute_force(seeds: Iterable[int]) -> dict[str, int]:
 
 def assert_minimal(checker: str, operations: Sequence[Op], proof: list[dict[str, Any]], seed: int) -> None:
     """Assert that the operations of a finding are a violation, and that none of them can be left out."""
-    shown = [operations[one["index"] // 2] for one in proof]
+    shown = [operations[shown["index"] // 2] for shown in proof]
     truth = is_causal if checker == "causal" else is_convergent
     assert not truth(shown), f"seed {seed}, {checker}: {shown} is no proof"
-    for place, one in enumerate(shown):
+    for place, operation in enumerate(shown):
         rest = shown[:place] + shown[place + 1 :]
-        orphans = one.f == "w" and any(other.f == "r" and other.value == one.value for other in rest)
-        assert orphans or truth(rest), f"seed {seed}, {checker}: {shown} without {one}"
+        orphans = operation.f == "w" and any(other.f == "r" and other.value == operation.value for other in rest)
+        assert orphans or truth(rest), f"seed {seed}, {checker}: {shown} without {operation}"
 
 
 @pytest.mark.slow
-def test_they_agree_with_brute_force_and_every_finding_is_a_small_proof() -> None:
+def test_verdicts_agree_with_brute_force_and_every_finding_is_a_small_proof() -> None:
     broken = compare_with_brute_force(range(700))
     assert broken["causal"] > 100 and broken["convergent"] > broken["causal"]
 
 
 @pytest.mark.long
-def test_they_agree_with_brute_force_at_length() -> None:
+def test_verdicts_agree_with_brute_force_on_many_histories() -> None:
     compare_with_brute_force(range(10_000, 16_000))
 
 
@@ -293,7 +297,7 @@ def test_they_agree_with_brute_force_at_length() -> None:
 
 
 @pytest.mark.slow
-def test_long_histories_are_judged_in_one_pass() -> None:
+def test_long_histories_are_checked_in_one_pass() -> None:
     """Ten thousand operations of one register without a fault, and a stale read at the end."""
     rng = random.Random(1)
     operations: list[Op] = []
@@ -306,6 +310,6 @@ def test_long_histories_are_judged_in_one_pass() -> None:
         else:
             operations.append(Op(process, "r", key, held.get(key)))
     assert check("convergent", events_of(operations)).verdict == "valid"
-    first = next(one for one in operations if one.f == "w")
+    first = next(operation for operation in operations if operation.f == "w")
     late = check("causal", events_of([*operations, first._replace(process=0, f="r")]))
     assert late.verdict == "violation" and len(late.findings[0].operations) <= 6

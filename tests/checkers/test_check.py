@@ -54,7 +54,7 @@ def rashomon(*arguments: str | Path) -> Result:
     return CliRunner().invoke(main, [str(argument) for argument in arguments])
 
 
-def test_a_plain_list_is_judged() -> None:
+def test_a_plain_list_is_checked() -> None:
     assert check(FRESH, "register").verdict == "valid"
     result = check(STALE, Register())
     assert result.verdict == "violation"
@@ -84,17 +84,17 @@ def test_an_empty_history_is_valid_with_a_warning(tmp_path: Path) -> None:
     assert result.verdict == "valid"
     assert snapshot("nothing to check") in wording(result.statistics["warning"])
     (tmp_path / "empty.edn").write_text("; nothing\n")
-    told = rashomon("check", tmp_path / "empty.edn")
-    assert (told.exit_code, told.stdout.split()[0]) == (2, "unknown")
-    assert "warning" in told.stderr
-    assert snapshot("empty.edn contains no successful operation") in wording(told.stderr)
+    completed = rashomon("check", tmp_path / "empty.edn")
+    assert (completed.exit_code, completed.stdout.split()[0]) == (2, "unknown")
+    assert "warning" in completed.stderr
+    assert snapshot("empty.edn contains no successful operation") in wording(completed.stderr)
 
 
-def test_a_result_is_true_only_if_something_was_judged_and_is_valid() -> None:
+def test_a_result_is_true_only_if_something_was_checked_and_is_valid() -> None:
     timeout = {"f": "write", "value": 1, "call": 0}
     assert check(FRESH)
     check(FRESH).assert_valid()
-    for result, said in [
+    for result, output in [
         (check(STALE), snapshot("^stale read: A read returned a value that had already been overwritten")),
         (check([], "register"), snapshot("^there is nothing to check")),
         (check([timeout]), snapshot("^there is nothing to check")),
@@ -102,7 +102,7 @@ def test_a_result_is_true_only_if_something_was_judged_and_is_valid() -> None:
         (check(FRESH, limits=Limits(time_seconds=0)), snapshot("undecided: the time limit")),
     ]:
         assert not result
-        with pytest.raises(AssertionError, check=message_matches(said)):
+        with pytest.raises(AssertionError, check=message_matches(output)):
             result.assert_valid()
 
 
@@ -178,7 +178,7 @@ def test_the_model_is_found_by_the_functions(model: str, good: list[Any], bad: l
 
 
 @pytest.mark.parametrize(
-    ("history", "model", "said"),
+    ("history", "model", "message"),
     [
         (operations(("add", 1, None)), "auto", snapshot("the operations add match the models counter and set:")),
         (
@@ -224,8 +224,8 @@ def test_the_model_is_found_by_the_functions(model: str, good: list[Any], bad: l
         ([*FRESH, {"f": "read", "return": 90}], "register", snapshot("operation 3 of the history: it has no `call`")),
     ],
 )
-def test_what_does_not_fit_is_told(history: Any, model: Any, said: str) -> None:
-    with pytest.raises(BadInput, check=message_matches(said)):
+def test_input_that_does_not_fit_the_model_is_reported(history: Any, model: Any, message: str) -> None:
+    with pytest.raises(BadInput, check=message_matches(message)):
         check(history, model)
 
 
@@ -255,7 +255,7 @@ def test_a_missing_key_of_porcupine_holds_the_empty_string(tmp_path: Path) -> No
 
 
 @pytest.mark.slow
-def test_a_model_of_ones_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_user_defined_model(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     history = operations(("bid", 3, True), ("bid", 2, False), ("bid", 5, True))
     assert check(history, "tests.support.models:Auction").verdict == "valid"
     history[1]["result"] = True
@@ -266,12 +266,12 @@ def test_a_model_of_ones_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
     source = Path(models.__file__).read_text()
     (tmp_path / "my_own_models.py").write_text(source)
     (tmp_path / "bids.csv").write_text("f,value,result,call,return\nbid,3,true,0,1\nbid,2,true,2,3\n")
-    told = rashomon("check", "bids.csv", "--model", "my_own_models:Auction")
-    assert told.exit_code == 1, told.output
+    completed = rashomon("check", "bids.csv", "--model", "my_own_models:Auction")
+    assert completed.exit_code == 1, completed.output
     (tmp_path / "broken_models.py").write_text("1 / 0\n")
-    told = rashomon("check", "bids.csv", "--model", "broken_models:Auction")
-    assert told.exit_code == 3
-    assert snapshot("cannot import model 'broken_models:Auction' (ZeroDivisionError") in wording(told.stderr)
+    completed = rashomon("check", "bids.csv", "--model", "broken_models:Auction")
+    assert completed.exit_code == 3
+    assert snapshot("cannot import model 'broken_models:Auction' (ZeroDivisionError") in wording(completed.stderr)
 
 
 def test_a_model_in_a_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -281,29 +281,29 @@ def test_a_model_in_a_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> N
     (tmp_path / "mine/my_bidding.py").write_text(Path(models.__file__).read_text())
     (tmp_path / "mine/queue.py").write_text(Path(models.__file__).read_text())
     (tmp_path / "bids.csv").write_text("f,value,result,call,return\nbid,3,true,0,1\nbid,2,true,2,3\n")
-    told = rashomon("check", "bids.csv", "--model", "mine/my_bidding.py:Auction")
-    assert told.exit_code == 1, told.output
-    assert snapshot("row 3  bid 2 -> true") in wording(told.stdout)
-    for name, said in (
+    completed = rashomon("check", "bids.csv", "--model", "mine/my_bidding.py:Auction")
+    assert completed.exit_code == 1, completed.output
+    assert snapshot("row 3  bid 2 -> true") in wording(completed.stdout)
+    for name, output in (
         ("mine/queue.py", snapshot("rename the file")),
         ("mine/nothing.py", snapshot("no such file")),
     ):
-        told = rashomon("check", "bids.csv", "--model", f"{name}:Auction")
-        assert told.exit_code == 3
-        assert said in wording(told.stderr)
+        completed = rashomon("check", "bids.csv", "--model", f"{name}:Auction")
+        assert completed.exit_code == 3
+        assert output in wording(completed.stderr)
 
 
 def test_the_command_shows_the_order_of_a_valid_history(tmp_path: Path) -> None:
     rows = "".join(f"write,{number},k,,{number},{number + 0.5}\n" for number in range(60))
     (tmp_path / "writes.csv").write_text(f"f,value,key,result,call,return\n{rows}read,,k,59,70,71\n")
-    told = rashomon("check", tmp_path / "writes.csv", "--linearization")
-    assert told.exit_code == 0
-    assert snapshot("a linearization of key k:") in wording(told.stdout)
-    assert "    50       49.000 - 49.500 s  row 51  write k 49" in told.stdout
-    assert snapshot("and 11 more operations: use --json to print all of them") in wording(told.stdout)
-    told = rashomon("check", tmp_path / "writes.csv", "--linearization", "--json", "--jobs", "2")
-    (order,) = json.loads(told.stdout)[0]["linearization"].values()
-    assert [one["value"] for one in order] == [*range(60), None]
+    completed = rashomon("check", tmp_path / "writes.csv", "--linearization")
+    assert completed.exit_code == 0
+    assert snapshot("a linearization of key k:") in wording(completed.stdout)
+    assert "    50       49.000 - 49.500 s  row 51  write k 49" in completed.stdout
+    assert snapshot("and 11 more operations: use --json to print all of them") in wording(completed.stdout)
+    completed = rashomon("check", tmp_path / "writes.csv", "--linearization", "--json", "--jobs", "2")
+    (order,) = json.loads(completed.stdout)[0]["linearization"].values()
+    assert [operation["value"] for operation in order] == [*range(60), None]
     assert "linearization" not in rashomon("check", tmp_path / "writes.csv", "--json").stdout
 
 
@@ -314,29 +314,29 @@ def test_progress_is_one_line_on_a_terminal_only() -> None:
             progress(CheckProgress("reading", operations=4096))
             progress(CheckProgress("judging", 300, 12, 40_000, 1_200, 1_234_567))
         shown = out.file.getvalue()  # type: ignore[attr-defined]
-        said = "judging: 12 of 300 keys, 1,200 of 40,000 operations, 1,234,567 configurations, 0 s"
-        assert (said in shown) is is_terminal
+        output = "judging: 12 of 300 keys, 1,200 of 40,000 operations, 1,234,567 configurations, 0 s"
+        assert (output in shown) is is_terminal
         assert bool(shown) is is_terminal
 
 
-def test_a_check_is_called_off_while_it_reads(tmp_path: Path) -> None:
+def test_a_check_can_be_cancelled_while_it_reads(tmp_path: Path) -> None:
     (tmp_path / "writes.csv").write_text(
         "f,value,call,return\n" + "".join(f"write,{number},{number},{number}\n" for number in range(9_000))
     )
-    told: list[CheckProgress] = []
+    updates: list[CheckProgress] = []
 
     def look_on(status: CheckProgress) -> bool:
-        told.append(status)
+        updates.append(status)
         return False
 
     result = check(tmp_path / "writes.csv", "register", progress=look_on)
-    assert (result.verdict, [one.phase for one in told]) == ("unknown", ["reading"])
+    assert (result.verdict, [progress.phase for progress in updates]) == ("unknown", ["reading"])
     assert snapshot("was canceled while") in wording(result.sentence)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("model", "said"),
+    ("model", "message"),
     [
         (
             models.RaisesInStep(),
@@ -357,22 +357,22 @@ def test_a_check_is_called_off_while_it_reads(tmp_path: Path) -> None:
     ],
     ids=lambda value: type(value).__name__,
 )
-def test_a_broken_model_gives_a_sentence_and_no_verdict(model: Model, said: str) -> None:
-    with pytest.raises(ModelError, check=message_matches(said)) as caught:
+def test_a_broken_model_gives_a_message_and_no_verdict(model: Model, message: str) -> None:
+    with pytest.raises(ModelError, check=message_matches(message)) as caught:
         check(operations(("bid", 3, True), ("bid", 4, True)), model)
     assert "\n" not in str(caught.value)
 
 
 def test_a_slow_step_is_stopped_in_time() -> None:
-    history = [{**one, "call": 0} for one in operations(*[("bid", number, None) for number in range(12)])]
-    for number, one in enumerate(history):
-        one["process"] = number
+    history = [{**row, "call": 0} for row in operations(*[("bid", number, None) for number in range(12)])]
+    for number, row in enumerate(history):
+        row["process"] = number
     result = check(history, models.Slow(), limits=Limits(time_seconds=0.2))
     assert result.verdict == "unknown"
     assert snapshot("time limit of 0.2 s") in wording(result.sentence)
 
 
-def test_our_own_models_are_not_guarded() -> None:
+def test_builtin_models_are_not_guarded() -> None:
     assert isinstance(guard_model(model_by_name("queue")), type(model_by_name("queue")))
     assert guard_model(models.Auction()).name == "auction"
 
@@ -401,27 +401,27 @@ def test_operations_are_placed_in_their_file(tmp_path: Path) -> None:
 def test_the_command_on_a_table_of_three_lines(tmp_path: Path) -> None:
     table = tmp_path / "operations.csv"
     table.write_text("f,value,result,call,return\nwrite,5,,0,1\nread,,4,2,3\n")
-    told = rashomon("check", table)
-    assert told.exit_code == 1
-    assert snapshot("value from nowhere") in wording(told.stdout)
-    assert "read -> 4" in told.stdout
+    completed = rashomon("check", table)
+    assert completed.exit_code == 1
+    assert snapshot("value from nowhere") in wording(completed.stdout)
+    assert "read -> 4" in completed.stdout
     assert rashomon("check", table, "--initial", "4").exit_code == 1
     table.write_text("f,value,result,call,return\nwrite,5,,0,1\nread,,5,2,3\n")
     assert rashomon("check", table).exit_code == 0
 
 
-def test_a_finding_is_drawn_as_bars(tmp_path: Path) -> None:
+def test_a_finding_is_rendered_as_bars(tmp_path: Path) -> None:
     table = tmp_path / "operations.csv"
     table.write_text(
         "process,f,value,result,call,return\n0,write,1,,0,1\n1,write,2,,2,500\n2,read,,2,3,4\n3,read,,1,600,601\n"
     )
-    told = rashomon("check", table, "--explain")
-    assert told.exit_code == 1
-    drawn = [line.strip() for line in told.stdout.splitlines() if "|" in line]
-    assert [line.split("  ")[0] for line in drawn] == ["p0 write 1", "p1 write 2", "p3 read -> 1"]
-    first, write, late = ((line.index("|"), line.rindex("|")) for line in drawn)
+    completed = rashomon("check", table, "--explain")
+    assert completed.exit_code == 1
+    rendered = [line.strip() for line in completed.stdout.splitlines() if "|" in line]
+    assert [line.split("  ")[0] for line in rendered] == ["p0 write 1", "p1 write 2", "p3 read -> 1"]
+    first, write, late = ((line.index("|"), line.rindex("|")) for line in rendered)
     assert first[0] < first[1] < write[0] < write[1] < late[0] < late[1]
-    assert drawn[2].endswith("600.000 - 601.000 s")
+    assert rendered[2].endswith("600.000 - 601.000 s")
 
 
 def test_the_verdict_alone(tmp_path: Path) -> None:
@@ -430,12 +430,12 @@ def test_the_verdict_alone(tmp_path: Path) -> None:
     assert result.sentence == check(STALE, "register").sentence
     table = tmp_path / "operations.csv"
     table.write_text("f,value,result,call,return\nwrite,1,,0,1\nread,,2,2,3\n")
-    told = rashomon("check", table, "--verdict-only", "--json")
-    assert told.exit_code == 1
-    assert json.loads(told.stdout)[0]["findings"] == []
+    completed = rashomon("check", table, "--verdict-only", "--json")
+    assert completed.exit_code == 1
+    assert json.loads(completed.stdout)[0]["findings"] == []
 
 
-def test_bars_of_operations_that_never_came_back_or_took_no_time() -> None:
+def test_bars_of_operations_that_never_returned_or_took_no_time() -> None:
     never = {"process": "a", "f": "write", "key": "k", "value": "x" * 50, "type": "info", "call": 5, "return": None}
     instant = {"process": 1, "f": "read", "key": "k", "value": None, "result": 1, "type": "ok", "call": 7, "return": 7}
     first, second = render_bars([never, instant])
@@ -454,15 +454,15 @@ def test_the_command_on_edn_and_with_json(tmp_path: Path) -> None:
         "[{:process 0 :type :invoke :f :acquire} {:process 1 :type :invoke :f :acquire}\n"
         " {:process 0 :type :ok :f :acquire} {:process 1 :type :ok :f :acquire}]\n"
     )
-    told = rashomon("check", history, "--json")
-    assert told.exit_code == 1
-    (result,) = json.loads(told.stdout)
+    completed = rashomon("check", history, "--json")
+    assert completed.exit_code == 1
+    (result,) = json.loads(completed.stdout)
     assert (result["verdict"], result["statistics"]["model"]) == ("violation", "lock")
     assert rashomon("check", history, "--model", "register").exit_code == 3
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "message"),
     [
         (["--format", "xml"], snapshot("unknown format 'xml'")),
         (["--initial", "{"], snapshot("--initial '{' is not JSON")),
@@ -473,13 +473,13 @@ def test_the_command_on_edn_and_with_json(tmp_path: Path) -> None:
         (["--format", "edn"], snapshot("operations.csv:1: \"f\" is not an operation map")),
     ],
 )  # fmt: skip
-def test_bad_input_is_one_sentence_and_code_3(tmp_path: Path, arguments: list[str], said: str) -> None:
+def test_bad_input_gives_one_message_and_exit_code_3(tmp_path: Path, arguments: list[str], message: str) -> None:
     table = tmp_path / "operations.csv"
     table.write_text("f,value,result,call,return\nwrite,5,,0,1\n")
-    told = rashomon("check", table, *arguments)
-    assert told.exit_code == 3
-    assert said in wording(told.stderr)
-    assert told.output.count("\n") == 1
+    completed = rashomon("check", table, *arguments)
+    assert completed.exit_code == 3
+    assert message in wording(completed.stderr)
+    assert completed.output.count("\n") == 1
 
 
 TABLE = b"f,value,result,call,return\nwrite,5,,0,1\nread,,4,2,3\n"
@@ -499,9 +499,9 @@ def piped(text: bytes) -> Iterator[int]:
 
 def test_a_history_comes_through_a_pipe() -> None:
     with piped(TABLE) as out:
-        told = rashomon("check", f"/dev/fd/{out}")
-    assert told.exit_code == 1
-    assert "row 3 read 4" in told.stdout
+        completed = rashomon("check", f"/dev/fd/{out}")
+    assert completed.exit_code == 1
+    assert "row 3 read 4" in completed.stdout
     with piped(TABLE.replace(b"read", b"flub")) as out, pytest.raises(BadInput, match=rf"^/dev/fd/{out}:3: .* flub"):
         check(f"/dev/fd/{out}")
 
@@ -522,12 +522,12 @@ def test_a_dash_is_standard_input(tmp_path: Path) -> None:
 
 
 def test_dev_null_is_an_empty_history() -> None:
-    told = rashomon("check", "/dev/null")
-    assert told.exit_code == 2
-    assert snapshot("/dev/null contains no successful operation") in wording(told.stderr)
+    completed = rashomon("check", "/dev/null")
+    assert completed.exit_code == 2
+    assert snapshot("/dev/null contains no successful operation") in wording(completed.stderr)
 
 
-def test_a_check_is_called_off_while_nothing_comes_through_the_pipe() -> None:
+def test_a_check_can_be_cancelled_while_it_waits_on_a_pipe() -> None:
     out, into = os.pipe()
     try:
         result = check(f"/dev/fd/{out}", limits=Limits(cancelled=lambda: True))
@@ -537,30 +537,30 @@ def test_a_check_is_called_off_while_nothing_comes_through_the_pipe() -> None:
     assert (result.verdict, snapshot("was being read") in wording(result.sentence)) == ("unknown", True)
 
 
-def test_a_function_that_no_model_knows_is_told_with_its_line(tmp_path: Path) -> None:
+def test_a_function_that_no_model_supports_is_reported_with_its_line(tmp_path: Path) -> None:
     table = tmp_path / "operations.csv"
     table.write_text("f,value,result,call,return\nwrite,5,,0,1\nflub,,4,2,3\nflub,,4,4,5\n")
-    told = rashomon("check", table)
-    assert told.exit_code == 3
+    completed = rashomon("check", table)
+    assert completed.exit_code == 3
     assert snapshot(
         "operations.csv:3: no built-in model supports the operation flub (register: read, write, cas; "
-    ) in wording(told.stderr)
+    ) in wording(completed.stderr)
 
 
 def test_models_are_listed() -> None:
-    told = rashomon("list", "models")
-    assert told.exit_code == 0
+    completed = rashomon("list", "models")
+    assert completed.exit_code == 0
     for name in checking.MODELS:
-        assert name in told.output
+        assert name in completed.output
 
 
 def test_operations_of_a_record_are_taken_as_they_are() -> None:
     record = checking.record_from(STALE)
     assert check(record, "register").verdict == "violation"
-    assert all(isinstance(one, HistoryOperation) for one in record.operations)
+    assert all(isinstance(operation, HistoryOperation) for operation in record.operations)
 
 
-def test_the_model_of_the_manual_judges() -> None:
+def test_the_model_from_the_manual_checks_histories() -> None:
     names: dict[str, Any] = {}
     exec(compile(example("how-to/check-a-history.md", "auctions.py"), "model", "exec"), names)
     auction = names["Auction"]()
@@ -569,7 +569,7 @@ def test_the_model_of_the_manual_judges() -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "text", "said"),
+    ("name", "text", "message"),
     [
         ("torn.jsonl", '{"process": 0, "type"', snapshot(r"torn.jsonl:1: not JSON")),
         (
@@ -605,9 +605,9 @@ def test_the_model_of_the_manual_judges() -> None:
         ),
     ],
 )
-def test_files_that_hold_nothing_to_judge_are_refused(tmp_path: Path, name: str, text: str, said: str) -> None:
+def test_files_with_nothing_to_check_are_rejected(tmp_path: Path, name: str, text: str, message: str) -> None:
     (tmp_path / name).write_text(text)
-    with pytest.raises(BadInput, check=message_matches(said)):
+    with pytest.raises(BadInput, check=message_matches(message)):
         check(tmp_path / name, "register")
 
 
@@ -666,22 +666,22 @@ def test_a_log_without_a_single_operation_is_no_history(tmp_path: Path) -> None:
         check(tmp_path / "jepsen.log", "register", format="jepsen-log")
 
 
-def test_times_that_are_no_times_are_refused_in_a_list_too() -> None:
+def test_invalid_times_are_rejected_in_a_list_too() -> None:
     for call in (1e301, 1e25, float("nan")):
         with pytest.raises(BadInput, check=message_contains(snapshot("operation 0 of the history"))):
             check([{"f": "write", "value": 1, "call": call, "return": call}], "register")
 
 
-def test_long_sentences_hang(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_long_messages_wrap_with_a_hanging_indent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("COLUMNS", "100")  # else a file has them in one line
     (tmp_path / "stale.csv").write_text("f,value,result,call,return\nwrite,1,,0,1\nwrite,2,,2,3\nread,,1,4,5\n")
-    told = rashomon("check", tmp_path / "stale.csv").stdout.splitlines()
-    assert told[1].startswith("  stale read: ")
-    assert told[2].startswith("    ") and not told[2].startswith("     ")
-    assert not any(line.endswith(" ") for line in told)
+    output = rashomon("check", tmp_path / "stale.csv").stdout.splitlines()
+    assert output[1].startswith("  stale read: ")
+    assert output[2].startswith("    ") and not output[2].startswith("     ")
+    assert not any(line.endswith(" ") for line in output)
 
 
-def test_what_is_told_as_json_is_json_and_harmless(tmp_path: Path) -> None:
+def test_json_output_is_valid_and_safe_to_print(tmp_path: Path) -> None:
     names = ["\ud800", "\x1b]0;title\x07", "\u202e", "\x7f"]
     events = [
         {"type": kind, "process": name, "f": "read", "key": name, **({"result": name} if kind == "ok" else {})}
@@ -689,28 +689,28 @@ def test_what_is_told_as_json_is_json_and_harmless(tmp_path: Path) -> None:
         for kind in ("invoke", "ok")
     ]
     (tmp_path / "history.jsonl").write_text("".join(f"{json.dumps(event)}\n" for event in events))
-    told = rashomon("check", tmp_path / "history.jsonl", "--json")
-    assert told.exit_code == 1, told.output
-    assert re.search("[^\n -~]", told.stdout) is None
-    (result,) = json.loads(told.stdout)
+    completed = rashomon("check", tmp_path / "history.jsonl", "--json")
+    assert completed.exit_code == 1, completed.output
+    assert re.search("[^\n -~]", completed.stdout) is None
+    (result,) = json.loads(completed.stdout)
     assert sorted(finding["operations"][0]["process"] for finding in result["findings"]) == sorted(names)
 
 
 def test_numbers_that_are_too_large_never_become_infinite(tmp_path: Path) -> None:
     (tmp_path / "history.csv").write_text("f,value,result,call,return\nwrite,1e400,,0,1\nread,,1e401,2,3\n")
-    told = rashomon("check", tmp_path / "history.csv", "--json")
-    assert told.exit_code == 1
-    assert "Infinity" not in told.stdout
+    completed = rashomon("check", tmp_path / "history.csv", "--json")
+    assert completed.exit_code == 1
+    assert "Infinity" not in completed.stdout
     (tmp_path / "history.edn").write_text(
         "{:process 0 :type :invoke :f :write :value 1e400}{:process 0 :type :ok :f :write :value 1e400}"
         "{:process 0 :type :invoke :f :read}{:process 0 :type :ok :f :read :value 1e401}\n"
     )
     assert rashomon("check", tmp_path / "history.edn").exit_code == 1
     (tmp_path / "history.jsonl").write_text('{"process":0,"type":"invoke","f":"write","value":1e400}\n')
-    told = rashomon("check", tmp_path / "history.jsonl")
+    completed = rashomon("check", tmp_path / "history.jsonl")
     assert (
-        told.exit_code,
-        snapshot("history.jsonl:1: not JSON (the number 1e400 is too large)") in wording(told.stderr),
+        completed.exit_code,
+        snapshot("history.jsonl:1: not JSON (the number 1e400 is too large)") in wording(completed.stderr),
     ) == (3, True)
     assert json.loads(_json_text([math.inf, {"x": -math.inf}])) == ["Infinity", {"x": "-Infinity"}]
 
@@ -719,16 +719,16 @@ def test_reads_of_nil_are_reads_of_null_unless_they_are_said_to_be_unknown(tmp_p
     log = tmp_path / "etcd.log"
     log.write_text("".join(ETCD.format(0, kind, "read", "nil") for kind in ("invoke", "ok") * 2))
     assert rashomon("check", log).exit_code == 0
-    told = rashomon("check", log, "--initial", "0")
-    assert told.exit_code == 1
-    assert snapshot("nil in 2 reads was interpreted as null:") in wording(told.stderr)
-    assert "--nil-is-unknown" in told.stderr
-    told = rashomon("check", log, "--initial", "0", "--nil-is-unknown")
-    assert told.exit_code == 2  # no other operation is left
-    assert snapshot("2 reads of nil ignored") in wording(" ".join(told.stdout.split()))
+    completed = rashomon("check", log, "--initial", "0")
+    assert completed.exit_code == 1
+    assert snapshot("nil in 2 reads was interpreted as null:") in wording(completed.stderr)
+    assert "--nil-is-unknown" in completed.stderr
+    completed = rashomon("check", log, "--initial", "0", "--nil-is-unknown")
+    assert completed.exit_code == 2  # no other operation is left
+    assert snapshot("2 reads of nil ignored") in wording(" ".join(completed.stdout.split()))
     log.write_text(log.read_text() + "".join(ETCD.format(0, kind, "read", "7") for kind in ("invoke", "ok")))
-    told = rashomon("check", log, "--initial", "0", "--nil-is-unknown")
-    assert (told.exit_code, told.stderr) == (1, "")
+    completed = rashomon("check", log, "--initial", "0", "--nil-is-unknown")
+    assert (completed.exit_code, completed.stderr) == (1, "")
     assert rashomon("check", tmp_path / "none.csv", "--nil-is-unknown").exit_code == 3
 
 

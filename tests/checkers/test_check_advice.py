@@ -67,7 +67,7 @@ def test_a_value_that_was_written_with_another_type_is_shown(
 
 
 @pytest.mark.parametrize("options", [[], ["--explain"], ["--consistency", "linearizable"]])
-def test_a_history_without_times_is_explained_by_its_lines(tmp_path: Path, options: list[str]) -> None:
+def test_a_history_without_times_is_explained_with_line_numbers(tmp_path: Path, options: list[str]) -> None:
     file = tmp_path / "history.txt"
     file.write_text("\n0\t:invoke\t:write\t3\n0\t:ok\t:write\t3\n1\t:invoke\t:read\tnil\n1\t:ok\t:read\tnil\n")
     assert rashomon("convert", file, tmp_path / "converted.jsonl", "--to", "jsonl").exit_code == 0
@@ -81,10 +81,10 @@ def test_a_history_without_times_is_explained_by_its_lines(tmp_path: Path, optio
 def test_no_other_output_has_made_up_seconds(tmp_path: Path) -> None:
     history = [{"process": 0, "type": kind, "f": "write", "value": 1} for kind in ("invoke", "ok")]
     ordered = rashomon("check", write(tmp_path, "jsonl", history), "--linearization").stdout
-    drawn = rashomon("check", write(tmp_path, "jsonl", events(SKEW)), "--explain").stdout
+    rendered = rashomon("check", write(tmp_path, "jsonl", events(SKEW)), "--explain").stdout
     assert "write 1" in ordered
-    assert "|--" in drawn
-    assert not SECONDS.search(ordered + drawn)
+    assert "|--" in rendered
+    assert not SECONDS.search(ordered + rendered)
     history += [{"process": 0, "type": kind, "f": "read", "result": "7.000 s"} for kind in ("invoke", "ok")]
     assert snapshot('read "7.000 s" between event 2 and event 3') in wording(check(history).findings[0].sentence)
 
@@ -94,7 +94,7 @@ def test_the_workloads_of_elle_stand_for_isolation(name: str) -> None:
     assert check(events(SKEW), name).statistics["strongest"] == ["strong-snapshot-isolation"]
 
 
-def test_a_name_in_the_wrong_option_leads_to_the_right_one(tmp_path: Path) -> None:
+def test_a_name_in_the_wrong_option_suggests_the_right_option(tmp_path: Path) -> None:
     with pytest.raises(BadInput, match="use --model serializable"):
         check(events(SKEW), consistency="serializable")
     with pytest.raises(BadInput, match="use --consistency sequential"):

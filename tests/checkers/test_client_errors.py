@@ -67,7 +67,7 @@ class Store:
         pass
 
     async def contains(self, key):
-        return next(one for one in [])
+        return next(item for item in [])
 """
 LIBRARY = """
 class KeyNotFound(KeyError):
@@ -81,13 +81,15 @@ def find(key):
 """
 
 
-def answer(folder: Path, read: str, not_done: str = "()", timeout: float = 1.0, **request: Any) -> dict[str, Any]:
+def read_outcome(
+    directory: Path, read: str, not_done: str = "()", timeout: float = 1.0, **request: Any
+) -> dict[str, Any]:
     """Return the outcome of a request to a client whose `read` method consists of the given line."""
-    (folder / "lib").mkdir()
-    (folder / "lib" / "library.py").write_text(LIBRARY)
-    head = f"import sys; sys.path.insert(0, {str(folder / 'lib')!r})"
-    (folder / "client.py").write_text(f"{head}{CLIENT.format(read=read)}\n    not_done = {not_done}\n")
-    session = Session(load_class(f"{folder / 'client.py'}:Store"), {})
+    (directory / "lib").mkdir()
+    (directory / "lib" / "library.py").write_text(LIBRARY)
+    head = f"import sys; sys.path.insert(0, {str(directory / 'lib')!r})"
+    (directory / "client.py").write_text(f"{head}{CLIENT.format(read=read)}\n    not_done = {not_done}\n")
+    session = Session(load_class(f"{directory / 'client.py'}:Store"), {})
     assert json.loads(session.handle({"connect": ["n1", timeout]})) == {"ok": None}
     found: dict[str, Any] = json.loads(session.handle({"f": "read", "key": "x", **request}))
     return found
@@ -110,9 +112,9 @@ def answer(folder: Path, read: str, not_done: str = "()", timeout: float = 1.0, 
         ("return b'5'", snapshot("TypeError (mistake in client.py): Object of type bytes is not JSON serializable")),
     ],
 )
-def test_a_mistake_is_an_unknown_outcome_also_if_not_done_lists_it(tmp_path: Path, read: str, text: str) -> None:
+def test_a_client_bug_is_an_unknown_outcome_even_if_not_done_lists_it(tmp_path: Path, read: str, text: str) -> None:
     listed = "()" if "look" in read else "(Exception,)"
-    (found,) = answer(tmp_path, read, listed).items()
+    (found,) = read_outcome(tmp_path, read, listed).items()
     assert found[0] == "info"
     assert wording(found[1]).startswith(text)
 
@@ -130,7 +132,7 @@ def test_a_mistake_is_an_unknown_outcome_also_if_not_done_lists_it(tmp_path: Pat
     ],
 )
 def test_not_done_holds_for_errors_that_are_raised_on_purpose(tmp_path: Path, read: str, text: str) -> None:
-    assert answer(tmp_path, read, "(KeyError, Refused, OSError, SystemExit)") == {"fail": text}
+    assert read_outcome(tmp_path, read, "(KeyError, Refused, OSError, SystemExit)") == {"fail": text}
 
 
 @pytest.mark.parametrize(
@@ -143,10 +145,8 @@ def test_not_done_holds_for_errors_that_are_raised_on_purpose(tmp_path: Path, re
     ],
     ids=["early", "its cause", "the kernel's", "in time"],
 )
-def test_who_takes_seconds_for_milliseconds_makes_a_mistake(
-    tmp_path: Path, read: str, timeout: float, text: str
-) -> None:
-    (found,) = answer(tmp_path, read, "(Exception,)", timeout).items()
+def test_passing_seconds_as_milliseconds_is_a_client_bug(tmp_path: Path, read: str, timeout: float, text: str) -> None:
+    (found,) = read_outcome(tmp_path, read, "(Exception,)", timeout).items()
     assert found[0] == ("info" if "mistake" in text else "fail")
     assert found[1].startswith(text)
     assert (TOO_EARLY in found[1]) == ("mistake" in text)
@@ -180,11 +180,11 @@ def test_a_class_may_change_the_timeout_of_all_sockets(tmp_path: Path, monkeypat
 
 
 def test_not_done_may_name_a_single_error(tmp_path: Path) -> None:
-    assert answer(tmp_path, "raise Refused", "Refused") == {"fail": "Refused (client.py:13)"}
+    assert read_outcome(tmp_path, "raise Refused", "Refused") == {"fail": "Refused (client.py:13)"}
 
 
-def test_a_call_that_the_class_does_not_take_and_an_end_of_a_coroutine_are_mistakes(tmp_path: Path) -> None:
-    wrong = answer(tmp_path, "pass", f="write", value=5)
+def test_a_wrong_call_and_a_terminated_coroutine_are_client_bugs(tmp_path: Path) -> None:
+    wrong = read_outcome(tmp_path, "pass", f="write", value=5)
     assert wording(wrong["info"]).startswith(
         snapshot("TypeError (mistake in client.py): Store.write() takes 2 positional arguments")
     )
@@ -222,7 +222,7 @@ class Balance(BaseHTTPRequestHandler):
 
 
 @pytest.mark.slow
-def test_a_description_whose_result_is_not_in_the_answer_is_a_mistake_with_that_answer(tmp_path: Path) -> None:
+def test_a_result_missing_from_the_response_is_a_description_bug_that_shows_the_response(tmp_path: Path) -> None:
     with HTTPServer(("127.0.0.1", 0), Balance) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         read = 'read: {request: "GET /{key}", result: balanse}'
@@ -232,11 +232,11 @@ def test_a_description_whose_result_is_not_in_the_answer_is_a_mistake_with_that_
         session = Session(load_class(kind), json.loads(options))
         try:
             assert json.loads(session.handle({"connect": ["127.0.0.1", 5.0]})) == {"ok": None}
-            answer = json.loads(session.handle({"f": "read", "key": "x"}))
+            response = json.loads(session.handle({"f": "read", "key": "x"}))
         finally:
             session.close()
             server.shutdown()
-    assert answer == {"info": snapshot("KeyError (mistake in the description): 'balanse' in {'balance': 5}")}
+    assert response == {"info": snapshot("KeyError (mistake in the description): 'balanse' in {'balance': 5}")}
 
 
 def test_the_line_of_a_client_in_python_is_named_too() -> None:
@@ -259,7 +259,7 @@ def test_the_line_of_a_client_in_python_is_named_too() -> None:
 
 # The checker
 
-MISTAKE = "IndexError (mistake in client.py:14): list index out of range"
+CLIENT_BUG = "IndexError (mistake in client.py:14): list index out of range"
 
 
 def as_finding(fields: dict[str, Any]) -> Finding:
@@ -284,17 +284,20 @@ CALM = [*operation("read", "new"), *WRITTEN]
     ("history", "reason"),
     [
         (
-            [*CALM, *operation("read", "x", MISTAKE)],
+            [*CALM, *operation("read", "x", CLIENT_BUG)],
             snapshot("client.py:14: IndexError: list index out of range, in 1 read op"),
         ),
-        ([*CALM, *operation("read", "x", MISTAKE, "fail")], "client.py:14: IndexError"),
-        ([*CALM, *operation("read", "x", f"cannot connect: ConnectionError: {MISTAKE}", "fail")], "client.py:14: Ind"),
+        ([*CALM, *operation("read", "x", CLIENT_BUG, "fail")], "client.py:14: IndexError"),
+        (
+            [*CALM, *operation("read", "x", f"cannot connect: ConnectionError: {CLIENT_BUG}", "fail")],
+            "client.py:14: Ind",
+        ),
         ([*CALM, *operation("read", "x", "RuntimeError (client.py:9): status 500")], None),
         ([*CALM, *operation("read", "x", "TimeoutError: timed out")], None),
-        ([*CALM, *fault("inject"), *operation("read", "x", MISTAKE)], None),
-        ([*CALM, *fault("inject"), *fault("heal"), *operation("read", "x", MISTAKE)], None),
+        ([*CALM, *fault("inject"), *operation("read", "x", CLIENT_BUG)], None),
+        ([*CALM, *fault("inject"), *fault("heal"), *operation("read", "x", CLIENT_BUG)], None),
         (
-            [*CALM, *fault("inject"), *fault("heal"), *operation("read", "x"), *operation("read", "x", MISTAKE)],
+            [*CALM, *fault("inject"), *fault("heal"), *operation("read", "x"), *operation("read", "x", CLIENT_BUG)],
             "client.py:14: IndexError",
         ),
         (
@@ -303,12 +306,12 @@ CALM = [*operation("read", "new"), *WRITTEN]
                 *fault("inject"),
                 *fault("heal"),
                 *operation("read", "x", "", "ok", "n2"),
-                *operation("read", "x", MISTAKE),
+                *operation("read", "x", CLIENT_BUG),
             ],
             None,
         ),
         (
-            [*CALM, *fault("inject", ("invoke", "fail")), *operation("read", "x"), *operation("read", "x", MISTAKE)],
+            [*CALM, *fault("inject", ("invoke", "fail")), *operation("read", "x"), *operation("read", "x", CLIENT_BUG)],
             "client.py",
         ),
         (
@@ -346,7 +349,7 @@ def cut(replica: str, number: int, from_time: int, until: int, fault: str = "par
     ]
 
 
-def asked(replica: str, called: int, returned: int, kind: str = "ok") -> list[Event]:
+def request_events(replica: str, called: int, returned: int, kind: str = "ok") -> list[Event]:
     invoke, end = operation("read", "x", "" if kind == "ok" else "TimeoutError", kind, replica)
     return [{**invoke, "time": called}, {**end, "time": returned}]
 
@@ -357,28 +360,28 @@ N1_CUT, N2_KILLED = cut("n1", 1, 10, 20), cut("n2", 2, 10, 20, "kill")
 @pytest.mark.parametrize(
     ("faults", "read", "verdict", "note"),
     [
-        ([*N1_CUT, *N2_KILLED], asked("n1", 11, 19), "unknown", None),
-        ([*N1_CUT, *N2_KILLED], asked("n1", 9, 19), "valid", None),
-        ([*N1_CUT, *N2_KILLED], asked("n1", 11, 21), "valid", None),
-        ([*N1_CUT, *N2_KILLED], asked("n1", 11, 19, "info"), "valid", None),
+        ([*N1_CUT, *N2_KILLED], request_events("n1", 11, 19), "unknown", None),
+        ([*N1_CUT, *N2_KILLED], request_events("n1", 9, 19), "valid", None),
+        ([*N1_CUT, *N2_KILLED], request_events("n1", 11, 21), "valid", None),
+        ([*N1_CUT, *N2_KILLED], request_events("n1", 11, 19, "info"), "valid", None),
         (
             N1_CUT,
-            asked("n1", 11, 19),
+            request_events("n1", 11, 19),
             "valid",
             "at least 1 operations meant for n1 succeeded while that replica was unreachable. ",
         ),
         (
             N2_KILLED,
-            asked("n2", 11, 19),
+            request_events("n2", 11, 19),
             "valid",
             "at least 1 operations meant for n2 succeeded while that replica was unreachable. ",
         ),
-        (N2_KILLED, asked("n1", 11, 19), "valid", None),
-        (N2_KILLED[:2], asked("n2", 11, 19), "valid", None),
+        (N2_KILLED, request_events("n1", 11, 19), "valid", None),
+        (N2_KILLED[:2], request_events("n2", 11, 19), "valid", None),
     ],
     ids=["itself", "called before", "ended after", "no answer", "n1 cut", "n2 down", "another", "never healed"],
 )
-def test_who_answers_while_no_replica_can_be_reached_is_the_client(
+def test_a_response_while_no_replica_is_reachable_is_attributed_to_the_client(
     faults: list[Event], read: list[Event], verdict: str, note: str | None
 ) -> None:
     progress: Event = {"process": "harness", "type": "info", "f": "progress", "replicas": ["n1", "n2"], "time": 30}
@@ -423,7 +426,7 @@ def test_operations_without_a_request_to_their_replica_are_noted(n1: int, n2: in
     ],
     ids=["only reads", "all operations", "several"],
 )
-def test_one_note_says_which_replicas_a_client_asks(n2: int, replicas: Sequence[str], noted: str) -> None:
+def test_one_note_says_which_replicas_a_client_contacts(n2: int, replicas: Sequence[str], noted: str) -> None:
     history = [*CALM, *operation("read", "x", replica="n2") * 400]
     events = [requests_sent({"n1": 400, "n2": n2}), asked_replicas("read", "n2", replicas)]
     (note,) = ClientErrors().check([*history, *events], CheckOptions()).statistics["note"]
@@ -453,15 +456,15 @@ def test_a_client_that_does_not_keep_its_timeout_is_noted(given_up: int, ended: 
         ("write-once", (True, False), None),
     ],
 )
-def test_a_write_that_returns_false_may_not_be_done_so_it_accuses_nobody(
+def test_a_write_that_returns_false_may_not_have_happened_so_the_system_is_not_blamed(
     model: str, results: Sequence[Any], doubt: str | None
 ) -> None:
     history = [{**event, "result": result} for result in results for event in operation("write", "x")]
     checkers = [Accusing("linearizable"), ClientErrors()]
-    judged, client = run_checkers(checkers, history, CheckOptions(model=MODELS[model]()))
+    result, client = run_checkers(checkers, history, CheckOptions(model=MODELS[model]()))
     assert client.verdict == "valid"
-    assert judged.verdict == ("violation" if doubt is None else "unknown")
-    assert judged.sentence.startswith(doubt or "5 is lost")
+    assert result.verdict == ("violation" if doubt is None else "unknown")
+    assert result.sentence.startswith(doubt or "5 is lost")
 
 
 def test_every_violation_has_a_question_about_the_client() -> None:
@@ -508,10 +511,10 @@ def done(f: str, value: Any, result: Any, call: int) -> dict[str, Any]:
         ([done("cas", [4, 5], False, 1), done("read", None, 4, 3)], "does a write"),
     ],
 )
-def test_who_reads_nothing_is_first_asked_about_error_answers(operations: Sequence[Any], question: str) -> None:
-    asked = question_of_client(as_finding({"anomaly": "lost write", "operations": operations}))
-    assert asked.replace(_REMOVED, "").startswith(question)
-    assert (_REMOVED in asked) == question.startswith("can")
+def test_an_empty_read_first_raises_the_question_of_error_responses(operations: Sequence[Any], question: str) -> None:
+    requested = question_of_client(as_finding({"anomaly": "lost write", "operations": operations}))
+    assert requested.replace(_REMOVED, "").startswith(question)
+    assert (_REMOVED in requested) == question.startswith("can")
     passed = question_of_client(as_finding({"anomaly": "stale read", "operations": operations}), has_passed=True)
     assert passed.startswith("can the client mistake an error response for") == question.startswith("can")
     assert _REMOVED not in passed, "the check would have shown it"
@@ -520,7 +523,7 @@ def test_who_reads_nothing_is_first_asked_about_error_answers(operations: Sequen
     )
 
 
-def test_what_the_check_of_a_client_has_excluded_is_not_asked_again() -> None:
+def test_causes_excluded_by_the_client_check_are_not_suggested_again() -> None:
     lost, stale, twice = ({"anomaly": anomaly} for anomaly in ("lost write", "stale read", "appended twice"))
     assert snapshot("with a redirect or an error field?") in wording(
         question_of_client(as_finding(lost), has_passed=True)
@@ -554,7 +557,7 @@ class Accusing(Checker):
 
 
 @pytest.mark.parametrize(("error", "verdict"), [("CannotSendRequest", "unknown"), ("IndexError", "violation")])
-def test_a_client_that_leaves_answers_unread_accuses_nobody(error: str, verdict: str) -> None:
+def test_the_system_is_not_blamed_if_a_client_leaves_responses_unread(error: str, verdict: str) -> None:
     history = [*CALM, *operation("read", "x", f"{error} (mistake in client.py:9): no")]
     checkers = [Accusing("linearizable"), Accusing("liveness"), ClientErrors()]
     results = run_checkers(checkers, history, CheckOptions())
@@ -590,7 +593,7 @@ def test_errors_are_counted_by_kind() -> None:
 READS = {"ok": 30, "fail": 0, "info": 0}
 
 
-def checked(text: str = "", is_mistake: bool = False, **changes: Any) -> dict[str, Any]:
+def checked(text: str = "", is_client_bug: bool = False, **changes: Any) -> dict[str, Any]:
     """The results of a check in which no write succeeded if there is a text of its error."""
     writes = {"ok": 0, "fail": 0, "info": 30} if text else {"ok": 30, "fail": 0, "info": 0}
     name, place = re.match(r"(?:cannot connect: )?(\w*)(?: \((.*?)\))?", text).groups("")
@@ -599,7 +602,7 @@ def checked(text: str = "", is_mistake: bool = False, **changes: Any) -> dict[st
         "error": name,
         "place": place,
         "text": text,
-        "is_mistake": is_mistake,
+        "is_mistake": is_client_bug,
         "count": 30,
     }
     return {
@@ -710,7 +713,7 @@ DOUBT = {
         (stuck("ConnectionRefusedError: n1"), 0, [], snapshot("violation (expected: valid): 1 finding")),
     ],
 )
-def test_a_client_that_can_not_carry_out_an_operation_begins_no_run_and_only_its_own_mistakes_are_blamed_on_it(
+def test_a_client_that_cannot_run_an_operation_starts_no_run_and_is_blamed_only_for_its_own_bugs(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
@@ -737,15 +740,15 @@ def test_a_client_that_can_not_carry_out_an_operation_begins_no_run_and_only_its
     )
 
 
-def test_a_mistake_that_a_check_has_found_is_named_at_once_until_the_files_change(
+def test_a_bug_found_by_the_client_check_is_reported_immediately_until_the_files_change(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     results = [checked(checks=[DOUBT])]
     calls: list[str] = []
 
-    def run_case(out: Console, title: str, case: Any, folder: Path, interrupt: threading.Event, show: Any) -> Any:
+    def run_case(out: Console, title: str, case: Any, directory: Path, interrupt: threading.Event, show: Any) -> Any:
         calls.append(title)
-        return parse_results(folder, results[-1]), folder
+        return parse_results(directory, results[-1]), directory
 
     def check_before_run(campaign: str = "systems: mine.yaml\n") -> tuple[int, list[str]]:
         """How many checks were made before a run of the campaign, and the names of the clients that have failed."""
@@ -761,9 +764,9 @@ def test_a_mistake_that_a_check_has_found_is_named_at_once_until_the_files_chang
     mine.write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
     assert check_client.check_client(console(), str(mine), tmp_path, threading.Event()) == 1
     assert check_before_run() == (0, ["mine"])
-    told = capsys.readouterr().out
-    assert snapshot("the client of mine failed its check: client.py:9: KeyError") in wording(told)
-    assert f"To repeat it: rashomon check-client {mine}" in told
+    output = capsys.readouterr().out
+    assert snapshot("the client of mine failed its check: client.py:9: KeyError") in wording(output)
+    assert f"To repeat it: rashomon check-client {mine}" in output
     assert check_before_run("systems: mine.yaml\nworkloads: {register: {cas: 0}}\n") == (1, ["mine"]), (
         "not the same check"
     )
@@ -774,7 +777,7 @@ def test_a_mistake_that_a_check_has_found_is_named_at_once_until_the_files_chang
 
 
 @pytest.mark.parametrize(
-    ("result", "is_told"),
+    ("result", "is_reported"),
     [
         (RunFailed("n1 crashed: no peers"), True),
         (RunFailed("n1 crashed: exit code 126; last output: Permission denied"), False),
@@ -783,19 +786,19 @@ def test_a_mistake_that_a_check_has_found_is_named_at_once_until_the_files_chang
         (checked(), False),
     ],
 )
-def test_who_checks_a_client_learns_that_its_replica_is_alone(
+def test_the_client_check_says_that_it_uses_a_single_replica(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
     result: RunFailed | dict[str, Any],
-    is_told: bool,
+    is_reported: bool,
 ) -> None:
     outcome = result if isinstance(result, RunFailed) else parse_results(tmp_path, result)
     monkeypatch.setattr(check_client, "run_case", lambda *_, **more: (outcome, tmp_path))
     monkeypatch.setattr(checked_clients, "state_directory", lambda: tmp_path)
     (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
     check_client.check_client(console(), str(tmp_path / "mine.yaml"), tmp_path, threading.Event())
-    assert ("starts a single replica, with $COUNT = 1" in " ".join(capsys.readouterr().out.split())) == is_told
+    assert ("starts a single replica, with $COUNT = 1" in " ".join(capsys.readouterr().out.split())) == is_reported
 
 
 @pytest.mark.parametrize(
@@ -817,8 +820,8 @@ def test_valid_proves_nothing_if_the_client_has_failed_its_check(
     failed: list[str],
     code: int,
 ) -> None:
-    folder = tmp_path / "results" / "campaign" / "run"
-    folder.mkdir(parents=True)
+    directory = tmp_path / "results" / "campaign" / "run"
+    directory.mkdir(parents=True)
     result = {
         **checked(verdict=verdict, expect=expect, as_expected=verdict == expect),
         "system": {"name": str(tmp_path / "mine.yaml")},
@@ -826,7 +829,7 @@ def test_valid_proves_nothing_if_the_client_has_failed_its_check(
         "faults": {},
         "operations": {"ok": 30, "fail": 0, "info": 0},
     }
-    monkeypatch.setattr(campaign_command, "run_case", lambda *_: (parse_results(folder, result), folder))
+    monkeypatch.setattr(campaign_command, "run_case", lambda *_: (parse_results(directory, result), directory))
     monkeypatch.setattr(check_client, "check_new_clients", lambda *_: (0, failed))
     (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
     (tmp_path / "campaign.yaml").write_text("systems: mine.yaml\n")
@@ -836,19 +839,19 @@ def test_valid_proves_nothing_if_the_client_has_failed_its_check(
 
 
 @pytest.mark.parametrize(
-    ("system", "asks"),
+    ("system", "has_question"),
     [("/home/me/mine.yaml", True), (str(BUILTIN_SYSTEMS_DIRECTORY / "etcd.yaml"), False), ("raft", False)],
 )
 def test_a_violation_ends_with_a_question_about_the_users_own_client(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str], system: str, asks: bool
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], system: str, has_question: bool
 ) -> None:
     result = {**found("linearizable", "stale read", type="ok"), "system": {"name": system}}
     question = "If the client is untested, rule it out: does every read request the latest value from the replica"
     (tmp_path / "results.json").write_text(json.dumps(result), "utf-8")
     path, summary = make_report(tmp_path)
-    assert (question in path.read_text("utf-8")) == asks
+    assert (question in path.read_text("utf-8")) == has_question
     print_verdict(console(), parse_results(Path("nowhere"), {**result, "question": summary.question}))
-    assert (question in " ".join(capsys.readouterr().out.split())) == asks
+    assert (question in " ".join(capsys.readouterr().out.split())) == has_question
 
 
 def without_success(text: str, while_connecting: bool = False) -> dict[str, Any]:
@@ -921,10 +924,10 @@ def guarded(statement: str, clause: str) -> str:
         ("assert key == 5", "AssertionError", "fail", "AssertionError (client.py:13)"),
     ],
 )
-def test_a_catch_all_does_not_turn_a_bug_of_the_client_into_a_refusal(
+def test_a_catch_all_does_not_turn_a_client_bug_into_a_rejection(
     tmp_path: Path, read: str, not_done: str, outcome: str, text: str
 ) -> None:
-    assert wording(answer(tmp_path, read, not_done).get(outcome, "")).startswith(text)
+    assert wording(read_outcome(tmp_path, read, not_done).get(outcome, "")).startswith(text)
 
 
 def test_the_summary_has_the_text_of_errors(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:

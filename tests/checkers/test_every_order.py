@@ -25,7 +25,7 @@ SEED = 1
 Row = tuple[str, object, object, int, int | None]
 """f, value, result, call, return."""
 
-HARD_TO_JUDGE: dict[str, tuple[str, list[Row]]] = {
+HARD_CASES: dict[str, tuple[str, list[Row]]] = {
     "a release that timed out takes effect after the next acquire": (
         "lock",
         [
@@ -98,11 +98,11 @@ HARD_TO_JUDGE: dict[str, tuple[str, list[Row]]] = {
 }
 
 
-@pytest.mark.parametrize("name", HARD_TO_JUDGE)
-def test_histories_that_are_hard_to_judge(name: str) -> None:
-    model, rows = HARD_TO_JUDGE[name]
+@pytest.mark.parametrize("name", HARD_CASES)
+def test_histories_that_are_hard_to_check(name: str) -> None:
+    model, rows = HARD_CASES[name]
     history = _history(rows)
-    assert _mistake(model, history, None, check(history, model, linearization=True)) is None
+    assert _find_error(model, history, None, check(history, model, linearization=True)) is None
 
 
 @pytest.mark.parametrize("initial", [True, [1], {"a": 1}, "a", 5])
@@ -110,7 +110,7 @@ def test_a_stale_read_of_the_initial_value(initial: object) -> None:
     for model, read, write in [("register", "read", "write"), ("kv", "get", "put")]:
         history = _history([(read, None, initial, 0, 1), (write, 2, None, 2, 3), (read, None, initial, 4, 5)])
         result = check(history, model, initial=initial)
-        assert _mistake(model, history, initial, result) is None
+        assert _find_error(model, history, initial, result) is None
         assert [finding.anomaly for finding in result.findings] == ["stale read"]
 
 
@@ -118,13 +118,13 @@ def test_a_delete_finds_nothing_if_the_key_holds_its_initial_value_again() -> No
     history = _history([("put", "", None, 0, 1), ("append", "ab", None, 2, 3), ("delete", None, False, 4, 5)])
     history.append({**history[0], "value": "c", "call": 6, "return": 7, "replica": "n3"})
     history.append({**history[2], "result": True, "call": 8, "return": 9, "replica": "n4"})
-    assert _mistake("kv", history, "ab", check(history, "kv", initial="ab", linearization=True)) is None
+    assert _find_error("kv", history, "ab", check(history, "kv", initial="ab", linearization=True)) is None
 
 
 def _history(rows: list[Row]) -> list[JsonOperation]:
     names = ("f", "value", "result", "call", "return")
     history = [{**dict(zip(names, row, strict=True)), "replica": f"n{number}"} for number, row in enumerate(rows)]
-    return [{**one, "type": "info" if one["return"] is None else "ok"} for one in history]
+    return [{**row, "type": "info" if row["return"] is None else "ok"} for row in history]
 
 
 @pytest.mark.slow
@@ -137,14 +137,14 @@ def test_verdicts_and_findings_are_right(model: str) -> None:
         history, initial = random_history(rng, model)
         result = check(history, model, initial=initial, linearization=number % 4 == 0)
         verdicts[result.verdict] += 1
-        mistake = _mistake(model, history, initial, result)
-        assert mistake is None, f"{mistake}\n{_described(model, history, initial, number)}"
+        error = _find_error(model, history, initial, result)
+        assert error is None, f"{error}\n{_describe(model, history, initial, number)}"
     assert min(verdicts["valid"], verdicts["violation"]) > wanted / 10, verdicts
     report(f"every order, {model}", wanted, verdicts["valid"])
 
 
 @pytest.mark.parametrize("model", ["queue", "counter", "set", "lock", "mailbox"])
-def test_what_the_checkers_of_runs_accuse_has_no_order(model: str) -> None:
+def test_violations_reported_by_the_checkers_of_runs_have_no_linearization(model: str) -> None:
     """These checkers don't find everything, but what they find must be a violation."""
     rng = random.Random(f"{model} {SEED}")
     wanted = history_count(2000) // len(FUNCTIONS)
@@ -155,17 +155,17 @@ def test_what_the_checkers_of_runs_accuse_has_no_order(model: str) -> None:
         accused += result.verdict == "violation"
         for finding in result.findings:
             unproved = _has_order(model, history, None, finding)
-            assert not unproved, f"{finding.sentence}\n{_described(model, history, None, number)}"
+            assert not unproved, f"{finding.sentence}\n{_describe(model, history, None, number)}"
     assert accused > wanted / 100
     report(f"every order, checker {model}", wanted, wanted - accused)
 
 
-def _described(model: str, history: list[JsonOperation], initial: Any, number: int) -> str:
+def _describe(model: str, history: list[JsonOperation], initial: Any, number: int) -> str:
     listed = "\n".join(map(str, history))
     return f"{model}, initial value {initial!r}, seed {SEED}, history {number}:\n{listed}"
 
 
-def _mistake(model: str, history: list[JsonOperation], initial: Any, result: CheckResult) -> str | None:
+def _find_error(model: str, history: list[JsonOperation], initial: Any, result: CheckResult) -> str | None:
     """Say what is wrong with the result of `check`."""
     truth = "valid" if has_order(service(model, initial), history) else "violation"
     if result.verdict != truth:
@@ -184,6 +184,6 @@ def _has_order(model: str, history: list[JsonOperation], initial: Any, finding: 
     """Whether the operations of the finding have an order if each of the others may have happened or not."""
     shown = {operation["replica"] for operation in finding.operations}
     others_optional = [
-        {**one, "type": "maybe"} if one["type"] == "ok" and one["replica"] not in shown else one for one in history
+        {**row, "type": "maybe"} if row["type"] == "ok" and row["replica"] not in shown else row for row in history
     ]
     return has_order(service(model, initial), others_optional)

@@ -43,12 +43,12 @@ def at(process: int, f: str, value: object, result: object, call: float, returne
     return operation(process, f, value, result, round(call * 1e9), end, "x", f"n{process}")
 
 
-def judge(model: Model, history: Sequence[HistoryOperation], limits: Limits | None = None) -> CheckResult:
+def run_check(model: Model, history: Sequence[HistoryOperation], limits: Limits | None = None) -> CheckResult:
     return Linearizable().check_record(PairedOperations(list(history)), model, limits or Limits())
 
 
 def finding_of(model: Model, *history: HistoryOperation) -> Finding:
-    result = judge(model, set_positions_by_time(list(history)))
+    result = run_check(model, set_positions_by_time(list(history)))
     assert result.verdict == "violation"
     assert result.findings[0].minimal
     return result.findings[0]
@@ -543,7 +543,7 @@ def holds_in_turn(count: int) -> list[HistoryOperation]:
     return holds
 
 
-def test_a_long_history_of_a_lock_without_owners_is_told_as_if_each_released_its_own() -> None:
+def test_a_long_history_of_a_lock_without_owners_assumes_that_holders_release_it() -> None:
     twice = at(9, "acquire", None, None, 102, 107)
     finding = finding_of(Lock(), *holds_in_turn(12), twice)
     assert finding.anomaly == "two holders"
@@ -553,8 +553,8 @@ def test_a_long_history_of_a_lock_without_owners_is_told_as_if_each_released_its
     assert len(finding.operations) == 2
 
 
-def test_a_lock_that_others_release_is_told_without_that_assumption() -> None:
-    holds = [replace(one, process=number) for number, one in enumerate(holds_in_turn(12))]
+def test_a_lock_released_by_other_processes_is_explained_without_that_assumption() -> None:
+    holds = [replace(operation, process=number) for number, operation in enumerate(holds_in_turn(12))]
     for history in (holds, holds_in_turn(3)):
         finding = finding_of(Lock(), *history, at(99, "release", None, None, 500, 501))
         assert "This assumes" not in finding.sentence
@@ -582,7 +582,7 @@ class Ticket(Model):
 def test_a_users_own_model_has_small_findings_with_its_own_reasons() -> None:
     takes = [at(1, "take", None, number, number, number + 0.5) for number in range(1, 21)]
     finding = finding_of(Ticket(), *takes, at(2, "take", None, 20, 30, 31))
-    assert [one["result"] for one in finding.operations] == [20, 20]
+    assert [shown["result"] for shown in finding.operations] == [20, 20]
     assert finding.sentence == (
         snapshot(
             "The results of 2 operations contradict each other.\n"
@@ -601,7 +601,7 @@ def test_the_search_for_cores_agrees_with_brute_force(name: str) -> None:
     for number in range(wanted):
         history = history_with_one_error(name, chance, chance.randint(2, 7))
         budget = Budget(Limits())
-        proof = [one for one in history if one.type == "ok"]
+        proof = [operation for operation in history if operation.type == "ok"]
         where = f"{name}, seed {seed}, history {number}"
         truth = linearizable(history, model)
         explained += truth
@@ -613,20 +613,23 @@ def may_have_happened(
     operations: Sequence[HistoryOperation], certain: Sequence[HistoryOperation], model: Model
 ) -> bool:
     """Whether an order explains the certain operations together with some of the others: every choice of them is tried."""
-    others = [one for one in operations if one not in certain]
+    others = [operation for operation in operations if operation not in certain]
     return any(
-        linearizable([one for one in operations if one in certain or choice >> others.index(one) & 1], model)
+        linearizable(
+            [operation for operation in operations if operation in certain or choice >> others.index(operation) & 1],
+            model,
+        )
         for choice in range(2 ** len(others))
     )
 
 
 def is_needed(
-    one: HistoryOperation, proof: Sequence[HistoryOperation], history: Sequence[HistoryOperation], model: Model
+    operation: HistoryOperation, proof: Sequence[HistoryOperation], history: Sequence[HistoryOperation], model: Model
 ) -> bool:
     """Whether the rest of the proof needs this operation: it wrote what the rest saw, or the rest could be explained without it
     if the outcomes of all other operations weren't known."""
-    rest = [other for other in proof if other is not one]
-    written = one.value[1] if one.f == "cas" else one.value
+    rest = [other for other in proof if other is not operation]
+    written = operation.value[1] if operation.f == "cas" else operation.value
     if written is not None and any(repr(written) in repr((other.result, other.value)) for other in rest):
         return True
     unknown = [
@@ -640,7 +643,7 @@ def is_needed(
     ("name", "in_parts"),
     [(name, False) for name in MAKERS] + [(name, True) for name in ("lock", "register", "queue", "stack")],
 )
-def test_what_is_proved_has_no_order_whatever_else_happened(
+def test_a_proof_has_no_linearization_regardless_of_other_operations(
     name: str, in_parts: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """`in_parts`: these histories are searched like long ones."""
@@ -658,11 +661,11 @@ def test_what_is_proved_has_no_order_whatever_else_happened(
         result = decide(history, model, budget)
         for violation in islice(find_counterexamples(history, model, result, budget), 5):
             found += 1
-            proof = [one for one in violation.proof.core if one.type == "ok"]
+            proof = [operation for operation in violation.proof.core if operation.type == "ok"]
             where = f"{name}, seed {seed}, history {number}: {proof}"
             assert proof and violation.proof.is_minimal, where
             assert not may_have_happened(history, proof, model), where
-            assert all(is_needed(one, proof, history, model) for one in proof), where
+            assert all(is_needed(operation, proof, history, model) for operation in proof), where
     report(f"{name}, proofs of findings", wanted, found)
 
 
@@ -673,7 +676,7 @@ def test_a_part_of_a_linearizable_history_is_linearizable(name: str) -> None:
     chance, model = random.Random(seed), MAKERS[name].model
     for number in range(wanted):
         history = linearizable_history(name, chance, chance.randint(4, 20), crashed=0.1)
-        done = [one for one in history if one.type == "ok"]
+        done = [operation for operation in history if operation.type == "ok"]
         named = chance.sample(done, min(2, len(done)))
         if named:
             part = explainer_of(model).operations_around(named, history)
@@ -699,7 +702,7 @@ def test_findings_are_small(name: str) -> None:
     while len(sizes) < wanted:
         history = history_with_one_error(name, chance, 100)
         # A long limit: a busy machine takes longer than the usual minute, and would leave the finding unverified.
-        for finding in judge(model, history, Limits(time_seconds=250)).findings[:1]:
+        for finding in run_check(model, history, Limits(time_seconds=250)).findings[:1]:
             sizes.append(len(finding.operations))
             unverified += not finding.minimal
     print(f"soundness: {name}: {wanted} findings, median {statistics.median(sizes)}, largest {max(sizes)}")
@@ -708,7 +711,7 @@ def test_findings_are_small(name: str) -> None:
     assert unverified == 0, f"seed {seed}"
 
 
-def test_what_is_not_verified_is_marked() -> None:
+def test_an_unverified_finding_is_marked() -> None:
     chance = random.Random(63)
     history = linearizable_history("register, few values", chance, 3000, 8)
     last = history[-1].began + 1000
@@ -716,7 +719,7 @@ def test_what_is_not_verified_is_marked() -> None:
     history[-1].began, history[-1].ended, history[-1].index = last, last + 1, last
     calls = iter(range(10**9))
     limits = Limits(time_seconds=20, cancelled=lambda: next(calls) > 60)
-    result = judge(Register(), history, limits)
+    result = run_check(Register(), history, limits)
     if result.verdict == "violation":
         assert result.findings
         assert all(finding.sentence for finding in result.findings)
@@ -728,13 +731,13 @@ def test_findings_end_soon_after_the_limit() -> None:
     assert (EXTRA_TIME_SHARE, MAX_EXTRA_SECONDS) == (0.1, 5.0)
 
 
-def test_a_logs_places() -> None:
+def test_findings_about_log_positions() -> None:
     finding = finding_of(Log(), at(1, "append", "a", 0, 1, 2), at(2, "append", "b", 0, 3, 4))
     assert len(finding.operations) == 2
 
 
 @pytest.mark.parametrize("model", [Register(), KeyValue()])
-def test_what_was_seen_of_a_refused_cas_is_told(model: Model) -> None:
+def test_an_observed_effect_of_a_rejected_cas_is_reported(model: Model) -> None:
     """The cas was applied and then retried. The retry was rejected."""
     write, read = ("write", "read") if isinstance(model, Register) else ("put", "get")
     history = [
@@ -743,35 +746,35 @@ def test_what_was_seen_of_a_refused_cas_is_told(model: Model) -> None:
         at(3, read, None, 5, 5, 6),
         at(4, "cas", [1, 5], False, 7, 8),
     ]
-    told = snapshot(
+    expected = snapshot(
         "A read returned a value that was never written.\n"
         "p3 read 5 (n3) between 5.000 s and 6.000 s.\n"
         "p2's cas 1 -> 5 (n2) would have written 5, but was rejected between 3.000 s and 4.000 s."
     )
     finding = finding_of(model, *history)
     assert finding.anomaly == snapshot("value from nowhere")
-    assert finding.sentence == told
+    assert finding.sentence == expected
 
 
 @pytest.mark.parametrize("name", ["queue", "stack"])
-def test_nothing_is_said_of_what_came_out_as_if_it_had_not(name: str) -> None:
+def test_later_findings_do_not_deny_a_removal_that_happened(name: str) -> None:
     """The last operation of the first finding is removed from the history. Later findings must still take it into account."""
     put, take = ("enqueue", "dequeue") if name == "queue" else ("push", "pop")
     values, then, lost = ((7, 12, 18), 18, 7) if name == "queue" else ((18, 12, 7), 7, 18)
     puts = [at(1, put, value, None, place, place + 0.5) for place, value in enumerate(values)]
     takes = [at(2, take, None, value, 5 + 2 * place, 6 + 2 * place) for place, value in enumerate((12, then, None))]
-    result = judge(MAKERS[name].model, set_positions_by_time([*puts, *takes]))
+    result = run_check(MAKERS[name].model, set_positions_by_time([*puts, *takes]))
     assert len(result.findings) > 1
     for finding in result.findings:
         for value in (12, then):
             assert f"No client is known to have removed {value}" not in finding.sentence
             assert f"No client ever removed {value}" not in finding.sentence
-    told = f"p1 {put}{'d' if name == 'queue' else 'ed'} {lost} (n1) between 0.000 s and 0.500 s."
+    expected = f"p1 {put}{'d' if name == 'queue' else 'ed'} {lost} (n1) between 0.000 s and 0.500 s."
     never_removed = f"No client ever removed {lost}."
-    assert any(told in finding.sentence and never_removed in finding.sentence for finding in result.findings)
+    assert any(expected in finding.sentence and never_removed in finding.sentence for finding in result.findings)
 
 
-def test_a_set_read_that_overlaps_with_what_it_lacks_says_what_it_found() -> None:
+def test_a_set_read_concurrent_with_a_missing_add_says_what_it_found() -> None:
     history = [
         at(1, "add", 5, None, 1, 3),
         at(2, "add", 6, None, 4, 5),
@@ -788,7 +791,7 @@ def test_a_set_read_that_overlaps_with_what_it_lacks_says_what_it_found() -> Non
     )
 
 
-def test_two_set_reads_in_the_wrong_order_name_what_the_second_one_lacks() -> None:
+def test_two_set_reads_in_the_wrong_order_name_the_element_that_the_second_lacks() -> None:
     adds = [at(1, "add", 5, None, 1, 9), at(2, "add", 6, None, 1, 9)]
     finding = finding_of(Set(), *adds, at(3, "read", None, [5, 6], 2, 3), at(4, "read", None, [6], 4, 5))
     assert finding.anomaly == "stale read"
@@ -802,14 +805,14 @@ def test_two_set_reads_in_the_wrong_order_name_what_the_second_one_lacks() -> No
     )
 
 
-def test_two_appends_on_one_place_need_no_reader() -> None:
+def test_two_appends_at_the_same_position_need_no_reader() -> None:
     history = [at(1, "append", "a", 0, 1, 2), at(2, "append", "b", 0, 3, 4), at(3, "read", None, ["a"], 1, 2)]
     finding = finding_of(Log(), *history)
     assert finding.anomaly == snapshot("log position taken twice")
     assert len(finding.operations) == 2
 
 
-def test_of_two_that_found_nothing_the_right_one_is_told() -> None:
+def test_the_right_operation_is_reported_when_two_found_nothing() -> None:
     history = [
         at(3, "push", 1, None, 1, 10),
         at(1, "push", 2, None, 2, 5),
@@ -819,14 +822,14 @@ def test_of_two_that_found_nothing_the_right_one_is_told() -> None:
         at(2, "push", 6, None, 13, 15),
         at(5, "pop", None, None, 25, 27),
     ]
-    told = snapshot(
+    expected = snapshot(
         "A client found the stack empty although it held a value.\n"
         "p3 pushed 1 (n3) between 1.000 s and 10.000 s.\n"
         "p5 found the stack empty (n5) between 25.000 s and 27.000 s.\n"
         "No client ever removed 1."
     )
-    findings = judge(Stack(), set_positions_by_time(history)).findings
-    assert told in wording([finding.sentence for finding in findings])
+    findings = run_check(Stack(), set_positions_by_time(history)).findings
+    assert expected in wording([finding.sentence for finding in findings])
     for finding in findings:
         assert not (finding.anomaly == "lost element" and "(7.000 s" in finding.sentence)
 

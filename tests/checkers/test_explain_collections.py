@@ -33,7 +33,7 @@ def row(
 
 def findings(model: str, *rows: dict[str, Any]) -> list[Finding]:
     """Return the findings for the rows, which are assigned to processes 1, 2 and so on."""
-    result = check([{"process": number, **one} for number, one in enumerate(rows, start=1)], model)
+    result = check([{"process": number, **row} for number, row in enumerate(rows, start=1)], model)
     assert result.verdict == "violation"
     for finding in result.findings:
         assert named(finding) <= shown(finding), finding.sentence
@@ -45,10 +45,10 @@ def named(finding: Finding) -> set[int]:
 
 
 def shown(finding: Finding) -> set[int]:
-    return {one["process"] for one in finding.operations}
+    return {shown["process"] for shown in finding.operations}
 
 
-TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]]] = {
+CASES: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]]] = {
     "set: an add finds nothing missing": (
         "set",
         [row("add", 2, None, 0, 1), row("read", None, [3], 2, 3), row("read", None, [2, 3], 4, 5)],
@@ -513,17 +513,17 @@ TOLD: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]]
 """Maps a case name to the model, the rows, and each finding's anomaly, expected text and processes shown."""
 
 
-@pytest.mark.parametrize("name", TOLD)
-def test_a_finding_says_what_is_true(name: str) -> None:
-    model, rows, wanted = TOLD[name]
-    told = findings(model, *rows)
-    assert [finding.anomaly for finding in told] == [anomaly for anomaly, _, _ in wanted], told
-    for finding, (_, words, processes) in zip(told, wanted, strict=True):
+@pytest.mark.parametrize("name", CASES)
+def test_a_finding_has_the_expected_anomaly_text_and_operations(name: str) -> None:
+    model, rows, wanted = CASES[name]
+    reported = findings(model, *rows)
+    assert [finding.anomaly for finding in reported] == [anomaly for anomaly, _, _ in wanted], reported
+    for finding, (_, words, processes) in zip(reported, wanted, strict=True):
         assert words in wording(finding.sentence)
         assert shown(finding) == processes, finding.sentence
 
 
-def _asked(chance: random.Random, model: str, number: int, count: int) -> tuple[str, Any, Any]:
+def _random_call(chance: random.Random, model: str, number: int, count: int) -> tuple[str, Any, Any]:
     """A function, a value and any result."""
     puts = chance.random() < 0.5
     fresh = chance.choice([number, 1, 2])
@@ -541,12 +541,12 @@ def _asked(chance: random.Random, model: str, number: int, count: int) -> tuple[
     return (put, fresh, None) if puts else (take, None, chance.choice([None, chance.randint(1, count)]))
 
 
-def any_record(chance: random.Random, model: str, most: int = 6) -> PairedOperations:
+def any_record(chance: random.Random, model: str, max_operations: int = 6) -> PairedOperations:
     """Generate a few operations that overlap, crash and fail, with arbitrary results."""
-    count = chance.randint(2, most)
+    count = chance.randint(2, max_operations)
     made = []
     for number in range(1, count + 1):
-        f, value, result = _asked(chance, model, number, count)
+        f, value, result = _random_call(chance, model, number, count)
         call, roll = chance.randrange(12), chance.random()
         kind = "info" if roll < 0.15 else "fail" if roll < 0.3 else "ok"
         returned = None if kind == "info" else call + chance.randint(1, 5)
@@ -554,40 +554,41 @@ def any_record(chance: random.Random, model: str, most: int = 6) -> PairedOperat
         made.append(HistoryOperation(number, f, "x", value, result, kind, call, returned, None, 0, 0, None))  # type: ignore[arg-type]
     operations = set_positions_by_time(made)
     return PairedOperations(
-        [one for one in operations if one.type != "fail"], [one for one in operations if one.type == "fail"]
+        [operation for operation in operations if operation.type != "fail"],
+        [operation for operation in operations if operation.type == "fail"],
     )
 
 
-def drawn(finding: Finding, operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
-    indexes = {one["index"] for one in finding.operations}
-    return [one for one in operations if one.index in indexes]
+def shown_operations(finding: Finding, operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
+    indexes = {shown["index"] for shown in finding.operations}
+    return [operation for operation in operations if operation.index in indexes]
 
 
 @pytest.mark.parametrize("model", ["set", "log", "queue", "stack", "counter"])
-def test_whoever_is_named_is_shown_and_what_is_shown_contradicts_itself(model: str) -> None:
-    seed, told = 71, 0
+def test_named_operations_are_shown_and_shown_operations_contradict_each_other(model: str) -> None:
+    seed, count = 71, 0
     chance, machine = random.Random(seed), MODELS[model]()
     for number in range(80):
         record = any_record(chance, model)
         for finding in Linearizable().check_record(record, machine, Limits()).findings:
             where = f"{model}, seed {seed}, history {number}: {finding.sentence}"
-            told += 1
+            count += 1
             assert named(finding) <= shown(finding), where
-            assert not linearizable(drawn(finding, record.operations), machine), where
+            assert not linearizable(shown_operations(finding, record.operations), machine), where
             assert finding.minimal, where
             assert "unknown time" not in finding.sentence, where
             if finding.anomaly == "failed write seen":
-                assert any(one["type"] == "fail" for one in finding.operations), where
-    assert told > 30
+                assert any(shown["type"] == "fail" for shown in finding.operations), where
+    assert count > 30
 
 
 def events_of(*operations: tuple[str, Any, Any, str | None]) -> list[dict[str, Any]]:
     """f, value, result, error: one after the other. With an error the operation has failed."""
     events = []
     for number, (f, value, result, error) in enumerate(operations):
-        one = {"process": number, "f": f, "key": "x", "time": 2 * number}
+        event = {"process": number, "f": f, "key": "x", "time": 2 * number}
         outcome = {"type": "ok", "result": result} if error is None else {"type": "fail", "error": error or None}
-        events += [{**one, "type": "invoke", "value": value}, {**one, **outcome, "time": 2 * number + 1}]
+        events += [{**event, "type": "invoke", "value": value}, {**event, **outcome, "time": 2 * number + 1}]
     return events
 
 
@@ -648,40 +649,55 @@ def test_a_sum_that_is_too_high_names_the_add_that_may_have_been_counted_twice(t
         "counter", row("add", 1, None, 0, 1), row("add", 1, None, 0, None), row("read", None, total, 5, 6)
     )
     assert finding.anomaly == snapshot("counter too high")
-    told = "\np2's add of 1 began at 0.000 s and may have been applied twice."
-    assert finding.sentence.endswith(told) is named
+    expected = "\np2's add of 1 began at 0.000 s and may have been applied twice."
+    assert finding.sentence.endswith(expected) is named
 
 
-def may_be_found(one: HistoryOperation, value: Any) -> bool:
+def may_be_found(operation: HistoryOperation, value: Any) -> bool:
     """Whether the operation returned the value, or may have removed it. Crashed takes are counted apart."""
-    if one.f in ("contains", "remove"):
-        return one.value == value and one.result is not False and (one.type == "ok" or one.f == "remove")
-    if one.f == "read":
-        return one.type == "ok" and value in one.result
-    return one.f in ("dequeue", "pop") and one.result == value
+    if operation.f in ("contains", "remove"):
+        return (
+            operation.value == value
+            and operation.result is not False
+            and (operation.type == "ok" or operation.f == "remove")
+        )
+    if operation.f == "read":
+        return operation.type == "ok" and value in operation.result
+    return operation.f in ("dequeue", "pop") and operation.result == value
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("model", ["set", "log", "queue", "stack"])
-def test_what_is_called_lost_is_not_found_later(model: str) -> None:
+def test_a_value_reported_as_lost_is_not_found_later(model: str) -> None:
     seed, wanted, lost = 72, history_count(300), 0
     chance, machine = random.Random(seed), MODELS[model]()
     for number in range(wanted):
         record = any_record(chance, model, 9)
-        puts = [one.value for one in record.operations if one.f in ("add", "append", "enqueue", "push")]
+        puts = [
+            operation.value for operation in record.operations if operation.f in ("add", "append", "enqueue", "push")
+        ]
         if len(set(puts)) < len(puts):
             continue  # a later operation may have found a second copy of the same value
         for finding in Linearizable().check_record(record, machine, Limits()).findings:
             if not finding.anomaly.startswith("lost"):
                 continue
             lost += 1
-            proof = drawn(finding, record.operations)
-            takes = [one for one in proof if one.f not in ("add", "append", "enqueue", "push")]
-            missed_by = max((one for one in takes or proof if one.ended is not None), key=lambda one: one.ended)
-            later = [one for one in record.operations if end_of(one) > missed_by.began and one is not missed_by]
-            written = {one.value for one in proof if one.f in ("add", "append", "enqueue", "push")}
-            written |= {value for one in proof if one.f == "read" for value in one.result}
-            gone = [value for value in written if not any(may_be_found(one, value) for one in later)]
-            crashed = sum(one.f in ("dequeue", "pop") and one.type == "info" for one in record.operations)
-            assert len(gone) > crashed, f"{model}, seed {seed}, history {number}: {finding.sentence}"
+            proof = shown_operations(finding, record.operations)
+            takes = [operation for operation in proof if operation.f not in ("add", "append", "enqueue", "push")]
+            missed_by = max(
+                (operation for operation in takes or proof if operation.ended is not None),
+                key=lambda operation: operation.ended,
+            )
+            later = [
+                operation
+                for operation in record.operations
+                if end_of(operation) > missed_by.began and operation is not missed_by
+            ]
+            written = {operation.value for operation in proof if operation.f in ("add", "append", "enqueue", "push")}
+            written |= {value for operation in proof if operation.f == "read" for value in operation.result}
+            missing = [value for value in written if not any(may_be_found(operation, value) for operation in later)]
+            crashed = sum(
+                operation.f in ("dequeue", "pop") and operation.type == "info" for operation in record.operations
+            )
+            assert len(missing) > crashed, f"{model}, seed {seed}, history {number}: {finding.sentence}"
     assert lost

@@ -21,7 +21,7 @@ from tests.support.snapshots import wording
 MODEL = Register()
 
 
-def judge(history: list[HistoryOperation], failed: list[HistoryOperation] | None = None) -> CheckResult:
+def run_check(history: list[HistoryOperation], failed: list[HistoryOperation] | None = None) -> CheckResult:
     return Linearizable().check_record(PairedOperations(history, failed or []), MODEL, Limits())
 
 
@@ -40,14 +40,14 @@ def at(process: int, f: str, value: object, result: object, call: float, returne
 
 
 def only_finding(*history: HistoryOperation, failed: list[HistoryOperation] | None = None) -> Finding:
-    result = judge(set_positions_by_time(list(history)), failed)
+    result = run_check(set_positions_by_time(list(history)), failed)
     assert result.verdict == "violation"
     (finding,) = result.findings
     return finding
 
 
 def processes(finding: Finding) -> list[object]:
-    return [one["process"] for one in finding.operations]
+    return [shown["process"] for shown in finding.operations]
 
 
 def test_stale_read() -> None:
@@ -134,9 +134,9 @@ def test_a_value_of_new_keys_is_explained_for_files_and_for_runs() -> None:
 
 
 def test_a_write_that_failed_must_not_be_seen() -> None:
-    refused = at(1, "write", 99, None, 1, 2)
-    refused.type = "fail"
-    finding = only_finding(at(2, "read", None, 99, 3, 4), failed=[refused])
+    rejected = at(1, "write", 99, None, 1, 2)
+    rejected.type = "fail"
+    finding = only_finding(at(2, "read", None, 99, 3, 4), failed=[rejected])
     assert finding.anomaly == snapshot("failed write seen")
     assert snapshot("p1's write of 99 (n1) began at 1.000 s and failed, so it must not take effect.") in wording(
         finding.sentence
@@ -206,11 +206,13 @@ def test_the_second_violation_of_a_chain_is_proved_without_the_first() -> None:
         at(1, "cas", [3, 4], True, 6, 7),
         at(2, "cas", [2, 5], True, 8, 9),
     ]
-    found = [(one.anomaly, len(one.operations)) for one in judge(set_positions_by_time(history)).findings]
+    found = [
+        (finding.anomaly, len(finding.operations)) for finding in run_check(set_positions_by_time(history)).findings
+    ]
     assert found == [(snapshot("cas on a stale value"), 3), (snapshot("cas on a stale value"), 4)]
 
 
-def test_cas_refused_wrongly() -> None:
+def test_cas_rejected_wrongly() -> None:
     finding = only_finding(at(1, "write", 5, None, 1, 2), at(2, "cas", [5, 6], False, 3, 4))
     assert finding.anomaly == snapshot("cas refused wrongly")
     assert finding.sentence == (
@@ -244,12 +246,12 @@ def test_order_reversed() -> None:
     )
 
 
-def test_cas_in_a_circle() -> None:
+def test_cas_operations_that_form_a_cycle() -> None:
     finding = only_finding(at(1, "cas", [5, 6], True, 1, 5), at(2, "cas", [6, 5], True, 1, 5))
     assert finding.anomaly == snapshot("cas in a circle")
 
 
-def test_a_value_that_came_from_an_overwritten_one() -> None:
+def test_a_value_derived_from_an_overwritten_value() -> None:
     finding = only_finding(
         at(1, "cas", [None, 2], True, 1, 4), at(2, "write", 3, None, 2, 5), at(3, "read", None, 2, 6, 7)
     )
@@ -266,13 +268,13 @@ def test_every_key_that_fails_has_a_finding_and_there_are_not_too_many() -> None
     history = []
     for number in range(30):
         for turn in range(4):
-            one = at(number, "read", None, f"nowhere {number} {turn}", 10 * turn + 1, 10 * turn + 2)
-            one.key = f"k{number}"
-            history.append(one)
-    result = judge(set_positions_by_time(history))
+            operation = at(number, "read", None, f"nowhere {number} {turn}", 10 * turn + 1, 10 * turn + 2)
+            operation.key = f"k{number}"
+            history.append(operation)
+    result = run_check(set_positions_by_time(history))
     assert len(result.findings) == 30
     assert {finding.key for finding in result.findings} == {f"k{number}" for number in range(30)}
-    few = judge(set_positions_by_time([one for one in history if one.key in ("k1", "k2")]))
+    few = run_check(set_positions_by_time([operation for operation in history if operation.key in ("k1", "k2")]))
     assert len(few.findings) == 8
 
 
@@ -285,11 +287,13 @@ def test_a_finding_shows_the_first_violation_with_few_operations() -> None:
         history = linearizable_register_history(chance, 200, chance.choice([3, 6]), chance.choice([0, 0.05]))
         how, history = make_invalid(chance, history)
         where = f"seed {seed}, history {number}: {how}"
-        finding = judge(history).findings[0]
-        proof = [one for one in history if one.index in {entry["index"] for entry in finding.operations}]
+        finding = run_check(history).findings[0]
+        proof = [
+            operation for operation in history if operation.index in {entry["index"] for entry in finding.operations}
+        ]
         assert not linearizable(proof, MODEL), where
         assert finding.minimal, where
-        before = [one for one in history if one.ended is None or one.ended < finding.prefix_end]
+        before = [operation for operation in history if operation.ended is None or operation.ended < finding.prefix_end]
         assert near_linear.decide(before, None, Budget(Limits())).linearizable is not False, where
         sizes.append(len(proof))
     assert statistics.median(sizes) <= 4, sizes
@@ -297,20 +301,24 @@ def test_a_finding_shows_the_first_violation_with_few_operations() -> None:
 
 
 @pytest.mark.parametrize("values", [None, 3])
-def test_whatever_is_proved_is_proved(values: int | None) -> None:
+def test_every_reported_proof_is_valid(values: int | None) -> None:
     """Findings of random corruptions: one response replaced by another value that was written."""
     seed = 31
     chance = random.Random(seed)
     found = 0
     for number in range(40):
         history = linearizable_register_history(chance, 40, 3, 0.02, values)
-        reads = [one for one in history if one.f == "read" and one.type == "ok"]
+        reads = [operation for operation in history if operation.f == "read" and operation.type == "ok"]
         chance.choice(reads).result = chance.choice(reads).result
-        result = judge(history)
+        result = run_check(history)
         assert (result.verdict == "valid") is linearizable(history, MODEL), f"seed {seed}, history {number}"
         for finding in result.findings:
             found += 1
-            proof = [one for one in history if one.index in {entry["index"] for entry in finding.operations}]
+            proof = [
+                operation
+                for operation in history
+                if operation.index in {entry["index"] for entry in finding.operations}
+            ]
             assert not linearizable(proof, MODEL), f"seed {seed}, history {number}: {finding.sentence}"
     assert found > 10
 
@@ -318,7 +326,7 @@ def test_whatever_is_proved_is_proved(values: int | None) -> None:
 def test_a_failed_assertion_shows_the_operations_as_bars() -> None:
     history = [at(1, "write", 17, None, 1, 2), at(2, "write", 18, None, 3, 4), at(3, "read", None, 17, 5, 6)]
     with pytest.raises(AssertionError) as raised:
-        judge(set_positions_by_time(history)).assert_valid()
+        run_check(set_positions_by_time(history)).assert_valid()
     sentence, *lines = str(raised.value).splitlines()
     facts, bars = lines[:3], lines[3:]
     assert facts[-1].strip() == "p3 read 17 (n3) between 5.000 s and 6.000 s."

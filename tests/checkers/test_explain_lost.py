@@ -25,8 +25,8 @@ def findings(model: str, *rows: tuple[Any, ...]) -> list[Finding]:
     history = []
     for number, (f, value, result, *times) in enumerate(rows):
         call, returned = times or (2 * number, 2 * number + 1)
-        one = {"process": f"row {number}", "f": f, "value": value, "result": result, "call": call, "return": returned}
-        history.append(one)
+        row = {"process": f"row {number}", "f": f, "value": value, "result": result, "call": call, "return": returned}
+        history.append(row)
     found = check(history, model).findings
     assert found
     return found
@@ -58,14 +58,14 @@ expected once that operation is added.
 
 
 @pytest.mark.parametrize("name", MISSES)
-def test_what_a_single_operation_missed_may_only_have_been_late(name: str) -> None:
+def test_an_update_missed_by_a_single_operation_may_only_be_delayed(name: str) -> None:
     model, rows, again, lost = MISSES[name]
     assert not findings(model, *rows)[0].anomaly.startswith("lost")
     assert findings(model, *rows, *again)[0].anomaly == lost
 
 
 @pytest.mark.parametrize("name", MISSES)
-def test_operations_that_overlap_may_all_have_been_late(name: str) -> None:
+def test_updates_missed_by_concurrent_operations_may_only_be_delayed(name: str) -> None:
     model, rows, again, _ = MISSES[name]
     end = 2 * len(rows)
     found = findings(model, *rows, *((*row, end - 2, end + 1) for row in again))
@@ -77,11 +77,11 @@ def findings_of_run(
 ) -> list[Finding]:
     """Check a run. All times are different, or else the operations are concurrent."""
     events: list[Event] = [{"process": HARNESS, "type": "info", "f": "note", "value": FINAL_READS, "time": 1000}]
-    for one in (*operations, *final_reads):
-        event = {"process": one.process, "f": one.f, "key": "x", "value": one.value, "replica": "n1"}
-        events.append({**event, "type": "invoke", "time": one.call_ns})
-        if one.return_ns is not None:
-            events.append({**event, "type": "ok", "time": one.return_ns, "result": one.result})
+    for operation in (*operations, *final_reads):
+        event = {"process": operation.process, "f": operation.f, "key": "x", "value": operation.value, "replica": "n1"}
+        events.append({**event, "type": "invoke", "time": operation.call_ns})
+        if operation.return_ns is not None:
+            events.append({**event, "type": "ok", "time": operation.return_ns, "result": operation.result})
     events.sort(key=lambda event: (event["time"], event["type"] != "invoke"))
     return Linearizable().check(events, CheckOptions(model=MODELS[model]())).findings
 
@@ -102,7 +102,7 @@ WITH_REVISIONS: tuple[str, list[Row], list[Row], str] = (
 
 
 @pytest.mark.parametrize("case", [*MISSES.values(), WITH_REVISIONS], ids=[*MISSES, "revisions"])
-def test_in_a_run_with_final_reads_only_what_these_miss_is_lost(case: tuple[str, list[Row], list[Row], str]) -> None:
+def test_with_final_reads_only_updates_that_they_miss_are_lost(case: tuple[str, list[Row], list[Row], str]) -> None:
     model, rows, again, lost = case
     work = one_after_another([*rows, *again], 1)
     assert findings_of_run(model, work, one_after_another(2 * again, 1001))[0].anomaly == lost
@@ -168,14 +168,14 @@ SEEN_LATER: dict[str, tuple[str, list[Row]]] = {
 
 
 @pytest.mark.parametrize("name", SEEN_LATER)
-def test_what_was_seen_or_replaced_later_is_not_lost(name: str) -> None:
+def test_an_update_that_was_seen_or_replaced_later_is_not_lost(name: str) -> None:
     model, rows = SEEN_LATER[name]
     for finding in findings(model, *rows):
         assert not finding.anomaly.startswith("lost"), finding.sentence
         assert not any(line in finding.sentence for line in ("No client ever saw", "No client saw"))
 
 
-def test_an_element_is_lost_also_if_its_add_had_no_answer() -> None:
+def test_an_element_is_lost_even_if_its_add_got_no_response() -> None:
     rows = [
         ("add", 1, None, 0, None),
         *(("contains", 1, found, 2 * n, 2 * n + 1) for n, found in enumerate([True, False, False])),
@@ -183,12 +183,12 @@ def test_an_element_is_lost_also_if_its_add_had_no_answer() -> None:
     assert findings("set", *rows)[0].anomaly == "lost element"
 
 
-def test_what_a_cas_put_in_place_of_an_old_value_does_not_bring_a_lost_write_back() -> None:
+def test_a_cas_on_a_stale_value_does_not_bring_a_lost_write_back() -> None:
     rows = [("write", 1, None), ("write", 2, None), ("read", None, 1), ("cas", [1, 3], True), ("read", None, 3)]
     assert "lost write" in [finding.anomaly for finding in findings("register", *rows)]
 
 
-def test_a_newer_value_that_was_seen_and_is_gone_is_lost_and_named() -> None:
+def test_a_newer_value_that_was_seen_and_then_vanished_is_reported_as_lost() -> None:
     rows: list[Row] = [("write", 1, None), ("write", 2, None), ("read", None, 2), *2 * [("read", None, None)]]
     (finding, *_) = findings("register", *rows)
     assert finding.anomaly == "lost write"
@@ -212,20 +212,27 @@ def any_history(chance: random.Random) -> list[HistoryOperation]:
 
 
 @pytest.mark.slow
-def test_no_lost_write_was_seen_later_nor_anything_that_came_after_it() -> None:
+def test_neither_a_lost_write_nor_its_successors_are_seen_later() -> None:
     seed, wanted, lost = 81, history_count(2000), 0
     chance = random.Random(seed)
     for number in range(wanted):
         history = any_history(chance)
-        writer_of = {canonical(one.value): one for one in history if one.f == "write"}
+        writer_of = {canonical(operation.value): operation for operation in history if operation.f == "write"}
         for finding in check(PairedOperations(history), "register").findings:
             if finding.anomaly != "lost write":
                 continue
             lost += 1
-            shown = {one["index"] for one in finding.operations}
-            read = max((one for one in history if one.index in shown and one.f == "read"), key=lambda one: one.began)
-            written = [one for one in history if one.index in shown and one.f == "write" and precedes(one, read)]
-            write = max(written, key=lambda one: one.began)
+            shown = {shown["index"] for shown in finding.operations}
+            read = max(
+                (operation for operation in history if operation.index in shown and operation.f == "read"),
+                key=lambda operation: operation.began,
+            )
+            written = [
+                operation
+                for operation in history
+                if operation.index in shown and operation.f == "write" and precedes(operation, read)
+            ]
+            write = max(written, key=lambda operation: operation.began)
             where = f"seed {seed}, history {number}: {finding.sentence}"
             assert finding.sentence.splitlines()[-1].startswith(("No client ever saw", "No client saw")), where
             for other in history:
@@ -236,12 +243,12 @@ def test_no_lost_write_was_seen_later_nor_anything_that_came_after_it() -> None:
 
 
 @pytest.mark.slow
-def test_no_lost_write_of_a_run_was_seen_by_a_final_read_nor_anything_that_came_after_it() -> None:
+def test_neither_a_lost_write_nor_its_successors_are_seen_by_a_final_read() -> None:
     seed, wanted, lost = 83, history_count(1000), 0
     chance = random.Random(seed)
     for number in range(wanted):
         work = any_history(chance)
-        writer_of = {one.value: one for one in work if one.f == "write"}
+        writer_of = {operation.value: operation for operation in work if operation.f == "write"}
         values = chance.choices([None, *writer_of], k=2)
         results = [("read", None, chance.choice(values)) for _ in range(chance.randint(0, 3))]
         for finding in findings_of_run("register", work, one_after_another(results, 1001)):
@@ -250,10 +257,14 @@ def test_no_lost_write_of_a_run_was_seen_by_a_final_read_nor_anything_that_came_
             lost += 1
             where = f"seed {seed}, history {number}: {finding.sentence}"
             assert len(results) >= 2, where
-            shown = {one["process"] for one in finding.operations}
-            read = max((one for one in finding.operations if one["f"] == "read"), key=lambda one: one["call"])
-            written = [one for one in writer_of.values() if one.process in shown and one.value != read["result"]]
-            write = max(written, key=lambda one: one.call_ns)
+            shown = {shown["process"] for shown in finding.operations}
+            read = max((shown for shown in finding.operations if shown["f"] == "read"), key=lambda shown: shown["call"])
+            written = [
+                operation
+                for operation in writer_of.values()
+                if operation.process in shown and operation.value != read["result"]
+            ]
+            write = max(written, key=lambda operation: operation.call_ns)
             for _, _, result in results:
                 seen = writer_of.get(result)
                 assert seen is not write and (seen is None or not precedes(write, seen)), where
@@ -265,7 +276,7 @@ def finding(anomaly: str, end: int, *results: object) -> Finding:
     return Finding("linearizable", anomaly, f"{anomaly} at {end}", operations=operations, prefix_end=end)
 
 
-def test_the_plainest_finding_comes_first() -> None:
+def test_the_simplest_finding_comes_first() -> None:
     in_order = [
         finding("lost write", 9, {"value": 1}, 2, 3),
         finding("stale read", 7, 1000147, [1, "a"]),
@@ -280,7 +291,7 @@ def test_the_plainest_finding_comes_first() -> None:
         assert sort_findings(chance.sample(in_order, len(in_order))) == in_order
 
 
-def test_a_finding_with_odd_values_comes_after_one_with_plain_ones() -> None:
+def test_a_finding_with_plain_values_precedes_a_finding_with_odd_values() -> None:
     odd = {"value": 9000006, "null": None, "list": [0, 0.1]}
     rows = [
         ("write", odd, None),
@@ -293,7 +304,7 @@ def test_a_finding_with_odd_values_comes_after_one_with_plain_ones() -> None:
     ]
     first, *others = findings("register", *rows)
     assert "9000006" not in first.sentence
-    assert any("9000006" in one.sentence for one in others)
+    assert any("9000006" in finding.sentence for finding in others)
 
 
 @pytest.mark.parametrize("model", ["register", "queue"])

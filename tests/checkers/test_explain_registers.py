@@ -30,7 +30,7 @@ def findings(model: str, *rows: Row) -> list[Finding]:
     assert found
     for finding in found:
         named = set(re.findall(r"row \d+", finding.sentence))
-        assert named <= {one["process"] for one in finding.operations}, finding
+        assert named <= {shown["process"] for shown in finding.operations}, finding
     return found
 
 
@@ -263,14 +263,14 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
 
 
 @pytest.mark.parametrize("name", HISTORIES)
-def test_a_finding_says_why_and_shows_whom_it_names(name: str) -> None:
+def test_a_finding_gives_its_reason_and_shows_the_operations_it_names(name: str) -> None:
     model, rows, anomaly, words = HISTORIES[name]
     finding = findings(model, *rows)[0]
     assert finding.anomaly == anomaly, finding.sentence
     assert words in wording(finding.sentence), finding.sentence
 
 
-def test_what_refutes_a_refused_lock_is_told_with_who_released_it() -> None:
+def test_a_wrongly_rejected_acquire_is_explained_with_the_release() -> None:
     rows: list[Row] = [
         ("acquire", "a", True, 0, 1),
         ("release", "a", True, 2, 3),
@@ -283,7 +283,7 @@ def test_what_refutes_a_refused_lock_is_told_with_who_released_it() -> None:
     assert finding.anomaly == snapshot("acquire refused wrongly")
 
 
-def test_the_same_sentence_is_not_told_twice() -> None:
+def test_the_same_finding_is_not_reported_twice() -> None:
     rows: list[Row] = [("append", "a", None, 0, 5), ("get", None, "ba", 6, 7), ("append", "b", None, 8, 9)]
     sentences = [finding.sentence for finding in findings("kv", *rows)]
     assert len(sentences) == len(set(sentences))
@@ -300,7 +300,7 @@ def test_tokens_of_several_locks_in_a_row_show_all_that_they_name() -> None:
     assert {finding.anomaly for finding in findings("lock", *rows)} <= {"fencing token went back"}
 
 
-def test_what_is_known_by_a_read_only_is_not_told_as_if_it_were_known_before() -> None:
+def test_a_fact_known_only_from_a_read_is_not_reported_as_known_earlier() -> None:
     rows: list[Row] = [("append", "b", None, 1, 5), ("put", "a", None, 8, 10), ("get", None, "ab", 11, 12)]
     assert [finding.prefix_end for finding in findings("kv", *rows)] == [12 * 10**9]
 
@@ -316,7 +316,7 @@ def test_a_failed_write_of_a_key_is_named_and_shown_where_it_is_seen(f: str) -> 
         f'row 0\'s {f} of "b" began at 2.000 s and failed, so it must not take effect.\n'
         'row 1 read "b" between 5.000 s and 10.000 s.'
     )
-    assert [one["process"] for one in finding.operations] == ["row 0", "row 1"]
+    assert [shown["process"] for shown in finding.operations] == ["row 0", "row 1"]
 
 
 @pytest.mark.parametrize("owner", ["ann", None])
@@ -327,17 +327,17 @@ def test_a_lock_that_its_holder_took_twice_had_one_holder(owner: str | None) -> 
         for number, f in enumerate(functions)
         for kind in ("invoke", "ok")
     ]
-    told = [*check(events, "lock").findings, *CHECKERS["lock"]().check(events, CheckOptions()).findings]
-    assert [finding.anomaly for finding in told] == ["acquired twice", "acquired twice"]
-    for finding in told:
-        remedy = finding.sentence.rpartition(" ")[2]
+    reported = [*check(events, "lock").findings, *CHECKERS["lock"]().check(events, CheckOptions()).findings]
+    assert [finding.anomaly for finding in reported] == ["acquired twice", "acquired twice"]
+    for finding in reported:
+        advice = finding.sentence.rpartition(" ")[2]
         if owner is None:
             with pytest.raises(
                 BadInput, check=message_contains(snapshot("a reentrant lock needs the owner as the value"))
             ):
-                check(events, remedy)
+                check(events, advice)
         else:
-            assert check(events, remedy).verdict == "valid"
+            assert check(events, advice).verdict == "valid"
 
 
 def test_a_lock_that_two_owners_of_one_process_took_had_two_holders() -> None:
@@ -397,7 +397,7 @@ def test_a_reentrant_lock(name: str) -> None:
     assert check(history, ReentrantLock).verdict == verdict
 
 
-def test_times_that_look_equal_get_the_digits_that_tell_them_apart() -> None:
+def test_times_that_look_equal_get_enough_digits_to_differ() -> None:
     rows: list[Row] = [("write", 1, None, 1, 1.90712), ("read", None, None, 1.90738, 2.5)]
     (found,) = findings("register", *rows)
     assert "1.9071 s" in found.sentence

@@ -13,8 +13,8 @@ from rashomon.harness.history.events import Event
 from tests.support.snapshots import wording
 
 
-def check(*events: Event, asked: bool = True) -> CheckResult:
-    return FaultsChecker().check(list(events), CheckOptions(faults_expected=asked))
+def check(*events: Event, has_faults: bool = True) -> CheckResult:
+    return FaultsChecker().check(list(events), CheckOptions(faults_expected=has_faults))
 
 
 def injected(
@@ -37,17 +37,17 @@ def injected(
     ]
 
 
-def test_no_fault_asked_for_is_valid() -> None:
-    assert check(asked=False).verdict == "valid"
+def test_no_fault_requested_is_valid() -> None:
+    assert check(has_faults=False).verdict == "valid"
 
 
-def test_faults_asked_for_and_none_injected_is_unknown() -> None:
+def test_faults_requested_and_none_injected_is_unknown() -> None:
     result = check()
     assert result.verdict == "unknown"
     assert wording(result.sentence).startswith(snapshot("no fault took effect"))
 
 
-def test_one_verified_is_enough() -> None:
+def test_one_verified_fault_is_enough() -> None:
     result = check(*injected(1, effective=False), *injected(2), *injected(3, effective=None))
     assert result.verdict == "valid"
     assert result.sentence == snapshot("1 of 3 faults are verified (1 ineffective, 1 unverified)")
@@ -86,7 +86,7 @@ def test_an_injection_that_failed_proves_nothing() -> None:
     assert result.statistics["failed"] == 1
 
 
-def test_an_injection_that_never_came_back_is_unfinished() -> None:
+def test_an_injection_that_never_returned_is_unfinished() -> None:
     result = check(*injected(1)[:1])
     assert result.verdict == "unknown"
     assert result.statistics["unfinished"] == 1

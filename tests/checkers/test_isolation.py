@@ -53,12 +53,12 @@ CASES = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", CASES)
-def test_the_strongest_level_is_named_and_what_forbids_the_next_one(name: str) -> None:
+def test_the_strongest_level_is_named_with_the_anomaly_that_forbids_the_next(name: str) -> None:
     text, level, anomaly = CASES[name]
     result = check(events(text), "isolation")
-    known = [one for one in result.statistics["strongest"] if one == "strict-serializable" or "strong" in one]
+    known = [level for level in result.statistics["strongest"] if level == "strict-serializable" or "strong" in level]
     assert known == result.statistics["strongest"]  # nothing contradicts the order of time
-    assert [one.removeprefix("strong-").removeprefix("strict-") for one in known] == (
+    assert [level.removeprefix("strong-").removeprefix("strict-") for level in known] == (
         [] if level == "none" else [level]
     )
     assert [finding.anomaly for finding in result.findings] == ([] if anomaly is None else [anomaly])
@@ -70,7 +70,7 @@ def test_the_strongest_level_is_named_and_what_forbids_the_next_one(name: str) -
         assert check(events(text), model.name).verdict == ("valid" if fits else "violation"), model.name
 
 
-def test_a_stale_read_breaks_only_the_order_of_time() -> None:
+def test_a_stale_read_violates_only_real_time_order() -> None:
     result = check(events("+x1 | x= | x=1", overlapping=False))
     assert result.statistics["strongest"] == ["strong-session-serializable", "strong-read-committed"]
     (finding,) = result.findings
@@ -107,13 +107,13 @@ def test_a_stale_read_breaks_only_the_order_of_time() -> None:
         ),
     ],
 )
-def test_an_acknowledged_append_that_nobody_ever_reads_is_lost(text: str, sentence: str) -> None:
+def test_an_acknowledged_append_that_is_never_read_is_lost(text: str, sentence: str) -> None:
     (finding,) = check(events(text, overlapping=False), "strict-serializable").findings
     assert (finding.anomaly, finding.sentence) == ("lost write", sentence)
     assert check(events(text), "strict-serializable").verdict == "valid"  # if all overlapped, it may come last
 
 
-def test_an_order_that_nobody_saw_gets_its_reason() -> None:
+def test_an_unobserved_order_is_explained() -> None:
     (finding,) = check(events("x:1 y:1 | x:2 y:2 | x~1 y~2")).findings
     assert finding.sentence == (
         snapshot(
@@ -137,17 +137,17 @@ def test_models_are_a_lattice() -> None:
 # ---- the command, limits and options
 
 
-def test_a_history_that_fits_no_level_ends_with_1(tmp_path: Path) -> None:
-    told = rashomon("check", write(tmp_path, "jsonl", events("+x1 | x=1,1")))
-    assert told.exit_code == 1
-    assert told.stdout.startswith("strongest: none\n")
+def test_a_history_that_fits_no_level_exits_with_1(tmp_path: Path) -> None:
+    completed = rashomon("check", write(tmp_path, "jsonl", events("+x1 | x=1,1")))
+    assert completed.exit_code == 1
+    assert completed.stdout.startswith("strongest: none\n")
 
 
-def test_a_limit_ends_with_2(tmp_path: Path) -> None:
+def test_reaching_a_limit_exits_with_2(tmp_path: Path) -> None:
     file = write(tmp_path, "jsonl", events(SKEW))
-    told = rashomon("check", file, "--model", "parallel-snapshot-isolation", "--time-limit", "0.000001")
-    assert told.exit_code == 2, told.output
-    assert snapshot("raise the time limit") in wording(" ".join(told.stdout.split()))
+    completed = rashomon("check", file, "--model", "parallel-snapshot-isolation", "--time-limit", "0.000001")
+    assert completed.exit_code == 2, completed.output
+    assert snapshot("raise the time limit") in wording(" ".join(completed.stdout.split()))
 
 
 def test_the_well_known_level_comes_first_and_the_demand_is_named() -> None:
@@ -200,13 +200,13 @@ def test_the_output_says_how_the_name_of_a_level_was_taken(name, text, verdict, 
 
 @pytest.mark.parametrize("text", ["? +x1 | ? x=", "! +x1 | ! x="])
 def test_no_level_is_named_if_no_transaction_succeeded(tmp_path: Path, text: str) -> None:
-    told = rashomon("check", write(tmp_path, "jsonl", events(text)))
-    assert told.exit_code == 2
-    assert "serializable" not in told.output
-    assert snapshot("no transaction succeeded") in wording(told.stdout)
+    completed = rashomon("check", write(tmp_path, "jsonl", events(text)))
+    assert completed.exit_code == 2
+    assert "serializable" not in completed.output
+    assert snapshot("no transaction succeeded") in wording(completed.stdout)
 
 
-def test_too_many_choices_are_undecided_and_the_remedy_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_too_many_choices_are_undecided_and_advice_is_given(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("rashomon.harness.checkers.isolation.edges._MAX_CHOICE_EDGES", 1)
     result = check(events("x:1 | x:2 | x:3 | x~2"))
     assert result.verdict == "valid", "only read committed was demanded"
@@ -217,7 +217,7 @@ def test_too_many_choices_are_undecided_and_the_remedy_is_named(monkeypatch: pyt
     assert check(events("x:1 | x:2 | x:3 | x~2"), "serializable").verdict == "unknown"
 
 
-def test_registers_may_hold_a_value_at_first() -> None:
+def test_registers_may_have_an_initial_value() -> None:
     history = events("x~0 x:1 | x~1")
     assert "`rashomon check --initial 0`" in check(history).findings[0].sentence
     assert check(history, initial=0).statistics["strongest"] == ["strict-serializable"]
@@ -228,17 +228,17 @@ def test_registers_may_hold_a_value_at_first() -> None:
 
 
 def test_the_levels_are_listed() -> None:
-    told = rashomon("list", "models")
-    assert told.exit_code == 0
-    assert all(level.name in told.stdout for level in LEVELS)
+    completed = rashomon("list", "models")
+    assert completed.exit_code == 0
+    assert all(level.name in completed.stdout for level in LEVELS)
 
 
 def test_versions_of_the_store_settle_the_order_of_writes() -> None:
     steps = [[["w", "x", 1, 7], ["r", "y", None]], [["w", "x", 2, 5], ["w", "y", 3]], [["r", "x", 1]]]
     history = [
-        {"process": process, "type": kind, "value": one}
+        {"process": process, "type": kind, "value": transaction}
         for kind in ("invoke", "ok")
-        for process, one in enumerate(steps)
+        for process, transaction in enumerate(steps)
     ]
     assert check(history).statistics["strongest"] == ["strong-causal"]
     without = [{**event, "value": [step[:3] for step in event["value"]]} for event in history]

@@ -75,7 +75,7 @@ def test_causal_consistency_of_asynchronous_replicas_is_decided() -> None:
 @pytest.mark.slow
 def test_too_many_unordered_writes_stop_the_check_before_the_memory_is_used(serial: History) -> None:
     by_process = sorted(completions(serial), key=lambda event: event["process"])
-    judge = LevelChecker(read_list(by_process), Budget(Limits(memory_mb=100)))
+    checker = LevelChecker(read_list(by_process), Budget(Limits(memory_mb=100)))
     tracemalloc.start()
     try:
         with pytest.raises(
@@ -84,11 +84,11 @@ def test_too_many_unordered_writes_stop_the_check_before_the_memory_is_used(seri
                 snapshot("pairs of writes have no known order, too many for the memory limit of 100 MB")
             ),
         ):
-            judge.satisfies(MODEL_OF["serializable"])
+            checker.satisfies(MODEL_OF["serializable"])
         assert tracemalloc.get_traced_memory()[1] < 100 * 2**20
     finally:
         tracemalloc.stop()
-    assert judge.satisfies(MODEL_OF["strong-session-read-committed"])
+    assert checker.satisfies(MODEL_OF["strong-session-read-committed"])
 
 
 @pytest.mark.slow

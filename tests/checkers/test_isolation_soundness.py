@@ -44,7 +44,7 @@ UNWRITTEN = 99
 
 def random_versions(rng: random.Random, history: list[Transaction]) -> dict[int, int]:
     """Return a number for most of the written values, mostly in their order."""
-    values = [value for one in history for f, _, value in one.steps if f == "w"]
+    values = [value for transaction in history for f, _, value in transaction.steps if f == "w"]
     if rng.random() < 0.3:
         rng.shuffle(values)
     return {value: number for number, value in enumerate(values, 1) if rng.random() < 0.8}
@@ -83,8 +83,8 @@ class Case:
 
     def shown(self, operations: Sequence[Mapping[str, Any]]) -> dict[int, Transaction]:
         """Return the transactions of a finding by their position in the history of events."""
-        moments = sorted(time for transaction in self.history for time in (transaction.call, transaction.end))
-        by_index = {moments.index(transaction.end) + 1: transaction for transaction in self.history}
+        timeline = sorted(time for transaction in self.history for time in (transaction.call, transaction.end))
+        by_index = {timeline.index(transaction.end) + 1: transaction for transaction in self.history}
         return {operation["index"]: by_index[operation["index"]] for operation in operations}
 
 
@@ -114,10 +114,10 @@ def random_case(rng: random.Random, kind: str, registers: str) -> Case:
     return case
 
 
-def check_proof(case: Case, judge: LevelChecker, model: IsolationModel) -> None:
+def check_proof(case: Case, checker: LevelChecker, model: IsolationModel) -> None:
     """Assert that the transactions of the proof violate the model on their own, and that each of them is needed."""
-    proof = judge.prove(model)
-    finding = finding_from_proof(judge, proof)
+    proof = checker.prove(model)
+    finding = finding_from_proof(checker, proof)
     assert finding.minimal
     shown = case.shown(finding.operations)
     numbers = {step[3] for operation in finding.operations for step in operation["value"] if len(step) == 4}
@@ -126,7 +126,7 @@ def check_proof(case: Case, judge: LevelChecker, model: IsolationModel) -> None:
     assert excerpt(case.history, alone) == alone, f"a value that was read lacks its writer: {finding.sentence}"
     assert not truth(alone, model, versions), f"the transactions shown fit: {finding.sentence}"
 
-    needed = [shown[int(judge.history.line[member])] for member in proof.transactions(judge.history)]
+    needed = [shown[int(checker.history.line[member])] for member in proof.transactions(checker.history)]
     assert not truth(excerpt(case.history, needed), model, versions), f"a witness is missing: {finding.sentence}"
     # At read atomic and causal, omitting the last element of a list changes whom its reader sees.
     has_lists = any(isinstance(value, list) for transaction in needed for _, _, value in transaction.steps)
@@ -136,12 +136,12 @@ def check_proof(case: Case, judge: LevelChecker, model: IsolationModel) -> None:
             is_explained = truth(excerpt(case.history, rest), model, {})
             assert is_explained or (has_lists and not model.level), f"{omitted} is not needed: {finding.sentence}"
 
-    told: set[Hashable] = {
+    explained: set[Hashable] = {
         canonical(step[:3]) for event in case.events() if event["type"] == "ok" for step in event["value"]
     }
     for operation in finding.operations:
         for f, key, value, *_ in operation["value"] if operation["type"] == "ok" else ():
-            assert canonical([f, key, value]) in told, f"{[f, key, value]} is not in the history"
+            assert canonical([f, key, value]) in explained, f"{[f, key, value]} is not in the history"
 
 
 @pytest.mark.slow
@@ -158,7 +158,7 @@ def check_proof(case: Case, judge: LevelChecker, model: IsolationModel) -> None:
         ("lists and registers", "xz"),
     ],
 )
-def test_transactions_are_judged_as_by_trying_out_everything(
+def test_transaction_verdicts_agree_with_brute_force(
     monkeypatch: pytest.MonkeyPatch, kind: str, registers: str
 ) -> None:
     seed = 1
@@ -175,15 +175,15 @@ def test_transactions_are_judged_as_by_trying_out_everything(
         try:
             history = read_list(case.events())
             history.set_initial(case.initial)
-            judge = LevelChecker(history, Budget(Limits()))
-            assert check_all_models(judge) == expected
+            checker = LevelChecker(history, Budget(Limits()))
+            assert check_all_models(checker) == expected
             for model in weakest(broken):
-                check_proof(case, judge, model)
+                check_proof(case, checker, model)
             # A model that is demanded by name is decided without the help of the others.
-            model, judge = rng.choice(MODELS), LevelChecker(history, Budget(Limits()))
-            assert judge.satisfies(model) is expected[model], model.name
+            model, checker = rng.choice(MODELS), LevelChecker(history, Budget(Limits()))
+            assert checker.satisfies(model) is expected[model], model.name
             if model in broken:
-                check_proof(case, judge, model)
+                check_proof(case, checker, model)
             proofs += len(weakest(broken)) + (model in broken)
             if number % 10 == 0 and any(transaction.type == "ok" for transaction in case.history):
                 named = check(case.events(), "isolation", initial=case.initial).statistics["strongest"]

@@ -24,14 +24,14 @@ OPTIONS = CheckOptions(model=Register())
 
 
 def as_events(history: Sequence[HistoryOperation]) -> list[Event]:
-    moments: list[tuple[int, Event]] = []
-    for one in history:
-        common: Event = {"process": one.process, "f": one.f, "key": one.key, "value": one.value}
-        moments.append((one.began, {"type": "invoke", **common}))
-        if one.ended is not None:
-            moments.append((one.ended, {"type": "ok", **common, "result": one.result}))
-    moments.sort(key=lambda moment: moment[0])
-    return [{"index": index, "time": index * 1000, **event} for index, (_, event) in enumerate(moments)]
+    timeline: list[tuple[int, Event]] = []
+    for op in history:
+        common: Event = {"process": op.process, "f": op.f, "key": op.key, "value": op.value}
+        timeline.append((op.began, {"type": "invoke", **common}))
+        if op.ended is not None:
+            timeline.append((op.ended, {"type": "ok", **common, "result": op.result}))
+    timeline.sort(key=lambda instant: instant[0])
+    return [{"index": index, "time": index * 1000, **event} for index, (_, event) in enumerate(timeline)]
 
 
 def hard_history(operations: int = 60) -> list[HistoryOperation]:
@@ -42,8 +42,8 @@ def hard_history(operations: int = 60) -> list[HistoryOperation]:
         f, value = ("write", number) if number % 2 else ("cas", [expected, number])
         history.append(operation(number, f, value, None if f == "write" else True, number, 10_000 + number))
     history.append(operation(-1, "write", 1, None, 0, 10_000))  # a value written twice: the fast algorithm is out
-    for number, one in enumerate(history):
-        one.began, one.ended, one.index = number, 10_000 + number, number
+    for number, op in enumerate(history):
+        op.began, op.ended, op.index = number, 10_000 + number, number
     return history
 
 
@@ -51,7 +51,7 @@ def check(history: Sequence[HistoryOperation], limits: Limits | None = None, mod
     return Linearizable().check_record(PairedOperations(list(history)), model or Register(), limits or Limits())
 
 
-def test_events_are_judged_by_the_model() -> None:
+def test_events_are_checked_against_the_model() -> None:
     history = linearizable_register_history(random.Random(1), 200, 4, 0.02)
     result = run_checker(Linearizable(), as_events(history), OPTIONS)
     assert result.verdict == "valid"
@@ -60,7 +60,7 @@ def test_events_are_judged_by_the_model() -> None:
     assert wording(result.sentence).startswith(snapshot("all 200 operations on 1 key are linearizable,"))
 
 
-def test_failed_operations_are_named_beside_those_that_the_order_has() -> None:
+def test_failed_operations_are_named_next_to_the_linearized_operations() -> None:
     def event(index: int, kind: str, value: int) -> Event:
         return {"index": index, "time": index, "type": kind, "process": 0, "f": "write", "key": "x", "value": value}
 
@@ -80,11 +80,15 @@ def test_positions_decide_where_times_are_equal() -> None:
     assert run_checker(Linearizable(), reordered, OPTIONS).verdict == "valid"
 
 
-def test_keys_are_judged_apart() -> None:
+def test_keys_are_checked_separately() -> None:
     good = [operation(1, "write", 5, None, 0, 1, "a"), operation(1, "read", None, 5, 2, 3, "a")]
     bad = [operation(2, "write", 5, None, 0, 1, "b"), operation(2, "read", None, None, 2, 3, "b")]
-    for number, one in enumerate([*good, *bad]):
-        one.index, one.began, one.ended = number, one.call_ns * 10 + number, one.return_ns * 10 + number  # type: ignore[operator]
+    for number, op in enumerate([*good, *bad]):
+        op.index, op.began, op.ended = (
+            number,
+            op.call_ns * 10 + number,
+            op.return_ns * 10 + number,
+        )  # type: ignore[operator]
     result = check([*good, *bad])
     assert result.verdict == "violation"
     assert result.statistics["violating_keys"] == ["b"]
@@ -97,7 +101,7 @@ def test_an_empty_history_is_valid_and_says_so() -> None:
     assert snapshot("nothing to check") in wording(result.sentence)
 
 
-def test_a_history_that_cannot_be_is_unknown() -> None:
+def test_a_malformed_history_is_unknown() -> None:
     events = [{"index": 0, "time": 0, "type": "ok", "process": 1, "f": "read", "key": "x", "value": None}]
     result = run_checker(Linearizable(), events, OPTIONS)
     assert result.verdict == "unknown"
@@ -135,9 +139,9 @@ def test_the_time_limit_ends_a_search_and_says_where() -> None:
 @pytest.mark.slow
 def test_operations_of_unknown_outcome_are_named_where_a_search_ends() -> None:
     history = hard_history()
-    for one in history:
-        if one.f == "write":
-            one.type, one.return_ns, one.ended = "info", None, None
+    for op in history:
+        if op.f == "write":
+            op.type, op.return_ns, op.ended = "info", None, None
     sentence = check(history, Limits(time_seconds=0.3)).sentence
     assert snapshot(
         "and 31 operations with an unknown outcome (starting with p1's write of 1 at 0.000 s) were pending"
@@ -152,7 +156,7 @@ def test_the_memory_limit_ends_a_search() -> None:
     assert snapshot("the memory limit of 16 MB was reached") in wording(result.sentence)
 
 
-def test_a_check_can_be_called_off() -> None:
+def test_a_check_can_be_cancelled() -> None:
     looks = 0
 
     def cancelled() -> bool:
@@ -206,10 +210,10 @@ class Counter(Model):
         return operation.f == "read"
 
 
-def test_a_model_of_ones_own() -> None:
+def test_a_user_defined_model() -> None:
     adds = [operation(1, "add", 2, None, 0, 1), operation(2, "add", 3, None, 0)]
-    for number, one in enumerate(adds):
-        one.index = one.began = number
+    for number, op in enumerate(adds):
+        op.index = op.began = number
     adds[0].ended = 2
     for seen, verdict in ((2, "valid"), (5, "valid"), (3, "violation"), (0, "violation")):
         read = operation(3, "read", None, seen, 3, 4)

@@ -55,12 +55,12 @@ def with_few_values(
 ) -> list[HistoryOperation]:
     """Replace the distinct values of a history by few ones. A linearizable history stays linearizable."""
     put = NAMES[name][0]
-    instead = {one.value: rng.randrange(values) for one in history if one.f == put}
-    for one in history:
-        if one.f == put:
-            one.value = instead[one.value]
-        elif one.result is not None:
-            one.result = instead[one.result]
+    instead = {operation.value: rng.randrange(values) for operation in history if operation.f == put}
+    for op in history:
+        if op.f == put:
+            op.value = instead[op.value]
+        elif op.result is not None:
+            op.result = instead[op.result]
     return history
 
 
@@ -68,7 +68,7 @@ def with_crashed_takers(name: str, rng: random.Random, operations: int) -> list[
     """Make a history in which crashed operations took values. Half of the time, change one result."""
     values = rng.choice([1, 2, 3])
     history = with_few_values(name, linearizable_history(name, rng, operations, crashed=0.3), rng, values)
-    took = [one for one in history if one.f == NAMES[name][1] and one.type == "ok"]
+    took = [operation for operation in history if operation.f == NAMES[name][1] and operation.type == "ok"]
     if took and rng.random() < 0.5:
         rng.choice(took).result = rng.choice([None, *range(values)])
     return history
@@ -96,13 +96,13 @@ def compare_with_brute_force(name: str, seed: int, wanted: int) -> None:
             history = with_crashed_takers(name, rng, operations + 2)
         where = f"{name}, seed {seed}, history {number}:\n" + "\n".join(map(str, history))
         truth = linearizable(history, model)
-        told = verdict(history, model)
-        assert told in (truth, None), where
+        actual = verdict(history, model)
+        assert actual in (truth, None), where
         assert decide(history, model, budget()).linearizable is truth, where
         order = find_linearization(history, model, budget())
         assert (order is not None) is truth, where
         assert order is None or verify_linearization(order, history, model) is None, where
-        verdicts[truth, told] += 1
+        verdicts[truth, actual] += 1
     assert min(verdicts[True, True], verdicts[False, False]) > wanted / 4, verdicts
     assert verdicts[True, None] + verdicts[False, None] <= wanted / 100, verdicts
     report(f"{name}, equal values", wanted, verdicts[True, True] + verdicts[True, None])
@@ -127,7 +127,7 @@ def leave_crashed_takers_undecided(name: str, monkeypatch: pytest.MonkeyPatch) -
     fast = algorithms.fast
 
     def undecided_if_crashed(operations: list[HistoryOperation], limits: Budget) -> Decision:
-        if any(one.f == take and one.type == "info" for one in operations):
+        if any(operation.f == take and operation.type == "info" for operation in operations):
             return Decision(None, "something of unknown outcome")
         return fast.decide(operations, limits)
 
@@ -136,32 +136,32 @@ def leave_crashed_takers_undecided(name: str, monkeypatch: pytest.MonkeyPatch) -
 
 
 @pytest.mark.parametrize("name", MODELS)
-def test_what_operations_of_unknown_outcome_took_is_guessed_too(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_values_taken_by_indeterminate_operations_are_guessed_too(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     leave_crashed_takers_undecided(name, monkeypatch)
     compare_with_brute_force(name, 72, 200)
 
 
-@pytest.mark.parametrize("gone", range(1, 6))
+@pytest.mark.parametrize("missing", range(1, 6))
 @pytest.mark.parametrize("name", MODELS)
-def test_as_many_values_can_be_gone_as_operations_of_unknown_outcome(
-    name: str, gone: int, monkeypatch: pytest.MonkeyPatch
+def test_each_indeterminate_operation_can_account_for_one_missing_value(
+    name: str, missing: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Several values lie before the last one that is taken: each needs a crashed operation that took it."""
     leave_crashed_takers_undecided(name, monkeypatch)
     put, take = NAMES[name]
-    in_the_way = [min(number, 2) for number in range(gone)]
+    in_the_way = [min(number, 2) for number in range(missing)]
     values = [*in_the_way, 9] if name == "queue" else [9, *in_the_way]
     puts = [operation(1, put, value, None, 2 * number, 2 * number + 1) for number, value in enumerate(values)]
     last = operation(2, take, None, 9, 50, 51)
-    for takers in (gone - 1, gone, gone + 1):
+    for takers in (missing - 1, missing, missing + 1):
         lost = [operation(f"lost {number}", take, None, None, 30 + number) for number in range(takers)]
         history = set_positions_by_time([*puts, *lost, last])
-        assert verdict(history, MODELS[name]) is (takers >= gone)
+        assert verdict(history, MODELS[name]) is (takers >= missing)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", MODELS)
-def test_what_operations_of_unknown_outcome_took_is_guessed_at_length(
+def test_values_taken_by_indeterminate_operations_are_guessed_in_many_histories(
     name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     leave_crashed_takers_undecided(name, monkeypatch)
@@ -177,9 +177,9 @@ def test_longer_histories_agree_with_the_search(name: str) -> None:
     for number in range(60):
         history = with_few_values(name, history_with_one_error(name, rng, rng.randint(10, 25)), rng, rng.randint(2, 8))
         truth = take_turns(search_any(history, model, budget())).linearizable
-        told = verdict(history, model)
-        assert told in (truth, None), f"{name}, seed {seed}, history {number}"
-        verdicts[truth] += told is not None
+        actual = verdict(history, model)
+        assert actual in (truth, None), f"{name}, seed {seed}, history {number}"
+        verdicts[truth] += actual is not None
     assert min(verdicts.values()) > 10, verdicts
 
 
@@ -189,9 +189,9 @@ def never_refuted(name: str, seed: int, wanted: int) -> None:
     explained = 0
     for number in range(wanted):
         history = linearizable_history(name, rng, rng.randint(30, 60), rng.randint(3, 6), rng.choice([0, 0.1]))
-        told = verdict(with_few_values(name, history, rng, rng.randint(2, 5)), model, turns=5)
-        assert told is not False, f"{name}, seed {seed}, history {number}"
-        explained += told is True
+        actual = verdict(with_few_values(name, history, rng, rng.randint(2, 5)), model, turns=5)
+        assert actual is not False, f"{name}, seed {seed}, history {number}"
+        explained += actual is True
     assert explained > wanted / 2, explained
     report(f"{name}, explained by construction", wanted, explained)
 
@@ -205,7 +205,7 @@ def test_valid_histories_are_never_refuted(name: str) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("undecided_if_crashed", [False, True])
 @pytest.mark.parametrize("name", MODELS)
-def test_valid_histories_are_never_refuted_at_length(
+def test_many_valid_histories_are_never_refuted(
     name: str, undecided_if_crashed: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if undecided_if_crashed:
@@ -222,21 +222,21 @@ def test_long_histories_of_some_equal_values_need_no_long_search(name: str, spoi
     history = with_few_values(name, linearizable_history(name, rng, 300), rng, 100)
     if spoiled:
         put, take = NAMES[name]
-        moment = 10_000
+        instant = 10_000
         for number, (f, value) in enumerate(
             [(put, -1), (put, -2), (take, -2 if name == "queue" else -1), (take, None)]
         ):
-            since, end = moment + 2 * number, moment + 2 * number + 1
+            since, end = instant + 2 * number, instant + 2 * number + 1
             result = value if f == take else None
             if number == 3:
                 result = -1 if name == "queue" else -2
-            one = operation(f"late {number}", f, value if f == put else None, result, since, end)
-            one.began = one.index = since
-            one.ended = end
-            history.append(one)
+            op = operation(f"late {number}", f, value if f == put else None, result, since, end)
+            op.began = op.index = since
+            op.ended = end
+            history.append(op)
     progress = SearchProgress()
-    answer = decide(history, model, budget(), progress)
-    assert answer.linearizable is not spoiled, f"seed {seed}"
+    response = decide(history, model, budget(), progress)
+    assert response.linearizable is not spoiled, f"seed {seed}"
     assert progress.explored < 10_000
     order = find_linearization(history, model, budget())
     assert (order is None) is spoiled

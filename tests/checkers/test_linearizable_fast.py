@@ -60,14 +60,14 @@ def appends(rng: random.Random, operations: int) -> list[HistoryOperation]:
         else:
             made.append(operation(number, "get", None, None, call, returned))
     order = rng.sample(parts, len(parts))
-    for one in made:
-        if one.f == "get" and one.type == "ok":
+    for op in made:
+        if op.f == "get" and op.type == "ok":
             seen = list(order[rng.randint(0, 1) : rng.randint(0, len(order))])
             if rng.random() < 0.1:
                 rng.shuffle(seen)
             if rng.random() < 0.05:
                 seen.append([99] if arrays else "99.")
-            one.result = None if not seen else [item for part in seen for item in part] if arrays else "".join(seen)  # type: ignore[arg-type]
+            op.result = None if not seen else [item for part in seen for item in part] if arrays else "".join(seen)  # type: ignore[arg-type]
     return set_positions_by_time(made)
 
 
@@ -96,9 +96,9 @@ def queued(rng: random.Random, operations: int) -> list[HistoryOperation]:
             made.append(operation(number, "dequeue", None, None, call, returned))
     order = rng.sample(put, len(put)) if rng.random() < 0.5 else put
     left = list(order)
-    for one in sorted(made, key=lambda one: one.call_ns):
-        if one.f == "dequeue" and one.type == "ok" and left and rng.random() >= empty:
-            one.result = left.pop(0) if rng.random() < 0.95 else rng.choice([*put, 99])
+    for op in sorted(made, key=lambda operation: operation.call_ns):
+        if op.f == "dequeue" and op.type == "ok" and left and rng.random() >= empty:
+            op.result = left.pop(0) if rng.random() < 0.95 else rng.choice([*put, 99])
     return set_positions_by_time(made)
 
 
@@ -112,17 +112,17 @@ def stacked(rng: random.Random, operations: int) -> list[HistoryOperation]:
         f = "push" if rng.random() < 0.5 else "pop"
         made.append(operation(number, f, number if f == "push" else None, None, call, returned))
     inside: list[int] = []
-    pushed = [one.value for one in made if one.f == "push"]
-    for one in sorted(made, key=lambda one: one.call_ns + rng.randint(0, operations)):
-        if one.f == "push":
-            inside.append(one.value)
-        elif one.type == "info":
+    pushed = [operation.value for operation in made if operation.f == "push"]
+    for op in sorted(made, key=lambda operation: operation.call_ns + rng.randint(0, operations)):
+        if op.f == "push":
+            inside.append(op.value)
+        elif op.type == "info":
             if inside and rng.random() < 0.5:
                 inside.pop()
         elif inside and rng.random() >= empty:
-            one.result = inside.pop(-1 if rng.random() >= wrong else rng.randrange(len(inside)))
+            op.result = inside.pop(-1 if rng.random() >= wrong else rng.randrange(len(inside)))
             if rng.random() < 0.03:
-                one.result = rng.choice([*pushed, 99])
+                op.result = rng.choice([*pushed, 99])
     return set_positions_by_time(made)
 
 
@@ -149,11 +149,11 @@ def counted(rng: random.Random, operations: int) -> list[HistoryOperation]:
         else:
             made.append(operation(number, "read", None, None, call, returned))
     wrong = rng.choice([0, 0.1, 0.3])
-    for one in sorted(made, key=lambda one: one.call_ns + rng.randint(0, operations)):
-        if one.f == "add" and (one.type == "ok" or rng.random() < 0.5):
-            total += one.value
-        if one.type == "ok" and (one.f == "read" or rng.random() < results):
-            one.result = total + (rng.choice([-1, 1, 2]) if rng.random() < wrong else 0)
+    for op in sorted(made, key=lambda operation: operation.call_ns + rng.randint(0, operations)):
+        if op.f == "add" and (op.type == "ok" or rng.random() < 0.5):
+            total += op.value
+        if op.type == "ok" and (op.f == "read" or rng.random() < results):
+            op.result = total + (rng.choice([-1, 1, 2]) if rng.random() < wrong else 0)
     return set_positions_by_time(made)
 
 
@@ -167,15 +167,15 @@ def logged(rng: random.Random, operations: int) -> list[HistoryOperation]:
         made.append(operation(number, f, number if f == "append" else None, None, call, returned))
     wrong = rng.choice([0, 0.1, 0.2])
     log: list[object] = []
-    for one in sorted(made, key=lambda one: one.call_ns + rng.randint(0, operations)):
-        if one.f == "append" and (one.type == "ok" or rng.random() < 0.5):
-            log.append(one.value)
-        if one.type == "ok" and one.f == "read":
-            one.result = log[: len(log) - (rng.random() < wrong)]
+    for op in sorted(made, key=lambda operation: operation.call_ns + rng.randint(0, operations)):
+        if op.f == "append" and (op.type == "ok" or rng.random() < 0.5):
+            log.append(op.value)
+        if op.type == "ok" and op.f == "read":
+            op.result = log[: len(log) - (rng.random() < wrong)]
             if rng.random() < wrong / 2:
-                rng.shuffle(one.result)
-        elif one.type == "ok" and rng.random() < places:
-            one.result = len(log) - 1 + (rng.choice([-1, 1]) if rng.random() < wrong else 0)
+                rng.shuffle(op.result)
+        elif op.type == "ok" and rng.random() < places:
+            op.result = len(log) - 1 + (rng.choice([-1, 1]) if rng.random() < wrong else 0)
     return set_positions_by_time(made)
 
 
@@ -195,16 +195,16 @@ def locked(rng: random.Random, operations: int) -> list[HistoryOperation]:
         if returned is None and rng.random() < 0.7:
             clocks[f"q{number}"] = clocks.pop(owner)
     holder, token = None, 0
-    for one in sorted(made, key=lambda one: one.call_ns + rng.randint(0, 3)):
-        done = holder is None if one.f == "acquire" else holder == one.value
-        if one.type == "ok":
+    for op in sorted(made, key=lambda operation: operation.call_ns + rng.randint(0, 3)):
+        done = holder is None if op.f == "acquire" else holder == op.value
+        if op.type == "ok":
             done = done if rng.random() >= wrong else not done
-            one.result = done
+            op.result = done
         elif rng.random() < 0.5:
             done = False
-        if done and one.f == "acquire":
-            holder, token = one.value, token + (1 if rng.random() >= wrong else -1)
-            one.result = token if tokens and one.type == "ok" else one.result
+        if done and op.f == "acquire":
+            holder, token = op.value, token + (1 if rng.random() >= wrong else -1)
+            op.result = token if tokens and op.type == "ok" else op.result
         elif done:
             holder = None
     return set_positions_by_time(made)
@@ -213,13 +213,15 @@ def locked(rng: random.Random, operations: int) -> list[HistoryOperation]:
 def once(rng: random.Random, operations: int) -> list[HistoryOperation]:
     made = []
     values = [1, 1, 2] if rng.random() < 0.5 else [1]
-    refused, nothing = rng.choice([0.3, 1]), rng.choice([0.2, 0.6])
+    rejection_rate, nothing = rng.choice([0.3, 1]), rng.choice([0.2, 0.6])
     for number in range(operations):
         call, returned = times(rng, operations, rng.choice([0, 0.5]))
         f, value = rng.choice(["read", "read", "write"]), rng.choice(values)
         result: object = None
         if returned is not None:
-            result = rng.choice([*[None] * int(10 * nothing), *values]) if f == "read" else rng.random() >= refused
+            result = (
+                rng.choice([*[None] * int(10 * nothing), *values]) if f == "read" else rng.random() >= rejection_rate
+            )
         made.append(operation(number, f, value if f == "write" else None, result, call, returned))
     return set_positions_by_time(made)
 
@@ -246,11 +248,11 @@ def growing(rng: random.Random, operations: int) -> list[HistoryOperation]:
         else:
             made.append(operation(number, "read", None, None, call, returned))
     order = sorted(added, key=lambda number: made[number].call_ns + rng.randint(0, operations))
-    for one in made:
-        if one.f == "read" and one.type == "ok":
-            one.result = order[: rng.randint(0, len(order))]
+    for op in made:
+        if op.f == "read" and op.type == "ok":
+            op.result = order[: rng.randint(0, len(order))]
             if rng.random() < 0.1:
-                one.result = [*one.result, rng.choice([*added, 99])]
+                op.result = [*op.result, rng.choice([*added, 99])]
     return set_positions_by_time(made)
 
 
@@ -318,8 +320,8 @@ def test_findings_prove_what_they_say(case: str) -> None:
         history = make(rng, 8)
         for finding in Linearizable().check_record(PairedOperations(history), model, Limits()).findings:
             found += 1
-            indexes = {one["index"] for one in finding.operations}
-            proof = [one for one in history if one.index in indexes]
+            indexes = {shown["index"] for shown in finding.operations}
+            proof = [operation for operation in history if operation.index in indexes]
             assert finding.sentence, number
             if finding.anomaly != "no order":
                 assert not linearizable(proof, model), f"seed {seed}, history {number}: {finding.sentence}"
@@ -537,8 +539,8 @@ def test_large_stacks_are_decided_without_a_search(crashed: float) -> None:
     inside: list[int] = []
     made: list[HistoryOperation] = []
     for number in range(3000):
-        call, moment = 10 * number - rng.randint(1, 80), 10 * number
-        returned = None if rng.random() < crashed else moment + rng.randint(1, 80)
+        call, instant = 10 * number - rng.randint(1, 80), 10 * number
+        returned = None if rng.random() < crashed else instant + rng.randint(1, 80)
         push = rng.random() < 0.5
         result = None if push or not inside else inside.pop()
         if push:
@@ -547,8 +549,8 @@ def test_large_stacks_are_decided_without_a_search(crashed: float) -> None:
         if returned is None:
             made[-1].result = None
     history = set_positions_by_time(made)
-    answer = decide_fast(history, Stack(), budget())
-    assert answer is not None and answer.linearizable, f"seed {seed}"
+    response = decide_fast(history, Stack(), budget())
+    assert response is not None and response.linearizable, f"seed {seed}"
     end = 100_000
     wrong = [
         operation("a", "push", "below", None, end, end + 1),
@@ -556,6 +558,6 @@ def test_large_stacks_are_decided_without_a_search(crashed: float) -> None:
         operation("a", "pop", None, "below", end + 4, end + 5),
         operation("a", "pop", None, "above", end + 6, end + 7),
     ]
-    answer = decide_fast(set_positions_by_time([*made, *wrong]), Stack(), budget())
-    assert answer is not None and not answer.linearizable, f"seed {seed}"
-    assert len(answer.proof) == 4
+    response = decide_fast(set_positions_by_time([*made, *wrong]), Stack(), budget())
+    assert response is not None and not response.linearizable, f"seed {seed}"
+    assert len(response.proof) == 4

@@ -115,7 +115,7 @@ def test_the_verdict_is_right_and_can_be_shown(name: str) -> None:
     @settings(max_examples=history_count(30, at_most=2000), database=None)
     @given(operations_of(name))
     def compare(history: list[HistoryOperation]) -> None:
-        assert [model.problem(one) for one in history] == [None] * len(history)
+        assert [model.problem(operation) for operation in history] == [None] * len(history)
         budget = Budget(Limits())
         truth = linearizable(history, model)
         assert decide(history, model, budget).linearizable is truth

@@ -27,22 +27,22 @@ def budget() -> Budget:
 
 
 def as_text(history: list[HistoryOperation]) -> str:
-    return "\n".join(str(one) for one in history)
+    return "\n".join(str(operation) for operation in history)
 
 
-def drawn(rng: random.Random, operations: int, initial: Any, arrays: bool) -> list[HistoryOperation]:
+def generate_history(rng: random.Random, operations: int, initial: Any, arrays: bool) -> list[HistoryOperation]:
     """Generate operations on one key, each taking effect at a point in its interval, and then change some results."""
     tokens: list[Any] = [[1], [2], [1, 2], []] if arrays else ["a", "b", "ab", ""]
     weights = [4, 4, 2, rng.choice([0, 1])]
     functions = rng.choice([["append", "get"], ["append", "get", "put"], ["append", "get", "put", "cas", "delete"]])
     span = rng.choice([2, 4]) * operations
-    asked = []
+    calls = []
     for _ in range(operations):
         call = rng.randrange(span)
         returned = call + rng.randint(0, span // 2)
-        asked.append((rng.uniform(call, returned), call, returned, rng.choice(functions)))
+        calls.append((rng.uniform(call, returned), call, returned, rng.choice(functions)))
     held, made, seen = initial, [], [initial]
-    for number, (_, call, returned, f) in enumerate(sorted(asked, key=lambda one: one[0])):
+    for number, (_, call, returned, f) in enumerate(sorted(calls, key=lambda entry: entry[0])):
         token, result = rng.choices(tokens, weights)[0], None
         value = None if f in ("get", "delete") else token
         crashed = rng.random() < 0.2
@@ -63,10 +63,10 @@ def drawn(rng: random.Random, operations: int, initial: Any, arrays: bool) -> li
         if crashed and rng.random() < 0.5:
             held = before
         made.append(operation(number, f, value, None if crashed else result, call, None if crashed else returned))
-    reads = [one for one in made if one.f == "get" and one.type == "ok"]
-    for one in reads:
+    reads = [read for read in made if read.f == "get" and read.type == "ok"]
+    for read in reads:
         if rng.random() < 0.3:
-            one.result = rng.choice(seen)
+            read.result = rng.choice(seen)
     return set_positions_by_time(made)
 
 
@@ -77,7 +77,7 @@ def compare(seed: int, wanted: int, monkeypatch: pytest.MonkeyPatch) -> None:
     for number in range(wanted):
         arrays = rng.random() < 0.4
         model = KeyValue(None if arrays else rng.choice([None, ""]))
-        history = drawn(rng, rng.randint(3, 8), None if arrays else model.initial(), arrays)
+        history = generate_history(rng, rng.randint(3, 8), None if arrays else model.initial(), arrays)
         where = f"seed {seed}, history {number}:\n{as_text(history)}"
         truth = linearizable(history, model)
         seeing = with_lookahead(model, history)
@@ -99,7 +99,7 @@ def test_merged_states_change_no_verdict(monkeypatch: pytest.MonkeyPatch) -> Non
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", range(10))
-def test_merged_states_change_no_verdict_of_many(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_merged_states_change_no_verdict_in_many_histories(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     compare(seed, history_count(200), monkeypatch)
 
 

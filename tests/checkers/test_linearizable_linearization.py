@@ -54,7 +54,9 @@ def test_many_valid_histories_have_a_linearization(case: str) -> None:
 
 def of_the_reference(name: str) -> Make:
     """Use any values, with results of the reference, half of the time with errors."""
-    return lambda rng, most: random_history(rng, REFERENCES[name], most, rng.choice([0, 0.2, 0.4]), spoiled=0.5)
+    return lambda rng, max_operations: random_history(
+        rng, REFERENCES[name], max_operations, rng.choice([0, 0.2, 0.4]), spoiled=0.5
+    )
 
 
 @pytest.mark.slow
@@ -111,11 +113,11 @@ WRITE_1, WRITE_2, READ_2 = short = set_positions_by_time(
         ),
     ],
 )
-def test_wrong_orders_are_refused(order: list[HistoryOperation], problem: str) -> None:
+def test_wrong_orders_are_rejected(order: list[HistoryOperation], problem: str) -> None:
     assert verify_linearization(order, short, Register()) == problem
 
 
-def test_the_model_is_asked_for_every_step() -> None:
+def test_the_model_is_called_for_every_step() -> None:
     wrong = set_positions_by_time([operation(1, "write", 1, None, 0, 5), operation(2, "read", None, 2, 0, 5)])
     assert verify_linearization(wrong, wrong, Register()) == (
         snapshot(

@@ -47,16 +47,16 @@ def several_keys(seed: int, keys: int = 6) -> PairedOperations:
         part = long_history(RegisterMachine(4), 40, 4, 0.05, key=f"k{number}", seed=100 * seed + number)
         if (number + seed) % 2:
             part = with_wrong_end(part, RegisterMachine.wrong_end)
-        for one in part:
-            one.process = f"{one.process} of {number}"
+        for operation in part:
+            operation.process = f"{operation.process} of {number}"
         history += part
-    history.sort(key=lambda one: one.began)
-    for place, one in enumerate(history):
-        one.index = place
+    history.sort(key=lambda operation: operation.began)
+    for place, operation in enumerate(history):
+        operation.index = place
     return PairedOperations(history)
 
 
-def judged(record: PairedOperations, jobs: int) -> CheckResult:
+def run_check(record: PairedOperations, jobs: int) -> CheckResult:
     return Linearizable().check_record(record, MODELS["register"](), Limits(jobs=jobs))
 
 
@@ -64,7 +64,7 @@ def judged(record: PairedOperations, jobs: int) -> CheckResult:
 def test_the_result_is_the_same_with_several_processes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(scheduler, "_FIRST_SEARCHES_SECONDS", 0.0)  # let everything go to processes
     for seed in range(2):
-        alone, together = judged(several_keys(seed), 1), judged(several_keys(seed), 3)
+        alone, together = run_check(several_keys(seed), 1), run_check(several_keys(seed), 3)
         assert alone.verdict == together.verdict == "violation", f"seed {seed}"
         assert alone.findings == together.findings, f"seed {seed}"
         assert alone.statistics["violating_keys"] == together.statistics["violating_keys"], f"seed {seed}"
@@ -75,21 +75,21 @@ def test_the_result_is_the_same_with_several_processes(monkeypatch: pytest.Monke
 def test_a_hard_key_leaves_time_for_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(scheduler, "_FIRST_SEARCHES_SECONDS", 0.0)
     hard = hard_history()
-    for one in hard:
-        one.key = "hard"
+    for operation in hard:
+        operation.key = "hard"
     easy = long_history(RegisterMachine(3), 60, 3, key="easy")
-    for place, one in enumerate(easy):
-        one.process, one.index = f"easy {one.process}", 1_000_000 + place
+    for place, operation in enumerate(easy):
+        operation.process, operation.index = f"easy {operation.process}", 1_000_000 + place
     # The start of a process counts as well: on a busy machine it takes seconds until the search is where it gets stuck;
     # and more memory than it can fill in that time, lest a quick machine comes to that limit first.
     limits = Limits(10.0, memory_mb=65_536, jobs=2)
     result = Linearizable().check_record(PairedOperations([*hard, *easy]), MODELS["register"](), limits)
     assert result.verdict == "unknown"
     assert result.statistics["undecided_keys"] == ["hard"]
-    (told,) = result.statistics["undecided"]
-    assert told["limit"] == "time"
-    assert told["open"] > 50  # out of 61 operations that cannot be ordered
-    assert told["configurations"] > 0
+    (undecided,) = result.statistics["undecided"]
+    assert undecided["limit"] == "time"
+    assert undecided["open"] > 50  # out of 61 operations that cannot be ordered
+    assert undecided["configurations"] > 0
 
 
 @pytest.mark.slow
@@ -106,7 +106,7 @@ def test_a_key_without_enough_memory_is_tried_again(monkeypatch: pytest.MonkeyPa
             yield job
 
     monkeypatch.setattr(processes.ProcessPool, "run", cramped)
-    assert judged(several_keys(1), 2).verdict == "violation"
+    assert run_check(several_keys(1), 2).verdict == "violation"
     assert shares[1] == 2 * shares[0]
 
 
@@ -123,11 +123,11 @@ def test_a_key_whose_share_of_the_time_was_too_short_is_searched_again(monkeypat
 
     monkeypatch.setattr(scheduler, "_FIRST_SEARCHES_SECONDS", 0.0)
     monkeypatch.setattr(processes.ProcessPool, "run", hurried)
-    assert judged(several_keys(1), 2).statistics.get("undecided_keys", []) == []
+    assert run_check(several_keys(1), 2).statistics.get("undecided_keys", []) == []
     assert len(rounds) == 2 and rounds[0] == rounds[1]
 
 
-def test_the_same_without_processes(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_key_is_also_searched_again_without_processes(monkeypatch: pytest.MonkeyPatch) -> None:
     decide, searched = scheduler.decide_by_search, Counter[str]()
 
     def hurried(operations: Any, *rest: Any) -> Any:
@@ -137,7 +137,7 @@ def test_the_same_without_processes(monkeypatch: pytest.MonkeyPatch) -> None:
         return decide(operations, *rest)
 
     monkeypatch.setattr(scheduler, "decide_by_search", hurried)
-    assert judged(several_keys(1), 1).statistics.get("undecided_keys", []) == []
+    assert run_check(several_keys(1), 1).statistics.get("undecided_keys", []) == []
     assert set(searched.values()) == {2}
 
 
@@ -152,7 +152,7 @@ def test_a_step_that_never_returns_is_killed() -> None:
     assert time.monotonic() - began < 30  # not for ever, that is
 
 
-def test_a_step_that_asks_for_too_much_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_step_that_allocates_too_much_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     run, rounds = processes.ProcessPool.run, []
 
     def counted(self: processes.ProcessPool, jobs: Any, *rest: Any) -> Any:
@@ -200,7 +200,7 @@ def test_a_model_that_can_not_be_sent_is_used_in_this_process() -> None:
 
 
 @pytest.mark.slow
-def test_findings_of_a_slow_model_that_can_not_be_sent_are_told_in_time() -> None:
+def test_findings_of_a_slow_model_that_cannot_be_sent_are_reported_in_time() -> None:
     class Slow(models.Auction):
         steps = 0
 
@@ -218,7 +218,7 @@ def test_findings_of_a_slow_model_that_can_not_be_sent_are_told_in_time() -> Non
 @pytest.mark.slow
 @pytest.mark.parametrize("model", [models.Auction(), "register"])
 def test_a_linearization_is_given_on_request(model: Model | str) -> None:
-    history = [{**one, "call": 0} for one in bids(5, 3)]
+    history = [{**row, "call": 0} for row in bids(5, 3)]
     if model == "register":
         history = [
             {"f": "read", "result": 1, "call": 0, "return": 9},
@@ -231,43 +231,45 @@ def test_a_linearization_is_given_on_request(model: Model | str) -> None:
     assert result.linearization is not None
     (order,) = result.linearization.values()
     expected = ["write", "read"] if model == "register" else ["bid", "bid"]
-    assert [one.f for one in order] == expected
-    assert [one["f"] for one in json.loads(json.dumps(result.as_json()))["linearization"][""]] == expected
+    assert [operation.f for operation in order] == expected
+    assert [operation["f"] for operation in json.loads(json.dumps(result.as_json()))["linearization"][""]] == expected
     if model != "register":
-        assert [one.value for one in order] == [5, 3]
+        assert [operation.value for operation in order] == [5, 3]
     history[0]["result"] = 7
     assert check(history, model, linearization=True).linearization is None
 
 
 @pytest.mark.slow
-def test_progress_is_told_and_may_call_off() -> None:
-    told: list[CheckProgress] = []
+def test_progress_is_reported_and_the_callback_may_cancel() -> None:
+    updates: list[CheckProgress] = []
 
     def look_on(status: CheckProgress) -> bool:
-        told.append(status)
-        return len(told) < 3
+        updates.append(status)
+        return len(updates) < 3
 
     result = Linearizable().check_record(
         PairedOperations(hard_history()), MODELS["register"](), Limits(30, progress=look_on)
     )
     assert result.verdict == "unknown"
     assert "was canceled" in result.sentence
-    assert [(one.phase, one.keys, one.keys_done, one.operations) for one in told] == [("judging", 1, 0, 61)] * 3
-    assert 0 < told[0].configurations < told[2].configurations
+    assert [(progress.phase, progress.keys, progress.keys_done, progress.operations) for progress in updates] == [
+        ("judging", 1, 0, 61)
+    ] * 3
+    assert 0 < updates[0].configurations < updates[2].configurations
 
 
-def test_progress_of_other_processes_is_told() -> None:
-    told: list[CheckProgress] = []
+def test_progress_of_other_processes_is_reported() -> None:
+    updates: list[CheckProgress] = []
 
     def look_on(status: CheckProgress) -> bool:
-        told.append(status)
+        updates.append(status)
         return status.configurations == 0
 
-    history = [{**one, "call": 0} for one in bids(*range(40))]
+    history = [{**row, "call": 0} for row in bids(*range(40))]
     result = check(history, models.Slow(), progress=look_on)
     assert result.verdict == "unknown"
     assert "was canceled" in result.sentence
-    assert told[-1].configurations > 0
+    assert updates[-1].configurations > 0
 
 
 SCRIPT = """
@@ -281,11 +283,11 @@ print(check(history, "tests.support.models:NeverReturns").verdict)
 
 def children(parent: int) -> list[int]:
     found = []
-    for folder in Path("/proc").iterdir():
-        if folder.name.isdecimal():
+    for directory in Path("/proc").iterdir():
+        if directory.name.isdecimal():
             try:
-                if int((folder / "stat").read_text().rsplit(")", 1)[1].split()[1]) == parent:
-                    found.append(int(folder.name))
+                if int((directory / "stat").read_text().rsplit(")", 1)[1].split()[1]) == parent:
+                    found.append(int(directory.name))
             except (OSError, IndexError):
                 continue
     return found
@@ -298,10 +300,10 @@ def is_alive(process: int) -> bool:
         return False
 
 
-def until(condition: Any, what: str) -> Any:
+def until(condition: Any, description: str) -> Any:
     end = time.monotonic() + 30
     while not (found := condition()):
-        assert time.monotonic() < end, what
+        assert time.monotonic() < end, description
         time.sleep(0.02)
     return found
 
@@ -309,7 +311,7 @@ def until(condition: Any, what: str) -> Any:
 @pytest.mark.slow
 @pytest.mark.skipif(not Path("/proc/self/stat").exists(), reason="needs /proc")
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGINT])
-def test_processes_end_with_the_one_that_started_them(tmp_path: Path, number: signal.Signals) -> None:
+def test_processes_end_with_their_parent(tmp_path: Path, number: signal.Signals) -> None:
     (tmp_path / "main.py").write_text(SCRIPT)
     environment = {**os.environ, "PYTHONPATH": str(ROOT)}
     with subprocess.Popen(
@@ -325,7 +327,7 @@ def test_processes_end_with_the_one_that_started_them(tmp_path: Path, number: si
 
 
 @pytest.mark.slow
-def test_what_a_model_prints_is_not_between_the_lines_of_the_result(tmp_path: Path) -> None:
+def test_model_output_is_not_interleaved_with_the_result(tmp_path: Path) -> None:
     (tmp_path / "bids.csv").write_text("f,value,result,call,return\nbid,3,true,0,1\n")
     done = subprocess.run(
         [*CHECK, "bids.csv", "--model", "tests.support.models:Talks", "--json"],
@@ -336,7 +338,7 @@ def test_what_a_model_prints_is_not_between_the_lines_of_the_result(tmp_path: Pa
 
 
 @pytest.mark.slow
-def test_ctrl_c_tells_what_was_decided(tmp_path: Path) -> None:
+def test_ctrl_c_reports_the_partial_result(tmp_path: Path) -> None:
     (tmp_path / "bids.csv").write_text(
         "f,value,key,result,call,return\nbid,13,b,true,0,1\nbid,2,a,true,0,1\nbid,1,a,true,2,3\n"
     )
@@ -348,18 +350,18 @@ def test_ctrl_c_tells_what_was_decided(tmp_path: Path) -> None:
             until(lambda: children(process.pid), "no process was started")
             time.sleep(1)
             process.send_signal(signal.SIGINT)
-            told, _ = process.communicate(timeout=60)
+            output, _ = process.communicate(timeout=60)
         finally:
             process.kill()
-    assert process.returncode in (1, 2), told  # key a may have had its turn, or not
-    assert snapshot("the check was canceled") in wording(" ".join(told.split()))
+    assert process.returncode in (1, 2), output  # key a may have had its turn, or not
+    assert snapshot("the check was canceled") in wording(" ".join(output.split()))
 
 
 @pytest.mark.slow
 def test_user_models_give_the_same_verdicts_in_both_places() -> None:
     for seed in range(2):
         rng = random.Random(seed)
-        history = [{**one, "call": rng.random(), "return": 1 + rng.random()} for one in bids(*range(6))]
-        for one in history:
-            one["result"] = rng.random() < 0.6
+        history = [{**row, "call": rng.random(), "return": 1 + rng.random()} for row in bids(*range(6))]
+        for row in history:
+            row["result"] = rng.random() < 0.6
         assert check(history, models.Auction()).verdict == check(history, Unpicklable()).verdict, f"seed {seed}"

@@ -37,11 +37,11 @@ Call = tuple[str, Any, Any]
 VALUES = [1, True, "1", 0, [1], {"a": 1}]
 
 
-def _register(rng: random.Random, one: Any, other: Any) -> Call:
-    return rng.choice([("write", one, None), ("read", None, other), ("cas", [one, other], rng.random() < 0.6)])
+def _register(rng: random.Random, value: Any, other: Any) -> Call:
+    return rng.choice([("write", value, None), ("read", None, other), ("cas", [value, other], rng.random() < 0.6)])
 
 
-def _key(rng: random.Random, one: Any, other: Any) -> Call:
+def _key(rng: random.Random, value: Any, other: Any) -> Call:
     first, second = rng.choice("ab"), rng.choice("ab")
     read = rng.choice([None, "", first, first + second, first + first + second])
     calls: list[Call] = [("append", first, None), ("append", first, None), ("get", None, read), ("put", first, None)]
@@ -50,34 +50,36 @@ def _key(rng: random.Random, one: Any, other: Any) -> Call:
 
 
 def _line(put: str, take: str) -> Callable[[random.Random, Any, Any], Call]:
-    return lambda rng, one, other: rng.choice([(put, one, None), (take, None, other if rng.random() < 0.9 else None)])
+    return lambda rng, value, other: rng.choice(
+        [(put, value, None), (take, None, other if rng.random() < 0.9 else None)]
+    )
 
 
-def _set(rng: random.Random, one: Any, other: Any) -> Call:
-    answer = rng.choice([True, False, None])
-    calls: list[Call] = [("add", one, answer), ("remove", one, answer), ("contains", one, bool(answer))]
-    return ("read", None, rng.choice([[], [one], [one, other]])) if rng.random() < 0.05 else rng.choice(calls)
+def _set(rng: random.Random, value: Any, other: Any) -> Call:
+    response = rng.choice([True, False, None])
+    calls: list[Call] = [("add", value, response), ("remove", value, response), ("contains", value, bool(response))]
+    return ("read", None, rng.choice([[], [value], [value, other]])) if rng.random() < 0.05 else rng.choice(calls)
 
 
-def _lock(rng: random.Random, one: Any, other: Any) -> Call:
+def _lock(rng: random.Random, value: Any, other: Any) -> Call:
     who = rng.choice(["a", "b", None])
     taken: Call = ("acquire", who, rng.choice([True, None, False, 1, 2]))
     return rng.choice([taken, ("release", who, rng.choice([True, None, False]))])
 
 
-def _counter(rng: random.Random, one: Any, other: Any) -> Call:
+def _counter(rng: random.Random, value: Any, other: Any) -> Call:
     added: Call = ("add", rng.choice([1, 2, -1]), rng.choice([None, None, 1, 2]))
     return rng.choice([added, ("read", None, rng.randint(-1, 4))])
 
 
-def _log(rng: random.Random, one: Any, other: Any) -> Call:
-    appended: Call = ("append", one, rng.choice([None, None, None, 0, 1, 2]))
-    return rng.choice([appended, appended, ("read", None, [one, other, one][: rng.randint(0, 3)])])
+def _log(rng: random.Random, value: Any, other: Any) -> Call:
+    appended: Call = ("append", value, rng.choice([None, None, None, 0, 1, 2]))
+    return rng.choice([appended, appended, ("read", None, [value, other, value][: rng.randint(0, 3)])])
 
 
-def _mailbox(rng: random.Random, one: Any, other: Any) -> Call:
-    listed: Call = ("list", None, [[one, False], [other, True]][: rng.randint(0, 2)])
-    return rng.choice([("send", one, None), ("send", other, None), ("mark", one, rng.random() < 0.6), listed])
+def _mailbox(rng: random.Random, value: Any, other: Any) -> Call:
+    listed: Call = ("list", None, [[value, False], [other, True]][: rng.randint(0, 2)])
+    return rng.choice([("send", value, None), ("send", other, None), ("mark", value, rng.random() < 0.6), listed])
 
 
 CASES: dict[str, tuple[Callable[[random.Random], Model], Callable[[random.Random, Any, Any], Call]]] = {
@@ -172,7 +174,7 @@ def test_searches_agree_with_brute_force(name: str) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", CASES)
-def test_searches_agree_with_brute_force_at_length(name: str) -> None:
+def test_searches_agree_with_brute_force_on_many_histories(name: str) -> None:
     compare_with_brute_force(name, random.randrange(10**6), history_count(400))
 
 
@@ -206,7 +208,7 @@ def test_the_search_for_sets_finds_an_order_exactly_if_there_is_one() -> None:
     rng, explained = random.Random(seed), Counter[bool]()
     for number in range(history_count(3000)):
         history = set_with_crashed_adds(rng)
-        if not any(one.f == "add" and one.ended is None for one in history):
+        if not any(operation.f == "add" and operation.ended is None for operation in history):
             continue
         truth, found = linearizable(history, Set()), result_of(search_set(history, Set(), budget()))
         assert (found is not None) is truth, f"seed {seed}, history {number}: {history}"
@@ -250,7 +252,7 @@ def test_a_mailbox_with_many_sends_of_unknown_outcome() -> None:
     assert progress.explored < 10_000
 
 
-def test_all_operations_open_at_once() -> None:
+def test_all_operations_pending_at_once() -> None:
     count = 3000
     writes = [operation(number, "write", number % 5, None, number, 2 * count + number) for number in range(count)]
     history = set_positions_by_time([*writes, operation(-1, "read", None, 3, count, 2 * count)])
@@ -261,8 +263,8 @@ def test_a_search_that_is_stopped_says_where() -> None:
     history = linearizable_register_history(random.Random(91), 300, 25, 0.02, values=5)
     late = operation(-1, "read", None, "never written", 10**6, 10**6 + 1)
     late.began, late.ended = 10**6, 10**6 + 1
-    moments = iter(range(20))
-    limits = Limits(60, 512, cancelled=lambda: next(moments, None) is None)
+    timeline = iter(range(20))
+    limits = Limits(60, 512, cancelled=lambda: next(timeline, None) is None)
     progress = SearchProgress()
     with pytest.raises(Stopped):
         take_turns(search_any([*history, late], Register(), Budget(limits), progress))

@@ -37,7 +37,7 @@ def searched(history: list[HistoryOperation], model: Model = MODEL) -> bool:
 
 
 def as_text(history: list[HistoryOperation]) -> str:
-    return "\n".join(str(one) for one in history)
+    return "\n".join(str(operation) for operation in history)
 
 
 def compare_with_brute_force(seed: int, wanted: int) -> Counter[tuple[str, bool, bool | None]]:
@@ -81,7 +81,7 @@ def test_many_small_histories_agree_with_brute_force(seed: int) -> None:
 def sparse(rng: random.Random, operations: int) -> list[HistoryOperation]:
     """Generate operations on few values with little concurrency, so that at times no operation is pending."""
     made: list[HistoryOperation] = []
-    crashed, refused = rng.choice([0, 0.15, 0.3]), rng.choice([0, 0.3])
+    crashed, rejection_rate = rng.choice([0, 0.15, 0.3]), rng.choice([0, 0.3])
     clock, values = 0, [1, 2, 3]
     held: object = None
     for number in range(operations):
@@ -89,7 +89,7 @@ def sparse(rng: random.Random, operations: int) -> list[HistoryOperation]:
         f = rng.choice(["write", "read", "read", "cas"])
         returned = None if rng.random() < crashed else clock + rng.randint(0, 3)
         new: object = rng.choice(values)
-        done = rng.random() >= refused
+        done = rng.random() >= rejection_rate
         value = new if f == "write" else None if f == "read" else [held if rng.random() < 0.9 else new, new]
         right = held if rng.random() < 0.95 else rng.choice(values)
         result = right if f == "read" else done if f == "cas" else None
@@ -135,7 +135,7 @@ def test_tiny_histories_of_few_values(operations: int) -> None:
         assert searched(history) is linearizable(history, MODEL), as_text(history)
 
 
-def test_large_valid_histories_are_valid_and_spoiled_ones_are_not() -> None:
+def test_large_valid_histories_are_valid_and_corrupted_histories_are_not() -> None:
     seed = 7
     rng = random.Random(seed)
     caught: Counter[str] = Counter()
@@ -159,7 +159,7 @@ def test_one_sort_schedules_most_histories_with_failed_cas(monkeypatch: pytest.M
     monkeypatch.setattr(failed_cas, "_find_schedule", lambda *history: sweeps.append(0) or find(*history))
     for _ in range(40):
         history = linearizable_register_history(rng, 600, rng.choice([3, 10, 20]), 0.02)
-        assert sum(one.result is False for one in history) > 20
+        assert sum(operation.result is False for operation in history) > 20
         assert register.decide(history, None, budget()).linearizable is True, f"seed {seed}"
     assert len(sweeps) <= 4
 
@@ -180,7 +180,7 @@ def test_hundreds_of_crashed_operations_among_thousands_are_decided_without_a_se
     rng = random.Random(seed)
     for processes in (10, 20):
         history = linearizable_register_history(rng, 5000, processes, 0.06)
-        assert sum(one.type == "info" for one in history) > 200
+        assert sum(operation.type == "info" for operation in history) > 200
         assert register.decide(history, None, budget()).linearizable is True, f"seed {seed}"
         assert register.decide(make_invalid(rng, history)[1], None, budget()).linearizable is False, f"seed {seed}"
 

@@ -50,9 +50,7 @@ def test_an_exception_an_abort_and_a_segmentation_fault_are_crashes(exit_code: i
         (-7, "", snapshot("a full disk can cause SIGBUS")),
     ],
 )
-def test_an_end_that_something_outside_may_have_caused_proves_nothing(
-    exit_code: int | None, log: str, doubt: str
-) -> None:
+def test_an_exit_with_a_possible_external_cause_proves_nothing(exit_code: int | None, log: str, doubt: str) -> None:
     death = describe_death("n1", exit_code, log, {6: "its disk failed"})
     assert death.doubt is not None and doubt in wording(death.doubt)
     assert wording(death.sentence).startswith(snapshot("n1 exited unexpectedly: "))
@@ -63,7 +61,7 @@ def verdict(*events: dict[str, Any]) -> str:
     return Liveness().check(history, CheckOptions()).verdict
 
 
-def test_the_worst_that_was_seen_counts() -> None:
+def test_the_worst_observation_decides() -> None:
     crash, killed = observation(DIED, "n1 crashed", ["n1"]), observation(DIED, "n1 died", ["n1"], "SIGKILL")
     stalled, progress = observation(STALLED, "no operation succeeded"), observation(PROGRESS, "one succeeded")
     wipe = {"type": "invoke", "process": "nemesis", "f": "inject", "fault": "wipe", "number": 1}

@@ -27,14 +27,14 @@ def write_history(path: Path, operations: int, wrong_reads: int = 0) -> None:
     for number in range(operations):
         process, key = number % 20, f"k{rng.randrange(20)}"
         operation: dict[str, Any] = {"process": process, "f": "read", "key": key, "value": None, "replica": "n1"}
-        answer: dict[str, Any] = {"result": written.get(key)}
+        response: dict[str, Any] = {"result": written.get(key)}
         if rng.random() < 0.5:
             operation |= {"f": "write", "value": number}
-            answer = {}
+            response = {}
             written[key] = number
         elif number >= operations - wrong_reads:
-            answer = {"result": None}
-        events += [{"type": "invoke", **operation}, {"type": "ok", **operation, **answer}]
+            response = {"result": None}
+        events += [{"type": "invoke", **operation}, {"type": "ok", **operation, **response}]
     with path.open("w", encoding="utf-8") as file:
         for index, event in enumerate(events):
             file.write(json.dumps({"index": index, "time": 300_000 * index, **event}) + "\n")
@@ -47,7 +47,7 @@ def _no_history_stays_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("wrong_reads", [0, 200])
-def test_the_verdict_on_all_parts_is_that_on_the_whole(
+def test_checking_in_parts_gives_the_same_verdict_as_checking_the_whole(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, wrong_reads: int
 ) -> None:
     path = tmp_path / "history.jsonl"
@@ -73,7 +73,7 @@ def test_the_verdict_on_all_parts_is_that_on_the_whole(
 
 
 @pytest.mark.long
-def test_judging_takes_half_a_kilobyte_for_each_operation(tmp_path: Path) -> None:
+def test_checking_takes_half_a_kilobyte_per_operation(tmp_path: Path) -> None:
     path, operations = tmp_path / "history.jsonl", 20_000
     write_history(path, operations)
     options = CheckOptions(model=MODELS["register"]())

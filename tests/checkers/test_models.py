@@ -51,20 +51,20 @@ VALUES: list[object] = [
 ]
 
 
-@pytest.mark.parametrize("one", VALUES, ids=repr)
-def test_canonical_values_are_equal_exactly_if_the_machine_calls_them_equal(one: object) -> None:
+@pytest.mark.parametrize("value", VALUES, ids=repr)
+def test_canonical_values_are_equal_exactly_if_the_machine_calls_them_equal(value: object) -> None:
     for other in VALUES:
-        assert (canonical(one) == canonical(other)) is json_equal(one, other), (one, other)
-        if json_equal(one, other):
-            assert hash(canonical(one)) == hash(canonical(other))
+        assert (canonical(value) == canonical(other)) is json_equal(value, other), (value, other)
+        if json_equal(value, other):
+            assert hash(canonical(value)) == hash(canonical(other))
 
 
-def test_what_is_no_json_value_is_refused() -> None:
+def test_non_json_values_are_rejected() -> None:
     with pytest.raises(TypeError, check=message_contains(snapshot("not a JSON value"))):
         canonical({1, 2})
 
 
-def test_long_values_are_cut_in_sentences() -> None:
+def test_long_values_are_truncated_in_messages() -> None:
     assert show("é") == '"é"'
     assert len(show(list(range(1000)))) == 60
 
@@ -90,14 +90,14 @@ def ok(f: str, value: object = None, result: object = None) -> object:
     ],
 )
 def test_the_register(state, step, after) -> None:
-    answer = Register().step(state, step)
+    response = Register().step(state, step)
     if after is None:
-        assert isinstance(answer, str)
+        assert isinstance(response, str)
     else:
-        assert answer == after
+        assert response == after
 
 
-def test_the_register_knows_what_is_pure() -> None:
+def test_the_register_identifies_pure_operations() -> None:
     register = Register()
     assert register.pure(ok("read"))
     assert register.pure(ok("cas", [1, 2], False))
@@ -108,15 +108,15 @@ def test_the_register_knows_what_is_pure() -> None:
 
 
 @pytest.mark.parametrize(
-    ("wrong", "said"),
+    ("wrong", "message"),
     [
         (ok("append", 1), snapshot("no function 'append'")),
         (ok("cas", 1, True), r"\[from, to\]"),
         (ok("cas", [1, 2], None), snapshot("true or false")),
     ],
 )
-def test_what_the_register_does_not_know_is_told(wrong, said) -> None:
-    with pytest.raises(AssertionError, check=message_matches(said)):
+def test_the_register_reports_unsupported_operations(wrong, message) -> None:
+    with pytest.raises(AssertionError, check=message_matches(message)):
         problem = Register().problem(wrong)
         raise AssertionError(problem)
 
@@ -133,7 +133,7 @@ def random_step(name: str, rng: random.Random, state: Any, number: int) -> tuple
 
 
 @pytest.mark.parametrize("name", MODELS)
-def test_a_model_says_what_its_reference_does(name: str) -> None:
+def test_a_model_agrees_with_its_reference(name: str) -> None:
     """In random runs the model accepts the right result only."""
     model: Model = MODELS[name]()
     for seed in range(50):
@@ -145,8 +145,8 @@ def test_a_model_says_what_its_reference_does(name: str) -> None:
             where = f"seed {seed}, operation {number}: {f}({value}) = {result} in {state}"
             true = operation(0, f, value, result, 0, 1)
             assert model.problem(true) is None, where
-            answer = model.step(held, true)
-            assert not isinstance(answer, str) and len(answer) == 1, f"{answer}, {where}"
+            response = model.step(held, true)
+            assert not isinstance(response, str) and len(response) == 1, f"{response}, {where}"
             for other in results.setdefault(f, []):
                 wrong = operation(0, f, value, other, 0, 1)
                 if canonical(other) != canonical(result) and not (name == "lock" and f == "acquire"):
@@ -154,27 +154,27 @@ def test_a_model_says_what_its_reference_does(name: str) -> None:
             results[f].append(result)
             if not (name == "lock" and result not in (True, False)):  # a token that no client received is unknown
                 crashed = operation(0, f, value)
-                assert list(model.step(held, crashed)) == list(answer), where
+                assert list(model.step(held, crashed)) == list(response), where
             if model.pure(true):
-                assert answer[0] == held, where
-            state, (held,) = after, answer
+                assert response[0] == held, where
+            state, (held,) = after, response
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", MODELS)
-def test_what_is_pure_never_changes_a_state(name: str) -> None:
+def test_pure_operations_never_change_a_state(name: str) -> None:
     model: Model = MODELS[name]()
     rng = random.Random(name)
     states, pure = [model.initial()], 0
     for number in range(400):
         f, value, _, result = random_step(name, rng, REFERENCES[name].initial, number)
-        for one in (operation(0, f, value, result, 0, 1), operation(0, f, value)):
+        for op in (operation(0, f, value, result, 0, 1), operation(0, f, value)):
             for state in rng.sample(states, min(20, len(states))):
-                answer = model.step(state, one)
-                if not isinstance(answer, str):
-                    assert not model.pure(one) or answer == [state], (state, one)
-                    states += [after for after in answer if after not in states][: 60 - len(states)]
-            pure += model.pure(one)
+                response = model.step(state, op)
+                if not isinstance(response, str):
+                    assert not model.pure(op) or response == [state], (state, op)
+                    states += [after for after in response if after not in states][: 60 - len(states)]
+            pure += model.pure(op)
     assert pure > 50
 
 
@@ -186,7 +186,7 @@ def compare_with_brute_force(name: str, seed: int, wanted: int) -> Counter[bool]
         crashed = rng.choice([0, 0.2, 0.4])
         history = random_history(rng, REFERENCES[name], rng.randint(1, 7), crashed, spoiled=0.7)
         where = f"{name}, seed {seed}, history {number}:\n" + "\n".join(map(str, history))
-        assert all(model.problem(one) is None for one in history), where
+        assert all(model.problem(operation) is None for operation in history), where
         truth = linearizable(history, model)
         assert decide(history, model, Budget(Limits())).linearizable is truth, where
         outcomes[truth] += 1
@@ -208,18 +208,18 @@ def test_many_small_histories_of_every_model_agree_with_brute_force(name: str) -
     compare_with_brute_force(name, seed=2, wanted=history_count(300))
 
 
-def test_every_answer_of_an_order_that_happened_is_linearizable() -> None:
+def test_results_of_a_sequential_execution_are_linearizable() -> None:
     """Histories of the reference are linearizable by the model."""
     for name, reference in REFERENCES.items():
         rng = random.Random(name)
         for number in range(20):
             history = random_history(rng, reference, 12, rng.choice([0, 0.1]), spoiled=0)
-            answer = decide(history, MODELS[name](), Budget(Limits()))
-            assert answer.linearizable, f"{name}, history {number}"
+            response = decide(history, MODELS[name](), Budget(Limits()))
+            assert response.linearizable, f"{name}, history {number}"
 
 
 @pytest.mark.parametrize(
-    ("name", "wrong", "said"),
+    ("name", "wrong", "message"),
     [
         ("kv", ok("append", 1), snapshot("takes a string or an array, not 1")),
         ("kv", ok("cas", [1], True), r"\[from, to\]"),
@@ -254,12 +254,12 @@ def test_every_answer_of_an_order_that_happened_is_linearizable() -> None:
         ("log", ok("read", None, None), snapshot("a read of a log returns an array")),
     ],
 )
-def test_what_a_model_does_not_know_is_told(name, wrong, said) -> None:
+def test_a_model_reports_unsupported_operations(name, wrong, message) -> None:
     problem = MODELS[name]().problem(wrong)
-    assert problem is not None and matches(said, problem), problem
+    assert problem is not None and matches(message, problem), problem
 
 
-def test_values_that_are_no_hashable_ones_are_elements_like_any() -> None:
+def test_unhashable_values_are_ordinary_elements() -> None:
     model = MODELS["set"]()
     (state,) = model.step(model.initial(), ok("add", {"a": [1]}, True))
     assert model.step(state, ok("contains", {"a": [1.0]}, True)) == [state]

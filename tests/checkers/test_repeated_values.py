@@ -20,10 +20,12 @@ from tests.support.small_histories import random_history
 from tests.support.soundness import history_count, report
 
 
-def draw(rng: random.Random, name: str) -> tuple[list[JsonOperation], list[HistoryOperation], object, Model]:
+def generate_history(
+    rng: random.Random, name: str
+) -> tuple[list[JsonOperation], list[HistoryOperation], object, Model]:
     """Return the operations of one key, twice: as JSON and as the checker has them; the initial value; and the model."""
     history, initial = random_history(rng, name)
-    history = [one for one in history if one["key"] == "a"]
+    history = [row for row in history if row["key"] == "a"]
     return history, list(record_from(history).operations), initial, MODELS[name](initial)  # type: ignore[call-arg]
 
 
@@ -32,10 +34,10 @@ def test_a_stale_value_is_a_violation(name: str) -> None:
     rng = random.Random(name)
     wanted, violations, found = history_count(1500), 0, 0
     for number in range(wanted):
-        history, operations, initial, model = draw(rng, name)
-        proof = {one.replica for one in find_stale_value(operations, model.initial(), Budget(Limits()))}
-        optional = [one for one in history if proof and one["type"] == "ok" and one["replica"] not in proof]
-        needed = [{**one, "type": "maybe"} if one in optional else one for one in history]
+        history, operations, initial, model = generate_history(rng, name)
+        proof = {operation.replica for operation in find_stale_value(operations, model.initial(), Budget(Limits()))}
+        optional = [row for row in history if proof and row["type"] == "ok" and row["replica"] not in proof]
+        needed = [{**row, "type": "maybe"} if row in optional else row for row in history]
         is_explained = has_order(service(name, initial), needed)
         assert not (proof and is_explained), f"history {number}, initial value {initial!r}, {proof}:\n{history}"
         violations += not is_explained
@@ -46,17 +48,17 @@ def test_a_stale_value_is_a_violation(name: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["register", "kv"])
-def test_what_the_last_operations_prove_is_a_violation(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_contradiction_among_the_last_operations_is_a_violation(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(last_operations, "_FIRST_WIDTH", 1)
     monkeypatch.setattr(last_operations, "_GROWTH", 2)
     rng = random.Random(name)
     wanted, violations, found = history_count(1500), 0, 0
     for number in range(wanted):
-        history, operations, initial, model = draw(rng, name)
-        completed = [one for one in operations if one.type == "ok"]
+        history, operations, initial, model = generate_history(rng, name)
+        completed = [operation for operation in operations if operation.type == "ok"]
         if not completed:
             continue
-        last = max(completed, key=lambda one: one.ended or 0)
+        last = max(completed, key=lambda operation: operation.ended or 0)
         progress = SearchProgress(current_operation=last)
         search = last_operations.search_last_operations(operations, model, Budget(Limits()), progress)
         is_violation = any(result is not None for result in search)

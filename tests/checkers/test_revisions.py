@@ -39,14 +39,14 @@ def random_history(rng: random.Random, operations: int, gaps: bool) -> list[Hist
     """Return operations with random times and the responses of a store. In most histories, some responses are corrupted."""
     span = rng.choice([2, 4, 8]) * operations
     keys = KEYS[: rng.randint(1, 3)]
-    store, drawn = Store(0 if gaps else 1, {}), []
+    store, generated = Store(0 if gaps else 1, {}), []
     for number in range(operations):
         call = rng.randrange(span)
-        drawn.append((call + rng.random() * span / 4, number, call))
+        generated.append((call + rng.random() * span / 4, number, call))
     made = []
     crashed = rng.choice([0, 0.2, 0.5])
     few = rng.random() < 0.4
-    for moment, number, call in sorted(drawn):
+    for instant, number, call in sorted(generated):
         key = rng.choice(keys)
         _, modified = store.data.get(key, (None, 0))
         expected = modified if rng.random() < 0.7 else rng.randrange(5)
@@ -64,13 +64,13 @@ def random_history(rng: random.Random, operations: int, gaps: bool) -> list[Hist
             ]
         )
         is_unknown = rng.random() < crashed
-        one = operation(number, f, value, None, call, None if is_unknown else int(moment) + rng.randrange(3), key)
-        made.append(one)
+        op = operation(number, f, value, None, call, None if is_unknown else int(instant) + rng.randrange(3), key)
+        made.append(op)
         if is_unknown and rng.random() < 0.5:
             continue
         jump = rng.choice([0, 0, 0, 1, 2]) if gaps else 0
-        store, answer = store.apply(f, key, value, store.revision + store.changes(f, key, value) + jump)
-        one.result = None if is_unknown else answer
+        store, response = store.apply(f, key, value, store.revision + store.changes(f, key, value) + jump)
+        op.result = None if is_unknown else response
     for _ in range(rng.choice([0, 1, 1, 2])):
         spoil(rng, made)
     return set_positions_by_time(made)
@@ -78,57 +78,57 @@ def random_history(rng: random.Random, operations: int, gaps: bool) -> list[Hist
 
 def spoil(rng: random.Random, made: Sequence[HistoryOperation]) -> None:
     """Change a result or a time."""
-    one = rng.choice(made)
-    others = [other.result for other in made if other.f == one.f and other.type == "ok"]
-    if one.type != "ok" or rng.random() < 0.2:
-        length = None if one.return_ns is None else one.return_ns - one.call_ns
-        one.call_ns = rng.randrange(12)
-        one.return_ns = None if length is None else one.call_ns + length
+    operation = rng.choice(made)
+    others = [other.result for other in made if other.f == operation.f and other.type == "ok"]
+    if operation.type != "ok" or rng.random() < 0.2:
+        length = None if operation.return_ns is None else operation.return_ns - operation.call_ns
+        operation.call_ns = rng.randrange(12)
+        operation.return_ns = None if length is None else operation.call_ns + length
     elif rng.random() < 0.3:
-        one.result = rng.choice(others)
-    elif one.f == "put":
-        one.result = max(0, one.result + rng.choice([-1, 1]))
+        operation.result = rng.choice(others)
+    elif operation.f == "put":
+        operation.result = max(0, operation.result + rng.choice([-1, 1]))
     else:
-        place = rng.randrange(len(one.result))
-        part = one.result[place]
+        place = rng.randrange(len(operation.result))
+        part = operation.result[place]
         if isinstance(part, int) and not isinstance(part, bool):
             part = max(0, part + rng.choice([-1, 1]))
         elif isinstance(part, dict) and part:
             part = {name: entry for name, entry in part.items() if rng.random() < 0.5}
-        one.result = [*one.result[:place], part, *one.result[place + 1 :]]
+        operation.result = [*operation.result[:place], part, *operation.result[place + 1 :]]
 
 
 def has_order(
     history: Sequence[HistoryOperation], gaps: bool, optional: frozenset[HistoryOperation] = frozenset()
 ) -> bool:
     """Try every order, and with gaps every number. The operations in `optional` may also not have happened."""
-    highest = max([number for one in history for number in numbers(one.result)], default=0) + len(history)
+    highest = max([number for operation in history for number in numbers(operation.result)], default=0) + len(history)
     seen = set()
 
     def explained(left: frozenset[HistoryOperation], store: Store) -> bool:
-        must = [one for one in left if one.type == "ok" and one not in optional]
+        must = [operation for operation in left if operation.type == "ok" and operation not in optional]
         if not must:
             return True
         state = (left, store.revision, repr(sorted(store.data.items())))
         if state in seen:
             return False
         seen.add(state)
-        first = min(one.ended for one in must if one.ended is not None)
-        for one in left:
-            if one.began > first or any(other.ended < one.began for other in must if other.ended is not None):
+        first = min(operation.ended for operation in must if operation.ended is not None)
+        for op in left:
+            if op.began > first or any(other.ended < op.began for other in must if other.ended is not None):
                 continue
-            for number in next_numbers(store, one, gaps, highest):
-                after, answer = store.apply(one.f, one.key, one.value, number)
-                if (one.type == "info" or json_equal(answer, one.result)) and explained(left - {one}, after):
+            for number in next_numbers(store, op, gaps, highest):
+                after, response = store.apply(op.f, op.key, op.value, number)
+                if (op.type == "info" or json_equal(response, op.result)) and explained(left - {op}, after):
                     return True
         return False
 
     return explained(frozenset(history), Store(0 if gaps else 1, {}))
 
 
-def next_numbers(store: Store, one: HistoryOperation, gaps: bool, highest: int) -> range:
-    least = store.revision + store.changes(one.f, one.key, one.value)
-    return range(least, highest + 1 if gaps else least + 1)
+def next_numbers(store: Store, operation: HistoryOperation, gaps: bool, highest: int) -> range:
+    lowest = store.revision + store.changes(operation.f, operation.key, operation.value)
+    return range(lowest, highest + 1 if gaps else lowest + 1)
 
 
 def numbers(result: Any) -> Iterator[int]:
@@ -146,7 +146,7 @@ def compare_with_brute_force(seed: int, wanted: int) -> Counter[tuple[bool, bool
         gaps = rng.random() < 0.5
         history, model = random_history(rng, rng.randint(1, 7), gaps), Revisions(gaps=gaps)
         where = f"seed {seed}, history {number}, gaps={gaps}:\n" + "\n".join(map(str, history))
-        assert [model.problem(one) for one in history] == [None] * len(history), where
+        assert [model.problem(operation) for operation in history] == [None] * len(history), where
         truth = has_order(history, gaps)
         assert linearizable(history, model) is truth, f"the model is wrong, {where}"
         decision = revisions.decide(history, model, Budget(Limits()))
@@ -173,8 +173,8 @@ def check_findings(history: Sequence[HistoryOperation], gaps: bool, where: str) 
     result = Linearizable().check_record(PairedOperations(list(history)), Revisions(gaps=gaps), Limits())
     assert result.findings, where
     for finding in result.findings:
-        shown = {one["index"] for one in finding.operations}
-        others = frozenset(one for one in history if one.index not in shown)
+        shown = {shown["index"] for shown in finding.operations}
+        others = frozenset(operation for operation in history if operation.index not in shown)
         assert finding.minimal, f"{finding.sentence}, {where}"
         assert not has_order(history, gaps, others), f"{finding.sentence}, {where}"
 
@@ -220,7 +220,7 @@ def test_an_error_in_a_long_history_is_found(violation: str, anomaly: str) -> No
 
 def test_a_single_missing_revision_is_found_if_no_unknown_change_fits() -> None:
     history = with_gap(long_store_history(1000, 25, 0.01), missing=1)
-    assert any(one.type == "info" and one.f in ("put", "delete", "txn") for one in history)
+    assert any(operation.type == "info" and operation.f in ("put", "delete", "txn") for operation in history)
     (finding,) = Linearizable().check_record(PairedOperations(history), Revisions(), Limits()).findings
     assert wording(finding.sentence).endswith(
         snapshot("Given these responses, no operation can have created the 2 missing revisions up to 417.")
@@ -244,7 +244,7 @@ def test_a_history_recorded_from_etcd_is_valid() -> None:
     assert result.statistics["model"] == "revisions"
 
 
-def told(*operations: tuple[str, str, Any, Any], **options: Any) -> str:
+def explanation(*operations: tuple[str, str, Any, Any], **options: Any) -> str:
     """Return the first finding of operations that came one after the other: function, key, value and result."""
     history = [
         {
@@ -348,7 +348,7 @@ PUT, PUT_AGAIN = ("put", "a", 5, 2), ("put", "a", 6, 3)
     ],
 )
 def test_findings_say_what_is_wrong(operations: list[tuple[str, str, Any, Any]], sentence: str) -> None:
-    assert sentence in wording(told(*operations))
+    assert sentence in wording(explanation(*operations))
 
 
 def test_tuples_are_arrays() -> None:
@@ -362,7 +362,7 @@ def test_tuples_are_arrays() -> None:
 
 
 @pytest.mark.parametrize(
-    ("wrong", "said"),
+    ("wrong", "message"),
     [
         (("put", None, 2), snapshot("null cannot be put")),
         (("put", 5, None), snapshot("a put returns the revision of the store")),
@@ -376,10 +376,10 @@ def test_tuples_are_arrays() -> None:
         (("cas", [1, 2], True), snapshot("has no function 'cas'")),
     ],
 )
-def test_what_the_model_does_not_know_is_told(wrong: tuple[str, Any, Any], said: str) -> None:
+def test_unsupported_operations_are_reported(wrong: tuple[str, Any, Any], message: str) -> None:
     f, value, result = wrong
     problem = Revisions().problem(operation(0, f, value, result, 0, 1))
-    assert problem is not None and matches(said, problem), problem
+    assert problem is not None and matches(message, problem), problem
 
 
 def test_the_command_takes_stores_whose_revisions_jump(tmp_path: Path) -> None:

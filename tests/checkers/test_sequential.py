@@ -35,33 +35,33 @@ MODELS = ("register", "register", "register", "write-once", "counter", "set", "q
 
 def has_interleaving(model: Service, left: Sequence[JsonOperation], states: dict[str, Any]) -> bool:
     """Apply the definition: try every order in which no operation precedes an earlier completed operation of its process."""
-    if all(one["type"] != "ok" for one in left):
+    if all(row["type"] != "ok" for row in left):
         return True
-    for place, one in enumerate(left):
-        if one["type"] == "fail" or any(
-            other["process"] == one["process"] and other["type"] == "ok" for other in left[:place]
+    for place, row in enumerate(left):
+        if row["type"] == "fail" or any(
+            other["process"] == row["process"] and other["type"] == "ok" for other in left[:place]
         ):
             continue
-        result = hashable(one.get("result"))
-        answer, state = model.execute(states.get(one["key"], model.initial), one["f"], model.argument(one), result)
-        says_nothing = one["type"] == "info" or (result is None and one["f"] in model.may_be_silent)
-        fits = says_nothing or answer is ANY or answer == result
-        if fits and has_interleaving(model, [*left[:place], *left[place + 1 :]], {**states, one["key"]: state}):
+        result = hashable(row.get("result"))
+        response, state = model.execute(states.get(row["key"], model.initial), row["f"], model.argument(row), result)
+        says_nothing = row["type"] == "info" or (result is None and row["f"] in model.may_be_silent)
+        fits = says_nothing or response is ANY or response == result
+        if fits and has_interleaving(model, [*left[:place], *left[place + 1 :]], {**states, row["key"]: state}):
             return True
     return False
 
 
-def draw(rng: random.Random, model: str) -> list[JsonOperation]:
+def generate_history(rng: random.Random, model: str) -> list[JsonOperation]:
     """Up to eight operations on one or two keys, by up to three processes, one after the other."""
     rows: list[JsonOperation] = []
     keys = rng.choice(["x", "xy"])
     for key in keys:
         history, initial = random_history(rng, model, 8 // len(keys))
         while initial is not None or any(
-            one.get("result") is False and one["f"] in ("append", "enqueue") for one in history
+            row.get("result") is False and row["f"] in ("append", "enqueue") for row in history
         ):
             history, initial = random_history(rng, model, 8 // len(keys))
-        rows += [{**one, "key": key} for one in history]
+        rows += [{**row, "key": key} for row in history]
     if rng.random() < 0.6:
         rng.shuffle(rows)
     processes = rng.choice([1, 2, 2, 3, 3])
@@ -72,7 +72,7 @@ def draw(rng: random.Random, model: str) -> list[JsonOperation]:
     return rows
 
 
-def judge(rows: Sequence[JsonOperation], model: str = "register") -> CheckResult:
+def run_check(rows: Sequence[JsonOperation], model: str = "register") -> CheckResult:
     return Sequential().check_validated_record(record_from(rows), model_by_name(model, None), Limits())
 
 
@@ -86,12 +86,12 @@ def test_verdicts_and_findings_agree_with_brute_force() -> None:
     rng, seen = random.Random(SEED), Counter[str]()
     for _ in range(max(600, INPUTS)):
         model = rng.choice(MODELS)
-        rows = draw(rng, model)
-        result = judge(rows, model)
+        rows = generate_history(rng, model)
+        result = run_check(rows, model)
         assert result.verdict == ("valid" if has_interleaving(service(model), rows, {}) else "violation"), (model, rows)
         seen[result.verdict] += 1
         for finding in result.findings:
-            shown = {one["replica"] for one in finding.operations}
+            shown = {shown["replica"] for shown in finding.operations}
             alone = [row if row["replica"] in shown else as_unknown(row) for row in rows]
             assert finding.minimal and not has_interleaving(service(model), alone, {}), (model, rows)
     print(dict(seen))
@@ -99,7 +99,7 @@ def test_verdicts_and_findings_agree_with_brute_force() -> None:
 
 
 @pytest.mark.slow
-def test_what_is_sequential_is_causal_and_what_is_linearizable_is_sequential() -> None:
+def test_sequential_implies_causal_and_linearizable_implies_sequential() -> None:
     print(f"RASHOMON_SEED={SEED}")
     rng, seen = random.Random(SEED), Counter[tuple[str, ...]]()
     for _ in range(300):
@@ -126,13 +126,13 @@ def rows_of(text: str) -> list[JsonOperation]:
     rows = []
     for number, words in enumerate(text.split(", ")):
         process, f, key, value = words.split()
-        what = (
+        fields = (
             {"f": "write", "value": value}
             if f == "w"
             else {"f": "read", "value": None, "result": value.strip("-") or None}
         )
         rows.append(
-            {"process": int(process), "key": key, "type": "ok", "call": 2 * number, "return": 2 * number + 1, **what}
+            {"process": int(process), "key": key, "type": "ok", "call": 2 * number, "return": 2 * number + 1, **fields}
         )
     return rows
 
@@ -168,12 +168,12 @@ def test_the_strongest_model_of_the_examples(history: str, strongest: str | None
         )
 
 
-def test_a_finding_has_only_what_proves_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_finding_contains_only_the_operations_that_prove_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sequential, "MAX_STEPS", 5_000)  # too few for all keys at once
     noise = ", ".join(
         f"{number % 3} w k{number % 4} v{number}, {number % 3} r k{number % 4} v{number}" for number in range(30)
     )
-    (finding,) = judge(rows_of(f"{noise}, 1 w x a, 2 w y b, 1 r y -, 2 r x -, {noise.replace('v', 'u')}")).findings
+    (finding,) = run_check(rows_of(f"{noise}, 1 w x a, 2 w y b, 1 r y -, 2 r x -, {noise.replace('v', 'u')}")).findings
     assert finding.minimal and len(finding.operations) == 4
     assert wording(finding.sentence).startswith(
         snapshot(
@@ -186,7 +186,7 @@ def test_a_finding_has_only_what_proves_it(monkeypatch: pytest.MonkeyPatch) -> N
 
 def test_a_process_keeps_its_order_at_equal_times() -> None:
     write, read = rows_of("1 w x a, 1 r x -")
-    assert judge([write, {**read, "call": write["return"]}]).verdict == "violation"
+    assert run_check([write, {**read, "call": write["return"]}]).verdict == "violation"
 
 
 def test_final_reads_are_processes_of_their_own() -> None:
@@ -210,24 +210,24 @@ def test_beyond_its_limits_the_verdict_is_unknown(monkeypatch: pytest.MonkeyPatc
     assert check(rows_of(f"{long}, {CAUSED}"), consistency="sequential").verdict == "violation", "it isn't even causal"
     assert check(rows_of(f"{long}, 2 r x a, 1 w x a"), consistency="sequential").verdict == "unknown"
     monkeypatch.setattr(sequential, "MAX_STEPS", 3)
-    assert judge(rows_of(CONCURRENT)).verdict == "unknown"
+    assert run_check(rows_of(CONCURRENT)).verdict == "unknown"
 
 
 def test_a_finding_says_if_a_limit_was_reached(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sequential, "MAX_STEPS", judge(rows_of(CAUSED)).statistics["steps"])
-    (finding,) = judge(rows_of(CAUSED)).findings
+    monkeypatch.setattr(sequential, "MAX_STEPS", run_check(rows_of(CAUSED)).statistics["steps"])
+    (finding,) = run_check(rows_of(CAUSED)).findings
     assert not finding.minimal and snapshot("The checker reached a limit") in wording(finding.sentence)
 
 
 @pytest.mark.parametrize(
     ("history", "initial"), [(f"{CONCURRENT}, 1 w y a, 1 w y a", None), (f"{CONCURRENT}, 1 r y zero", "zero")]
 )
-def test_causality_is_not_claimed_where_it_is_not_judged(history: str, initial: Any) -> None:
+def test_causality_is_not_claimed_where_it_is_not_checked(history: str, initial: Any) -> None:
     result = check(rows_of(history), consistency="causal", initial=initial)
     assert (result.verdict, result.statistics["strongest"]) == ("unknown", [])
 
 
-def test_bad_input_is_refused(tmp_path: Path) -> None:
+def test_bad_input_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(BadInput, check=message_contains(snapshot("did you mean 'sequential'"))):
         check(rows_of(CAUSED), consistency="sequentail")
     with pytest.raises(BadInput, check=message_contains(snapshot("--consistency does not apply to transactions"))):

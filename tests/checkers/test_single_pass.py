@@ -20,33 +20,33 @@ from tests.support.references import REFERENCES, random_history
 from tests.support.snapshots import wording
 from tests.support.soundness import history_count, report
 
-JUDGES = {"queue": "queue", "counter": "counter", "set": "set", "lock": "lock", "mailbox": "mailbox"}
+CHECKER_BY_MODEL = {"queue": "queue", "counter": "counter", "set": "set", "lock": "lock", "mailbox": "mailbox"}
 
 
 def events_of(operations: list[HistoryOperation]) -> list[Event]:
     """The history that these operations come from, on one key."""
-    moments: list[tuple[int, Event]] = []
-    for one in operations:
-        event: Event = {"process": one.process, "f": one.f, "key": "x", "value": one.value}
-        moments.append((one.began, {**event, "type": "invoke"}))
-        if one.ended is not None:
-            moments.append((one.ended, {**event, "type": one.type, "result": one.result}))
-    moments.sort(key=lambda moment: moment[0])
-    return [{**event, "index": place, "time": place * 1_000_000} for place, (_, event) in enumerate(moments)]
+    timeline: list[tuple[int, Event]] = []
+    for operation in operations:
+        event: Event = {"process": operation.process, "f": operation.f, "key": "x", "value": operation.value}
+        timeline.append((operation.began, {**event, "type": "invoke"}))
+        if operation.ended is not None:
+            timeline.append((operation.ended, {**event, "type": operation.type, "result": operation.result}))
+    timeline.sort(key=lambda instant: instant[0])
+    return [{**event, "index": place, "time": place * 1_000_000} for place, (_, event) in enumerate(timeline)]
 
 
-def judged(name: str, events: list[Event]) -> CheckResult:
+def run_check(name: str, events: list[Event]) -> CheckResult:
     return CHECKERS[name]().check(events, CheckOptions())
 
 
-def told(name: str, *steps: tuple[Any, ...]) -> CheckResult:
+def check_steps(name: str, *steps: tuple[Any, ...]) -> CheckResult:
     """Check a history given as (process, type, f, payload). The payload is an invocation's value or a completion's result."""
     events: list[Event] = []
     for place, (process, kind, f, value) in enumerate(steps):
         event: Event = {"index": place, "time": place * 10**6, "type": kind, "process": process, "f": f, "key": "x"}
         event["value" if kind == "invoke" else "result"] = value
         events.append(event)
-    return judged(name, events)
+    return run_check(name, events)
 
 
 def one_by_one(name: str, *done: tuple[int, str, Any, Any]) -> CheckResult:
@@ -56,25 +56,27 @@ def one_by_one(name: str, *done: tuple[int, str, Any, Any]) -> CheckResult:
         for process, f, value, result in done
         for step in ((process, "invoke", f, value), (process, "ok", f, result))
     ]
-    return told(name, *steps)
+    return check_steps(name, *steps)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("model", JUDGES)
+@pytest.mark.parametrize("model", CHECKER_BY_MODEL)
 @pytest.mark.parametrize("length", [4, 8])
-def test_what_can_be_explained_is_never_accused(model: str, length: int) -> None:
+def test_a_linearizable_history_is_never_reported_as_a_violation(model: str, length: int) -> None:
     rng, wanted = random.Random(f"{model} {length}"), history_count(200)
     accused = explained = 0
     for number in range(wanted):
         history = random_history(rng, REFERENCES[model], length, rng.choice([0, 0.2]), spoiled=0.7)
         linearizable = decide(history, MODELS[model](), Budget(Limits())).linearizable
-        verdict = judged(JUDGES[model], events_of(history)).verdict
-        assert verdict == "valid" or not linearizable, f"history {number}: {[one.as_json() for one in history]}"
+        verdict = run_check(CHECKER_BY_MODEL[model], events_of(history)).verdict
+        assert verdict == "valid" or not linearizable, (
+            f"history {number}: {[operation.as_json() for operation in history]}"
+        )
         accused += verdict == "violation"
         explained += linearizable
     assert explained > 20, "too few histories that can be explained: this tests nothing"
     assert accused > 5 or model == "mailbox", "too few accusations: this tests nothing"
-    report(f"{JUDGES[model]}, {length} operations", wanted, explained)
+    report(f"{CHECKER_BY_MODEL[model]}, {length} operations", wanted, explained)
 
 
 @pytest.mark.parametrize(
@@ -133,24 +135,24 @@ def test_each_anomaly_is_found_and_named(name: str, done: list[Any], anomaly: st
         ("mailbox", [(0, "send", "m", None), (0, "mark", "m", True), (1, "list", None, [["m", True]])]),
     ],
 )
-def test_what_is_in_order_is_valid(name: str, done: list[Any]) -> None:
+def test_correct_histories_are_valid(name: str, done: list[Any]) -> None:
     assert one_by_one(name, *done).verdict == "valid"
 
 
 def test_a_dequeue_of_unknown_outcome_may_have_taken_one_value_and_not_two() -> None:
     begun = [(0, "invoke", "enqueue", 1), (0, "ok", "enqueue", None), (1, "invoke", "dequeue", None)]
     empty = [(2, "invoke", "dequeue", None), (2, "ok", "dequeue", None)]
-    assert told("queue", *begun, *empty).verdict == "valid"
-    result = told("queue", (3, "invoke", "enqueue", 2), (3, "ok", "enqueue", None), *begun, *empty)
+    assert check_steps("queue", *begun, *empty).verdict == "valid"
+    result = check_steps("queue", (3, "invoke", "enqueue", 2), (3, "ok", "enqueue", None), *begun, *empty)
     assert result.verdict == "violation" and result.statistics["lost"] == 1
 
 
-def test_a_release_of_unknown_outcome_frees_the_lock_perhaps() -> None:
+def test_a_release_of_unknown_outcome_may_free_the_lock() -> None:
     held = [(0, "invoke", "acquire", "a"), (0, "ok", "acquire", 1), (0, "invoke", "release", "a")]
-    assert told("lock", *held, (1, "invoke", "acquire", "b"), (1, "ok", "acquire", 2)).verdict == "valid"
+    assert check_steps("lock", *held, (1, "invoke", "acquire", "b"), (1, "ok", "acquire", 2)).verdict == "valid"
 
 
-def test_staleness_is_measured_and_not_accused() -> None:
+def test_staleness_is_measured_and_is_not_a_violation() -> None:
     result = one_by_one("set", (0, "add", 1, True), (1, "read", None, []), (1, "read", None, [1]))
     assert result.verdict == "valid"
     assert result.statistics["stale"] == 1 and result.statistics["stale_seconds"]["largest"] == 0.001
@@ -170,6 +172,6 @@ def test_many_findings_are_counted_and_few_are_kept() -> None:
     assert len(result.findings) == 20 and result.statistics["from_nowhere"] == 50
 
 
-@pytest.mark.parametrize("name", JUDGES.values())
-def test_nothing_to_judge_is_unknown(name: str) -> None:
-    assert judged(name, []).verdict == "unknown"
+@pytest.mark.parametrize("name", CHECKER_BY_MODEL.values())
+def test_nothing_to_check_is_unknown(name: str) -> None:
+    assert run_check(name, []).verdict == "unknown"

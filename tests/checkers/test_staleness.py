@@ -32,16 +32,16 @@ class Op:
 
 
 def events_of(*operations: Op) -> list[Event]:
-    moments: list[tuple[float, int, Event]] = []
-    for one in operations:
-        asked = None if one.f == "read" else one.value
-        common: Event = {"process": one.process, "f": one.f, "key": "x"}
-        moments.append((one.begin, 0, {**common, "type": "invoke", "value": asked}))
-        if one.end is not None:
-            result = one.value if one.f == "read" else one.result
-            moments.append((one.end, 1, {**common, "type": one.type, "value": asked, "result": result}))
-    moments.sort(key=lambda moment: moment[:2])
-    return [{**event, "index": n, "time": round(at * MS)} for n, (at, _, event) in enumerate(moments)]
+    timeline: list[tuple[float, int, Event]] = []
+    for operation in operations:
+        argument = None if operation.f == "read" else operation.value
+        common: Event = {"process": operation.process, "f": operation.f, "key": "x"}
+        timeline.append((operation.begin, 0, {**common, "type": "invoke", "value": argument}))
+        if operation.end is not None:
+            result = operation.value if operation.f == "read" else operation.result
+            timeline.append((operation.end, 1, {**common, "type": operation.type, "value": argument, "result": result}))
+    timeline.sort(key=lambda instant: instant[:2])
+    return [{**event, "index": n, "time": round(at * MS)} for n, (at, _, event) in enumerate(timeline)]
 
 
 def check(*operations: Op, limit_ms: float | None = None) -> CheckResult:
@@ -52,8 +52,8 @@ def check(*operations: Op, limit_ms: float | None = None) -> CheckResult:
 
 
 def statistics(*operations: Op) -> tuple[Any, ...]:
-    told = check(*operations).statistics
-    return tuple(told[name] for name in ("stale", "back_in_time", "missed_own", "most_ms", "at_most_ms"))
+    statistics = check(*operations).statistics
+    return tuple(statistics[name] for name in ("stale", "back_in_time", "missed_own", "most_ms", "at_most_ms"))
 
 
 WRITE_1, WRITE_2 = Op(1, "write", 1, 0, 10), Op(1, "write", 2, 20, 30)
@@ -62,7 +62,7 @@ WRITE_1, WRITE_2 = Op(1, "write", 1, 0, 10), Op(1, "write", 2, 20, 30)
 # ---- small histories
 
 
-def test_who_reads_the_latest_value_is_not_stale() -> None:
+def test_a_read_of_the_latest_value_is_not_stale() -> None:
     assert statistics(WRITE_1, WRITE_2, Op(2, "read", 2, 40, 50))[:4] == (0, 0, 0, 0)
 
 
@@ -70,11 +70,11 @@ def test_a_read_is_stale_from_when_the_next_write_had_returned() -> None:
     assert statistics(WRITE_1, WRITE_2, Op(2, "read", 1, 100, 110)) == (1, 0, 0, 70.0, 90.0)
 
 
-def test_a_read_that_was_called_while_the_next_write_was_open_is_not_certainly_stale() -> None:
+def test_a_read_called_while_the_next_write_was_pending_is_not_certainly_stale() -> None:
     assert statistics(WRITE_1, WRITE_2, Op(2, "read", 1, 25, 60)) == (0, 0, 0, 0, 40.0)
 
 
-def test_a_write_that_was_open_together_with_another_does_not_certainly_overwrite_it() -> None:
+def test_a_write_does_not_certainly_overwrite_a_concurrent_write() -> None:
     assert statistics(WRITE_1, Op(3, "write", 2, 5, 30), Op(2, "read", 1, 100, 110))[0] == 0
     assert statistics(WRITE_1, Op(3, "write", 2, 11, 30), Op(2, "read", 1, 100, 110))[0] == 1
 
@@ -85,25 +85,25 @@ def test_a_write_of_unknown_outcome_overwrites_only_once_it_was_seen() -> None:
     assert statistics(WRITE_1, unknown, Op(4, "read", 2, 40, 50), Op(2, "read", 1, 100, 110))[::3] == (1, 50.0)
 
 
-def test_what_a_compare_and_set_replaced_is_overwritten() -> None:
+def test_a_value_replaced_by_a_cas_is_overwritten() -> None:
     swap = Op(3, "cas", [1, 2], 5, 30, True)
     assert statistics(WRITE_1, swap, Op(2, "read", 1, 100, 110))[::3] == (1, 70.0)
-    refused = Op(3, "cas", [7, 2], 15, 30, False)
-    assert statistics(WRITE_1, refused, Op(2, "read", 1, 100, 110))[0] == 0
+    rejected = Op(3, "cas", [7, 2], 15, 30, False)
+    assert statistics(WRITE_1, rejected, Op(2, "read", 1, 100, 110))[0] == 0
 
 
-def test_nothing_is_older_than_anything() -> None:
+def test_the_initial_null_is_older_than_any_write() -> None:
     assert statistics(WRITE_1, Op(2, "read", None, 100, 110)) == (1, 0, 0, 90.0, 110.0)
     assert statistics(Op(2, "read", None, 100, 110))[:4] == (0, 0, 0, 0)
 
 
-def test_a_client_that_reads_the_new_value_and_then_the_old_one_went_back_in_time() -> None:
+def test_a_client_that_reads_a_new_value_and_then_an_older_value_went_back_in_time() -> None:
     seen = [Op(2, "read", 2, 40, 50), Op(2, "read", 1, 60, 70), Op(3, "read", 1, 60, 70)]
     assert statistics(WRITE_1, WRITE_2, *seen)[:3] == (2, 1, 0)
     assert statistics(WRITE_1, WRITE_2, *seen[:2], Op(2, "read", 2, 80, 90))[:3] == (1, 1, 0)
 
 
-def test_a_client_that_does_not_find_what_it_wrote_misses_its_own_write() -> None:
+def test_a_client_that_does_not_read_its_written_value_misses_its_own_write() -> None:
     assert statistics(WRITE_1, WRITE_2, Op(1, "read", 1, 40, 50))[:3] == (1, 0, 1)
     assert statistics(WRITE_1, Op(1, "read", None, 40, 50))[:3] == (1, 0, 1)
     found = [Op(1, "read", 2, 35, 40), Op(1, "read", 1, 45, 50)]
@@ -113,12 +113,12 @@ def test_a_client_that_does_not_find_what_it_wrote_misses_its_own_write() -> Non
 # ---- what it accuses
 
 
-def test_stale_reads_are_measured_and_not_accused_but_beyond_a_limit() -> None:
-    story = (WRITE_1, WRITE_2, Op(2, "read", 1, 100, 110))
-    assert check(*story).verdict == check(*story, limit_ms=70).verdict == "valid"
-    beyond = check(*story, limit_ms=69)
-    assert beyond.verdict == "violation" and [one.anomaly for one in beyond.findings] == ["stale read"]
-    assert [one["value"] for one in beyond.findings[0].operations] == [1, 2, None]
+def test_stale_reads_are_a_violation_only_beyond_a_limit() -> None:
+    history = (WRITE_1, WRITE_2, Op(2, "read", 1, 100, 110))
+    assert check(*history).verdict == check(*history, limit_ms=70).verdict == "valid"
+    beyond = check(*history, limit_ms=69)
+    assert beyond.verdict == "violation" and [finding.anomaly for finding in beyond.findings] == ["stale read"]
+    assert [shown["value"] for shown in beyond.findings[0].operations] == [1, 2, None]
     assert snapshot(
         "1 had been overwritten by 0.030 s, when p1 had written 2.\n"
         "p2 called a read at 0.100 s, which returned 1.\n"
@@ -127,20 +127,20 @@ def test_stale_reads_are_measured_and_not_accused_but_beyond_a_limit() -> None:
 
 
 @pytest.mark.parametrize(
-    ("story", "anomaly"),
+    ("history", "anomaly"),
     [
         ([WRITE_1, Op(2, "read", 5, 20, 30)], snapshot("value from nowhere")),
         ([Op(1, "write", 5, 0, 10, type="fail"), Op(2, "read", 5, 20, 30)], snapshot("failed write seen")),
         ([Op(2, "read", 5, 20, 30), Op(1, "write", 5, 40, 50)], snapshot("value from the future")),
     ],
 )
-def test_what_no_copy_may_show_is_a_violation(story: list[Op], anomaly: str) -> None:
-    result = check(*story)
-    assert result.verdict == "violation" and [one.anomaly for one in result.findings] == [anomaly]
+def test_a_value_that_no_replica_may_return_is_a_violation(history: list[Op], anomaly: str) -> None:
+    result = check(*history)
+    assert result.verdict == "violation" and [finding.anomaly for finding in result.findings] == [anomaly]
 
 
 @pytest.mark.parametrize(
-    "story",
+    "history",
     [
         [],
         [WRITE_1],
@@ -150,8 +150,8 @@ def test_what_no_copy_may_show_is_a_violation(story: list[Op], anomaly: str) -> 
     ],
     ids=["empty", "no reads", "written twice", "null", "append"],
 )
-def test_what_can_not_be_measured_is_unknown(story: list[Op]) -> None:
-    assert check(*story).verdict == "unknown"
+def test_a_history_that_cannot_be_measured_is_unknown(history: list[Op]) -> None:
+    assert check(*history).verdict == "unknown"
 
 
 # ---- against the truth
@@ -175,15 +175,15 @@ def truth(rng: random.Random) -> tuple[list[Op], list[tuple[float, float]]]:
             now = end + rng.uniform(0, 20)
             if operation.end is None:
                 break
-    writes.sort(key=lambda one: one[0])
+    writes.sort(key=lambda entry: entry[0])
     stale: list[tuple[float, float]] = []
     for process in range(3, 6):
         now = rng.uniform(0, 50)
         for _ in range(3):
             begin, end = now, now + rng.uniform(0.5, 30)
             shown_at = rng.uniform(begin, end) - rng.choice([0.0, rng.uniform(0, 80)])
-            past = [one for one in writes if one[0] <= shown_at]
-            later = [one for one in writes if one[0] > shown_at]
+            past = [write for write in writes if write[0] <= shown_at]
+            later = [write for write in writes if write[0] > shown_at]
             operations.append(Op(process, "read", past[-1][1].value if past else None, begin, end))
             overwritten = later[0][0] if later else float("inf")
             stale.append((max(0.0, begin - overwritten), max(0.0, end - overwritten)))
@@ -192,14 +192,14 @@ def truth(rng: random.Random) -> tuple[list[Op], list[tuple[float, float]]]:
 
 
 @pytest.mark.slow
-def test_no_more_is_certain_than_is_true_and_no_less_is_possible() -> None:
+def test_certain_and_possible_staleness_bound_the_true_staleness() -> None:
     informative = 0
     for seed in range(1_500):
         operations, stale = truth(random.Random(f"staleness/{seed}"))
-        told = check(*operations)
-        assert told.verdict == "valid", f"seed {seed}: {told.sentence}"
-        assert told.statistics["most_ms"] <= max(one for one, _ in stale) + 0.1, f"seed {seed}"
-        assert told.statistics["at_most_ms"] >= max(other for _, other in stale) - 0.1, f"seed {seed}"
-        assert told.statistics["stale"] <= sum(one > 0 for one, _ in stale), f"seed {seed}"
-        informative += told.statistics["stale"] > 0
+        result = check(*operations)
+        assert result.verdict == "valid", f"seed {seed}: {result.sentence}"
+        assert result.statistics["most_ms"] <= max(certain for certain, _ in stale) + 0.1, f"seed {seed}"
+        assert result.statistics["at_most_ms"] >= max(other for _, other in stale) - 0.1, f"seed {seed}"
+        assert result.statistics["stale"] <= sum(certain > 0 for certain, _ in stale), f"seed {seed}"
+        informative += result.statistics["stale"] > 0
     assert informative > 500

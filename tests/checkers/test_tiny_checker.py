@@ -35,5 +35,7 @@ MAYBE_1 = op("write", 1, None, 0, 1, "info")
         ("a cas that says wrongly no", [WRITE_1, op("cas", [1, 3], False, 2, 3)], False),
     ],
 )  # fmt: skip
-def test_it_tells_what_can_be_explained(name: str, operations: list[ClientOperation], fits: bool) -> None:
+def test_the_tiny_checker_recognizes_linearizable_histories(
+    name: str, operations: list[ClientOperation], fits: bool
+) -> None:
     assert unexplained_keys(operations) == ([] if fits else ["x"]), name

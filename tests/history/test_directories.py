@@ -67,7 +67,7 @@ def test_a_copied_store_needs_no_links(store: Path) -> None:
     assert snapshot("this link points to /home/somebody") in wording(rashomon("check", store / "latest").stderr)
 
 
-def test_a_latest_run_without_a_history_is_not_replaced_by_an_older_one(store: Path) -> None:
+def test_a_latest_run_without_a_history_is_not_replaced_by_an_older_run(store: Path) -> None:
     for name in ("history.edn", "history.txt"):
         (store / "latest" / name).unlink()
     with pytest.raises(

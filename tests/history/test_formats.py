@@ -92,7 +92,10 @@ Short = tuple[int | str, str, str, Any, Any, str]
 
 
 def short(operations: list[HistoryOperation]) -> list[Short]:
-    return [(one.process, one.f, one.key, one.value, one.result, one.type) for one in operations]
+    return [
+        (operation.process, operation.f, operation.key, operation.value, operation.result, operation.type)
+        for operation in operations
+    ]
 
 
 def record(tmp_path: Path, name: str, text: str, format: str = "auto") -> PairedOperations:
@@ -100,7 +103,7 @@ def record(tmp_path: Path, name: str, text: str, format: str = "auto") -> Paired
     return open_history(tmp_path / name, format).read()
 
 
-def refused(tmp_path: Path, text: str, format: str = "auto", name: str = "history") -> str:
+def error_message(tmp_path: Path, text: str, format: str = "auto", name: str = "history") -> str:
     with pytest.raises(BadInput) as caught:
         record(tmp_path, name, text, format)
     sentence = str(caught.value)
@@ -111,13 +114,15 @@ def refused(tmp_path: Path, text: str, format: str = "auto", name: str = "histor
 def test_jsonl(tmp_path: Path) -> None:
     found = record(tmp_path, "history.jsonl", JSONL)
     assert short(found.operations) == [(0, "write", "x", 1, None, "ok"), (1, "read", "x", None, 1, "ok")]
-    assert [(one.call_ns, one.return_ns, one.index, one.replica) for one in found.operations] == [
+    assert [
+        (operation.call_ns, operation.return_ns, operation.index, operation.replica) for operation in found.operations
+    ] == [
         (5, 7, 0, "n2"),
         (8, 9, 4, None),
     ]
 
 
-def test_jsonl_torn_at_its_end(tmp_path: Path) -> None:
+def test_jsonl_truncated_at_its_end(tmp_path: Path) -> None:
     assert len(record(tmp_path, "history.jsonl", JSONL + '{"index":6,"ti').operations) == 2
 
 
@@ -130,7 +135,7 @@ def test_edn(tmp_path: Path) -> None:
     ]
     assert short(found.failed) == [(1, "cas", "", [1, 2], None, "fail")]
     # The order of the lines counts, and times never run back.
-    assert [one.call_ns for one in found.operations] == [10, 30, 30]
+    assert [operation.call_ns for operation in found.operations] == [10, 30, 30]
 
 
 @pytest.mark.parametrize("shape", ["{}", "[{}]", "({})", "[\n{}\n]", "\n\n{}\n"])
@@ -153,7 +158,7 @@ def test_edn_with_keys_in_its_values(tmp_path: Path) -> None:
         (0, "cas", "7", [3, 4], True, "ok"),
     ]
     assert snapshot("/history:3: the value 3 is not a pair") in wording(
-        refused(tmp_path, "\n\n{:type :ok :f :read :value 3 :process 0}", "edn-keyed")
+        error_message(tmp_path, "\n\n{:type :ok :f :read :value 3 :process 0}", "edn-keyed")
     )
 
 
@@ -172,10 +177,10 @@ def test_log_lines_aligned_with_blanks(tmp_path: Path) -> None:
     text = LOG.replace("\t", "   ").replace("[1 4]   :not", "[1 4] :not")
     assert read_logs(tmp_path, text) == read_logs(tmp_path, LOG)
     assert snapshot("/history:13: the value is the file ends") in wording(
-        refused(tmp_path, f"{text}INFO  jepsen.util - 0 :invoke :cas [3\n")
+        error_message(tmp_path, f"{text}INFO  jepsen.util - 0 :invoke :cas [3\n")
     )
     assert snapshot("/history:13: expected process, type, f and value") in wording(
-        refused(tmp_path, f"{text}INFO  jepsen.util - 0   :ok\n")
+        error_message(tmp_path, f"{text}INFO  jepsen.util - 0   :ok\n")
     )
 
 
@@ -205,7 +210,7 @@ def test_csv_of_operations(tmp_path: Path) -> None:
         (2, "read", "x", None, [1, "a"], "ok"),
         (1, "cas", "x", [1, 2], None, "info"),
     ]
-    assert [(one.call_ns, one.return_ns) for one in found.operations] == [
+    assert [(operation.call_ns, operation.return_ns) for operation in found.operations] == [
         (0, 100_000_000),
         (200_000_000, 250_000_000),
         (1_000_000_000, None),
@@ -242,56 +247,60 @@ def test_csv_of_events(tmp_path: Path) -> None:
      (CSV_EVENTS, "csv"), ("#a.b.Op{:f :read}", "edn"), ("#a.b/Op\n{:f :read}", "edn"), ("#_ 5 {:f :read}", "edn"),
      ("", "jsonl"), ("\n\n", "jsonl"), ("[]", "edn"), ("({:process 0", "edn")],
 )  # fmt: skip
-def test_formats_are_recognised_by_what_is_in_the_file(tmp_path: Path, text: str, format: str) -> None:
+def test_formats_are_recognized_by_file_content(tmp_path: Path, text: str, format: str) -> None:
     (tmp_path / "anything").write_text(text)
     assert open_history(tmp_path / "anything").format == format
 
 
 def events_of(history: list[HistoryOperation], failed: list[HistoryOperation], chance: random.Random) -> list[Event]:
-    moments: list[tuple[int, Event]] = []
-    for one in [*history, *failed]:
-        event: Event = {"process": one.process, "f": one.f, "value": one.value}
-        if one.key:
-            event["key"] = one.key
-        moments.append((one.began, {"type": "invoke", **event}))
-        if one.type == "ok":
-            result = {} if one.result is None else {"result": one.result}
-            moments.append((one.ended or 0, {"type": "ok", **event, **result}))
-        elif one.type == "fail" or chance.random() < 0.5:
-            moments.append((1000 + one.began, {"type": one.type, **event, "error": "lost"}))
+    timeline: list[tuple[int, Event]] = []
+    for operation in [*history, *failed]:
+        event: Event = {"process": operation.process, "f": operation.f, "value": operation.value}
+        if operation.key:
+            event["key"] = operation.key
+        timeline.append((operation.began, {"type": "invoke", **event}))
+        if operation.type == "ok":
+            result = {} if operation.result is None else {"result": operation.result}
+            timeline.append((operation.ended or 0, {"type": "ok", **event, **result}))
+        elif operation.type == "fail" or chance.random() < 0.5:
+            timeline.append((1000 + operation.began, {"type": operation.type, **event, "error": "lost"}))
     return [
         {"index": index, "time": 1000 * index, **event}
-        for index, (_, event) in enumerate(sorted(moments, key=lambda moment: moment[0]))
+        for index, (_, event) in enumerate(sorted(timeline, key=lambda instant: instant[0]))
     ]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("format", ["jsonl", "edn", "jepsen-log", "csv"])
 @pytest.mark.parametrize("name", REFERENCES)
-def test_what_is_written_is_read_as_it_was(tmp_path: Path, format: str, name: str) -> None:
+def test_a_written_history_reads_back_unchanged(tmp_path: Path, format: str, name: str) -> None:
     for seed in range(15):
         chance = random.Random(f"{name} {seed}")
         history = random_history(chance, REFERENCES[name], 12, 0.2, spoiled=0.5)
         if format in ("edn", "jepsen-log"):  # these record a rejection as a failure, and null as no result
-            history = [one for one in history if not is_refusal(one) and one.result != one.value]
+            history = [
+                operation
+                for operation in history
+                if not is_rejection(operation) and operation.result != operation.value
+            ]
         failed = [history.pop() for _ in range(len(history) // 6)]
-        for one in failed:
-            one.type, one.result, one.ended = "fail", None, None
-        for one in [*history, *failed]:
-            one.key = "" if format == "jepsen-log" else chance.choice(["", "k", "1", 'a "b", c'])
+        for operation in failed:
+            operation.type, operation.result, operation.ended = "fail", None, None
+        for operation in [*history, *failed]:
+            operation.key = "" if format == "jepsen-log" else chance.choice(["", "k", "1", 'a "b", c'])
         events = events_of(history, failed, chance)
         write_history(events, tmp_path / f"{seed}", format)
         found = open_history(tmp_path / f"{seed}", format).read()
         where = f"{name}, seed {seed}"
-        assert short(found.operations) == short(sorted(history, key=lambda one: one.began)), where
+        assert short(found.operations) == short(sorted(history, key=lambda operation: operation.began)), where
         assert sorted(map(repr, short(found.failed))) == sorted(map(repr, short(failed))), where
         if format != "jepsen-log":
             assert open_history(tmp_path / f"{seed}").format.removesuffix("-keyed") == format, where
 
 
-def is_refusal(one: HistoryOperation) -> bool:
-    return (one.f in ("cas", "acquire", "release") and one.result is False) or (
-        one.f in ("dequeue", "pop") and one.result is None and one.type == "ok"
+def is_rejection(operation: HistoryOperation) -> bool:
+    return (operation.f in ("cas", "acquire", "release") and operation.result is False) or (
+        operation.f in ("dequeue", "pop") and operation.result is None and operation.type == "ok"
     )
 
 
@@ -300,25 +309,26 @@ def test_the_events_of_a_record_are_its_operations(name: str) -> None:
     chance = random.Random(name)
     for number in range(20):
         before = record_from(random_history(chance, REFERENCES[name], 12, 0.3, spoiled=0.5))
-        for one in chance.sample(before.operations, 3):
-            before.operations.remove(one)
-            one.type, one.result = "fail", None
-            before.failed.append(one)
+        for operation in chance.sample(before.operations, 3):
+            before.operations.remove(operation)
+            operation.type, operation.result = "fail", None
+            before.failed.append(operation)
         after = record_from(events_of_record(before))
         assert sorted(map(repr, short(after.failed))) == sorted(map(repr, short(before.failed))), f"history {number}"
         assert short(after.operations) == short(before.operations), f"history {number}"
-        for one, other in zip(before.operations, after.operations, strict=True):
-            assert (one.call_ns, one.return_ns) == (other.call_ns, other.return_ns)
-            assert sorted(part.index for part in overlapping(one, before)) == sorted(
+        for operation, other in zip(before.operations, after.operations, strict=True):
+            assert (operation.call_ns, operation.return_ns) == (other.call_ns, other.return_ns)
+            assert sorted(part.index for part in overlapping(operation, before)) == sorted(
                 before.operations[after.operations.index(part)].index for part in overlapping(other, after)
             )
 
 
-def overlapping(one: HistoryOperation, record: PairedOperations) -> list[HistoryOperation]:
+def overlapping(operation: HistoryOperation, record: PairedOperations) -> list[HistoryOperation]:
     return [
         other
         for other in record.operations
-        if (one.ended is None or other.began < one.ended) and (other.ended is None or one.began < other.ended)
+        if (operation.ended is None or other.began < operation.ended)
+        and (other.ended is None or operation.began < other.ended)
     ]
 
 
@@ -326,8 +336,10 @@ def test_a_table_of_operations_becomes_events(tmp_path: Path) -> None:
     (tmp_path / "in.csv").write_text(
         "process,f,value,result,call,return\n1,write,1,,0,\n1,read,,1,2,3\n2,write,5,,1,\n"
     )
-    told = CliRunner().invoke(main, ["convert", str(tmp_path / "in.csv"), str(tmp_path / "out.edn"), "--to", "edn"])
-    assert told.exit_code == 0, told.output
+    completed = CliRunner().invoke(
+        main, ["convert", str(tmp_path / "in.csv"), str(tmp_path / "out.edn"), "--to", "edn"]
+    )
+    assert completed.exit_code == 0, completed.output
     assert (tmp_path / "out.edn").read_text().splitlines()[2:5] == [
         snapshot("{:process 1, :type :info, :f :write, :value 1, :time 2000000000, :index 2}"),
         snapshot("{:process 1, :type :invoke, :f :read, :value nil, :time 2000000000, :index 3}"),
@@ -340,16 +352,18 @@ def test_a_table_of_operations_becomes_events(tmp_path: Path) -> None:
     ]
 
 
-def test_what_can_not_be_converted_leaves_no_file(tmp_path: Path) -> None:
+def test_a_failed_conversion_leaves_no_file(tmp_path: Path) -> None:
     (tmp_path / "in.edn").write_text(EDN)
-    told = CliRunner().invoke(main, ["convert", str(tmp_path / "in.edn"), str(tmp_path / "out"), "--to", "porcupine"])
-    assert told.exit_code == 3
-    assert snapshot("supports get, put and append, not 'write'") in wording(told.stderr)
+    completed = CliRunner().invoke(
+        main, ["convert", str(tmp_path / "in.edn"), str(tmp_path / "out"), "--to", "porcupine"]
+    )
+    assert completed.exit_code == 3
+    assert snapshot("supports get, put and append, not 'write'") in wording(completed.stderr)
     assert [path.name for path in tmp_path.iterdir()] == ["in.edn"]
     (tmp_path / "in.edn").write_text("{:process")
-    told = CliRunner().invoke(main, ["convert", str(tmp_path / "in.edn"), str(tmp_path / "out"), "--to", "csv"])
-    assert told.exit_code == 3
-    assert snapshot("in.edn:1: the file ends in the middle of a value") in wording(told.stderr)
+    completed = CliRunner().invoke(main, ["convert", str(tmp_path / "in.edn"), str(tmp_path / "out"), "--to", "csv"])
+    assert completed.exit_code == 3
+    assert snapshot("in.edn:1: the file ends in the middle of a value") in wording(completed.stderr)
 
 
 @pytest.mark.parametrize(
@@ -361,7 +375,7 @@ def test_what_can_not_be_converted_leaves_no_file(tmp_path: Path) -> None:
         ("add", False, False, ":type :ok, :f :add, :value false"),
     ],
 )
-def test_operation_maps_keep_results_that_jepsen_can_not_tell(
+def test_operation_maps_keep_results_that_jepsen_cannot_express(
     tmp_path: Path, f: str, value: object, result: object, written: str
 ) -> None:
     both = {"process": 0, "f": f, "value": value}
@@ -389,16 +403,18 @@ def test_reads_that_were_called_with_their_results_are_converted_without(tmp_pat
     assert short(open_history(converted).read().operations)[0] == (0, "read", "", 4, 6, "ok")
 
 
-def test_who_converts_a_log_of_porcupine_is_told_the_initial_value(tmp_path: Path) -> None:
+def test_converting_a_porcupine_log_prints_the_initial_value(tmp_path: Path) -> None:
     (tmp_path / "in").write_text(
         '{:process 0, :type :invoke, :f :get, :key "a", :value nil}\n{:process 0, :type :ok, :f :get, :key "a", :value ""}\n'
     )
-    told = CliRunner().invoke(main, ["convert", str(tmp_path / "in"), str(tmp_path / "out.jsonl"), "--to", "jsonl"])
-    assert snapshot("check it with --initial '\"\"'") in wording(told.stderr)
+    completed = CliRunner().invoke(
+        main, ["convert", str(tmp_path / "in"), str(tmp_path / "out.jsonl"), "--to", "jsonl"]
+    )
+    assert snapshot("check it with --initial '\"\"'") in wording(completed.stderr)
     assert CliRunner().invoke(main, ["check", str(tmp_path / "out.jsonl"), "--initial", '""']).exit_code == 0
 
 
-def test_a_refused_cas_is_a_failure_in_log_lines(tmp_path: Path) -> None:
+def test_a_rejected_cas_is_a_failure_in_log_lines(tmp_path: Path) -> None:
     both = {"process": 0, "f": "cas", "value": [1, 2]}
     events = [{"type": "invoke", **both}, {"type": "ok", "result": False, **both}]
     write_history(events, tmp_path / "x.log", "jepsen-log")
@@ -409,23 +425,23 @@ def test_a_refused_cas_is_a_failure_in_log_lines(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("format", ["edn", "jepsen-log", "porcupine", "csv", "jsonl"])
-def test_processes_whose_names_a_format_can_not_say_are_numbered(tmp_path: Path, format: str) -> None:
+def test_processes_whose_names_a_format_cannot_express_are_numbered(tmp_path: Path, format: str) -> None:
     (tmp_path / "in.csv").write_text("f,value,result,call,return\nput,a,,0,5\nget,,b,1,6\nput,b,,7,8\n")
     before = open_history(tmp_path / "in.csv")
     write_history(before.events(), tmp_path / "out", format)
     found = short(open_history(tmp_path / "out").read().operations)
-    assert [one[1:] for one in found] == [one[1:] for one in short(before.read().operations)]
+    assert [entry[1:] for entry in found] == [entry[1:] for entry in short(before.read().operations)]
     named = ["row 2", "row 3", "row 4"]
-    assert [one[0] for one in found] == ([0, 1, 2] if format in ("jepsen-log", "porcupine") else named)
+    assert [entry[0] for entry in found] == ([0, 1, 2] if format in ("jepsen-log", "porcupine") else named)
 
 
-def test_numbers_that_are_given_to_processes_are_nobody_elses(tmp_path: Path) -> None:
+def test_numbers_assigned_to_processes_do_not_collide(tmp_path: Path) -> None:
     def event(process: int | str) -> Event:
         return {"process": process, "type": "invoke", "f": "read", "value": None}
 
     write_history([event(0), event("p-1"), event("a b"), event("7"), event(-2)], tmp_path / "out", "jepsen-log")
     found = open_history(tmp_path / "out", "jepsen-log").read().operations
-    assert [one.process for one in found] == [0, "p-1", 1, 2, 3]
+    assert [operation.process for operation in found] == [0, "p-1", 1, 2, 3]
     with pytest.raises(
         BadInput,
         check=message_contains(
@@ -452,7 +468,7 @@ def test_porcupine_is_written_as_it_was_read(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("event", "format", "said"),
+    ("event", "format", "message"),
     [
         ({"process": 0, "type": "info", "f": "put", "value": "1"}, "porcupine", snapshot("whose outcome is unknown")),
         (
@@ -475,8 +491,8 @@ def test_porcupine_is_written_as_it_was_read(tmp_path: Path) -> None:
         ({}, "xml", snapshot("unknown format 'xml'")),
     ],
 )
-def test_what_a_format_can_not_say_is_refused(tmp_path: Path, event: Event, format: str, said: str) -> None:
-    with pytest.raises(BadInput, check=message_matches(said)):
+def test_data_that_a_format_cannot_express_is_rejected(tmp_path: Path, event: Event, format: str, message: str) -> None:
+    with pytest.raises(BadInput, check=message_matches(message)):
         write_history([event], tmp_path / "out", format)
 
 
@@ -484,7 +500,7 @@ OK_LINE = '{"type":"ok","process":0,"f":"read","result":1}\n'
 
 
 @pytest.mark.parametrize(
-    ("text", "format", "said"),
+    ("text", "format", "message"),
     [
         ("not json\n{}\n", "jsonl", "/history:1: not JSON"),
         ("[1]\n", "jsonl", snapshot("/history:1: not a JSON object")),
@@ -529,26 +545,26 @@ OK_LINE = '{"type":"ok","process":0,"f":"read","result":1}\n'
         (CSV_EVENTS.replace("ok;deq", "done;deq"), "csv", snapshot("type 'done' is not one of")),
     ],
 )  # fmt: skip
-def test_what_is_wrong_is_told_with_file_and_line(tmp_path: Path, text: str, format: str, said: str) -> None:
-    assert said in wording(refused(tmp_path, text, format))
+def test_errors_are_reported_with_file_and_line(tmp_path: Path, text: str, format: str, message: str) -> None:
+    assert message in wording(error_message(tmp_path, text, format))
 
 
 @pytest.mark.parametrize("text", ["what is this\n", "\x00\x01\x02", "<html>", "a,b,c\n1,2,3\n"])
-def test_what_is_no_history_at_all_is_refused_with_the_formats(tmp_path: Path, text: str) -> None:
+def test_a_file_that_is_not_a_history_is_rejected_with_the_list_of_formats(tmp_path: Path, text: str) -> None:
     assert snapshot("the formats are jsonl, edn, edn-keyed, jepsen-log, porcupine, csv") in wording(
-        refused(tmp_path, text)
+        error_message(tmp_path, text)
     )
 
 
 @pytest.mark.parametrize("text", ["# Title\n", "#!/bin/sh\n", "#include <stdio.h>\n", "## 1. (first)\n"])
 def test_a_text_that_begins_with_a_hash_is_not_taken_for_edn(tmp_path: Path, text: str) -> None:
-    assert snapshot("not a history in any known format") in wording(refused(tmp_path, text))
-    assert "not a history in any known format" not in refused(tmp_path, text, "edn")
-    assert "not a history in any known format" not in refused(tmp_path, text, name="history.edn")
+    assert snapshot("not a history in any known format") in wording(error_message(tmp_path, text))
+    assert "not a history in any known format" not in error_message(tmp_path, text, "edn")
+    assert "not a history in any known format" not in error_message(tmp_path, text, name="history.edn")
 
 
 @pytest.mark.parametrize("format", FORMATS)
-def test_junk_is_refused_or_empty_in_every_format(tmp_path: Path, format: str) -> None:
+def test_junk_is_rejected_or_empty_in_every_format(tmp_path: Path, format: str) -> None:
     seed = 5
     chance = random.Random(seed)
     for number in range(40):
@@ -568,10 +584,10 @@ def test_junk_is_refused_or_empty_in_every_format(tmp_path: Path, format: str) -
 def test_a_file_without_line_breaks_does_not_fill_the_memory(tmp_path: Path, format: str, monkeypatch: Any) -> None:
     monkeypatch.setattr(lines, "MAX_LINE_LENGTH", 1 << 20)
     monkeypatch.setattr(edn, "MAX_LINE_LENGTH", 1 << 20)
-    assert snapshot("longer than 1 MB") in wording(refused(tmp_path, '"' + "a" * (3 << 20), format))
+    assert snapshot("longer than 1 MB") in wording(error_message(tmp_path, '"' + "a" * (3 << 20), format))
 
 
-def test_files_that_can_not_be_read_are_told(tmp_path: Path) -> None:
+def test_unreadable_files_are_reported(tmp_path: Path) -> None:
     with pytest.raises(BadInput, check=message_contains(snapshot("No such file"))):
         open_history(tmp_path / "nowhere")
     with pytest.raises(BadInput, check=message_contains(snapshot("can't be read"))):
@@ -643,7 +659,7 @@ EDN_PARTS = [
 ]  # fmt: skip
 
 
-def test_the_short_way_through_flat_maps_gives_what_the_long_one_gives(monkeypatch: Any) -> None:
+def test_the_fast_path_for_flat_maps_agrees_with_the_general_parser(monkeypatch: Any) -> None:
     def outcome(text: str) -> tuple[list[Any], str]:
         found: list[Any] = []
         try:
@@ -666,7 +682,7 @@ def test_the_short_way_through_flat_maps_gives_what_the_long_one_gives(monkeypat
         assert quick == outcome(text), f"seed {seed}: {text}"
 
 
-def test_edn_of_two_values_is_not_one() -> None:
+def test_edn_with_two_values_is_not_read_as_a_single_value() -> None:
     for text in ("1 2", "", "#_ 1"):
         with pytest.raises(BadLine, check=message_contains(snapshot("not one EDN value"))):
             edn.loads(text)
@@ -695,7 +711,10 @@ def test_plain_lists() -> None:
             {"f": "write", "value": 3, "call": 5, "return": 6, "type": "fail"},
         ]
     )
-    assert [(one.f, one.key, one.type, one.call_ns, one.return_ns) for one in found.operations] == [
+    assert [
+        (operation.f, operation.key, operation.type, operation.call_ns, operation.return_ns)
+        for operation in found.operations
+    ] == [
         ("write", "", "ok", 500_000_000, 1_000_000_000),
         ("read", "x", "ok", 2_000_000_000, 3_000_000_000),
         ("write", "", "info", 4_000_000_000, None),
@@ -706,7 +725,7 @@ def test_plain_lists() -> None:
 
 
 @pytest.mark.parametrize(
-    ("items", "said"),
+    ("items", "message"),
     [
         ([{"f": "read", "call": 1, "ret": 2}], snapshot("operation 0 of the history: the field 'ret' is not one of")),
         ([{"f": "read", "call": "1"}], snapshot("its call is '1', not a number of seconds")),
@@ -723,6 +742,6 @@ def test_plain_lists() -> None:
         ([{"f": "read", "type": "ok", "process": 1}], snapshot("which it did not invoke")),
     ],
 )
-def test_what_is_wrong_with_a_plain_list_is_told(items: list[Any], said: str) -> None:
-    with pytest.raises(BadInput, check=message_matches(said)):
+def test_errors_in_a_plain_list_are_reported(items: list[Any], message: str) -> None:
+    with pytest.raises(BadInput, check=message_matches(message)):
         record_from(items)

@@ -70,7 +70,7 @@ def test_nothing_is_recorded_after_close(tmp_path: Path) -> None:
     assert (event["f"], event["value"], event["replica"]) == ("note", "one", "n1")
 
 
-def test_a_history_is_never_written_over(tmp_path: Path) -> None:
+def test_a_history_is_never_overwritten(tmp_path: Path) -> None:
     HistoryWriter(tmp_path / "history.jsonl").close()
     with pytest.raises(FileExistsError):
         HistoryWriter(tmp_path / "history.jsonl")
@@ -101,7 +101,7 @@ def test_a_full_disk_ends_the_record_at_a_whole_line(tmp_path: Path, monkeypatch
     assert history.path.read_bytes().endswith(b"\n")
 
 
-def test_a_torn_last_line_is_left_out_and_any_other_is_refused(tmp_path: Path) -> None:
+def test_a_truncated_last_line_is_skipped_and_other_corrupt_lines_are_rejected(tmp_path: Path) -> None:
     path = tmp_path / "history.jsonl"
     path.write_text('{"index":0}\n\n{"index":1}\n{"ind', "utf-8")
     assert [event["index"] for event in read_history(path)] == [0, 1]
@@ -113,11 +113,11 @@ def test_a_torn_last_line_is_left_out_and_any_other_is_refused(tmp_path: Path) -
         list(read_history(path))
 
 
-@pytest.mark.parametrize("most_kept", [0, 1000])
+@pytest.mark.parametrize("max_kept", [0, 1000])
 def test_a_history_that_stays_in_the_file_reads_like_a_list(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, most_kept: int
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, max_kept: int
 ) -> None:
-    monkeypatch.setattr("rashomon.harness.history.events._MAX_KEPT", most_kept)
+    monkeypatch.setattr("rashomon.harness.history.events._MAX_KEPT", max_kept)
     values = [1, 2**63, 12345678901234567890123, -0.5, "\ud800", "1234567890123456789", None, {"a": [True]}]
     path = tmp_path / "history.jsonl"
     path.write_text("\n" + "\n\n".join(json.dumps({"value": value}) for value in values) + "\n", "utf-8")

@@ -55,7 +55,10 @@ def events(history: str) -> list[dict[str, object]]:
 
 def operations(path: Path, format: str = "auto") -> list[tuple[object, ...]]:
     record = open_history(path, format).read()
-    return [(one.process, one.f, one.key, one.value, one.result, one.type) for one in record.operations]
+    return [
+        (operation.process, operation.f, operation.key, operation.value, operation.result, operation.type)
+        for operation in record.operations
+    ]
 
 
 @pytest.mark.parametrize("name", ["jepsen.log", "history.edn", "history"])
@@ -159,7 +162,7 @@ def test_values_that_are_pairs_have_no_keys(tmp_path: Path, name: str, shape: st
         "write [[1 2] 3]|cas [[1 2] [3 4]]",  # a key that is a vector, or a cas from [1 2]
     ],
 )
-def test_pairs_that_may_be_keys_or_not_are_refused_with_the_remedy(tmp_path: Path, history: str, shape: str) -> None:
+def test_pairs_that_may_or_may_not_be_keys_are_rejected_with_advice(tmp_path: Path, history: str, shape: str) -> None:
     (tmp_path / shape).write_text(maps(returned(history)) if shape == "history.edn" else log(returned(history)))
     with pytest.raises(BadInput, match=f"{shape}.*: every value is a pair.*--format edn-keyed.*--format edn"):
         check(tmp_path / shape)
@@ -173,14 +176,14 @@ def test_an_operation_that_did_not_succeed_may_have_its_error_as_value(tmp_path:
     assert operations(tmp_path / "history.edn") == [(1, "write", "7", 1, None, "info")]
 
 
-def test_a_cut_log_proves_nothing_by_its_last_line_in_any_format(tmp_path: Path) -> None:
+def test_a_truncated_log_proves_nothing_by_its_last_line_in_any_format(tmp_path: Path) -> None:
     text = log("0 :invoke :write 12|0 :ok :write 12|1 :invoke :read nil|1 :ok :read 12")
     (tmp_path / "history.txt").write_text(text[:-2])
     for format in ("auto", "jepsen-log", "edn"):
         assert check(tmp_path / "history.txt", format=format).verdict == "unknown"
 
 
-def test_the_time_minus_one_is_no_time(tmp_path: Path) -> None:
+def test_a_time_of_minus_one_means_no_time(tmp_path: Path) -> None:
     """The library `jepsen.history` writes it."""
     times = [":time -1}", ":time -1}", ":time -1}", ":time -1}", ":time -1}"]
     lines = maps(HISTORY).splitlines()
@@ -188,14 +191,14 @@ def test_the_time_minus_one_is_no_time(tmp_path: Path) -> None:
         text = "\n".join(line[:-1] + ", " + time for line, time in zip(lines, given, strict=True))
         (tmp_path / "history.edn").write_text(f"{text}\n")
         found = open_history(tmp_path / "history.edn").read().operations
-        assert [one.call_ns for one in found] == [round(1e9 * second) for second in seconds]
+        assert [operation.call_ns for operation in found] == [round(1e9 * second) for second in seconds]
 
 
 def test_the_binary_file_of_jepsen_is_named(tmp_path: Path) -> None:
     (tmp_path / "test.jepsen").write_bytes(b"JEPSEN\x00\x00\x00\x01" + bytes(range(256)))
-    told = CliRunner().invoke(main, ["check", str(tmp_path / "test.jepsen")])
-    assert told.exit_code == 3
-    assert snapshot("check the history.edn next to it") in wording(told.stderr)
+    completed = CliRunner().invoke(main, ["check", str(tmp_path / "test.jepsen")])
+    assert completed.exit_code == 3
+    assert snapshot("check the history.edn next to it") in wording(completed.stderr)
 
 
 @pytest.mark.parametrize(
@@ -220,8 +223,10 @@ def test_keys_of_every_kind_are_converted(tmp_path: Path) -> None:
     (tmp_path / "in.edn").write_text(maps(history))
     for number, name in enumerate(("out.edn", "out.jsonl", "again.edn")):
         source = tmp_path / ("in.edn", "in.edn", "out.jsonl")[number]
-        told = CliRunner().invoke(main, ["convert", str(source), str(tmp_path / name), "--to", name.rpartition(".")[2]])
-        assert told.exit_code == 0, told.output
+        completed = CliRunner().invoke(
+            main, ["convert", str(source), str(tmp_path / name), "--to", name.rpartition(".")[2]]
+        )
+        assert completed.exit_code == 0, completed.output
         assert operations(tmp_path / name) == operations(tmp_path / "in.edn")
 
 
@@ -239,38 +244,45 @@ def test_keys_that_are_converted_to_operation_maps_are_read_and_separated_by_kno
         history: list[HistoryOperation] = []
         keys = chance.choice([[""], ["k"], ["", "k", "1"], ["room 7", 'a "b", c', "k0.0"]])
         for number, key in enumerate(keys):
-            for one in random_history(chance, REFERENCES[name], 8, 0.2, spoiled=0.3):
-                is_refusal = one.result is False or (one.f in ("dequeue", "pop") and one.result is None)
-                if (one.type == "ok" and is_refusal) or (one.result is not None and one.result == one.value):
+            for operation in random_history(chance, REFERENCES[name], 8, 0.2, spoiled=0.3):
+                is_rejection = operation.result is False or (
+                    operation.f in ("dequeue", "pop") and operation.result is None
+                )
+                if (operation.type == "ok" and is_rejection) or (
+                    operation.result is not None and operation.result == operation.value
+                ):
                     continue
-                one.key, one.process = key, f"{number} {one.process}"
-                history.append(one)
+                operation.key, operation.process = key, f"{number} {operation.process}"
+                history.append(operation)
         if name in ("register", "queue"):
             names = {repr(value): varied(value, chance) for value in range(50)}
             names |= {"0": None} if name == "register" else {}
-            for one in history:
-                one.result = names.get(repr(one.result), one.result)
-                is_cas = one.f == "cas"
-                one.value = (
-                    [names.get(repr(part), part) for part in one.value]
+            for operation in history:
+                operation.result = names.get(repr(operation.result), operation.result)
+                is_cas = operation.f == "cas"
+                operation.value = (
+                    [names.get(repr(part), part) for part in operation.value]
                     if is_cas
-                    else names.get(repr(one.value), one.value)
+                    else names.get(repr(operation.value), operation.value)
                 )
         record = record_from(history)
         write_history(events_of(record), tmp_path / "out.edn", "edn")
         where = f"seed {seed}, {tmp_path}"
-        expected = [(one.process, one.f, one.key, one.value, one.result, one.type) for one in record.operations]
+        expected = [
+            (operation.process, operation.f, operation.key, operation.value, operation.result, operation.type)
+            for operation in record.operations
+        ]
         assert operations(tmp_path / "out.edn") == expected, where
         verdict = check(record, name, verdict_only=True).verdict
         assert check(tmp_path / "out.edn", name, verdict_only=True).verdict == verdict, where
         seen = re.sub(r", :(key|time|index|error|rashomon/\w+) .*", "}", (tmp_path / "out.edn").read_text())
         (tmp_path / "seen.edn").write_text(seen)
-        named = "edn-keyed" if len({one.key for one in history}) > 1 else "edn"
+        named = "edn-keyed" if len({operation.key for operation in history}) > 1 else "edn"
         assert check(tmp_path / "seen.edn", name, format=named).verdict == verdict, where
         try:
             recognized = check(tmp_path / "seen.edn", name).verdict
-        except BadInput as refusal:
-            assert "--format edn" in str(refusal), where
+        except BadInput as error:
+            assert "--format edn" in str(error), where
         else:
             assert recognized == verdict, where
 
@@ -300,14 +312,18 @@ PUT = go(0, "put", "1", 0, 10, {"Value": ""})
 )
 def test_operations_of_porcupine_as_json(tmp_path: Path, history: list[object], verdict: str, shape: str) -> None:
     indent = 2 if shape == "indented" else None
-    text = json.dumps(history) if shape == "list" else "\n".join(json.dumps(one, indent=indent) for one in history)
+    text = (
+        json.dumps(history)
+        if shape == "list"
+        else "\n".join(json.dumps(operation, indent=indent) for operation in history)
+    )
     (tmp_path / "operations.json").write_text(f"{text}\n")
     result = check(tmp_path / "operations.json")
     assert (result.verdict, result.statistics["model"]) == (verdict, "kv")
 
 
 @pytest.mark.parametrize(
-    ("operation", "said"),
+    ("operation", "message"),
     [
         ({**PUT, "Input": {"Type": "txn", "Txn": {}}}, "the Input .* is not an Op"),  # etcd's tests
         ({**PUT, "Input": {}}, "the Input {} is not an Op"),
@@ -319,7 +335,7 @@ def test_operations_of_porcupine_as_json(tmp_path: Path, history: list[object], 
         ({**PUT, "Call": 11}, "before its call"),
     ],
 )
-def test_what_is_not_known_of_porcupines_operations_is_refused(tmp_path: Path, operation: object, said: str) -> None:
+def test_unsupported_porcupine_operations_are_rejected(tmp_path: Path, operation: object, message: str) -> None:
     (tmp_path / "operations.json").write_text(f"{json.dumps(PUT)}\n{json.dumps(operation)}\n")
-    with pytest.raises(BadInput, match=f"operations.json:2: .*{said}"):
+    with pytest.raises(BadInput, match=f"operations.json:2: .*{message}"):
         check(tmp_path / "operations.json")

@@ -50,9 +50,9 @@ def test_stored_errors_are_parsed_and_written_unchanged(text: str, error: Operat
     st.booleans(),
 )
 def test_any_message_survives_a_round_trip(
-    name: str, message: str, place: str, is_mistake: bool, while_connecting: bool
+    name: str, message: str, place: str, is_client_bug: bool, while_connecting: bool
 ) -> None:
-    error = OperationError(name, message, place, is_mistake, while_connecting)
+    error = OperationError(name, message, place, is_client_bug, while_connecting)
     assert OperationError.parse(str(error)) == error
 
 

@@ -40,7 +40,7 @@ def test_invocations_and_completions_are_paired() -> None:
     assert record.failed == []
 
 
-def test_unknown_outcomes_stay_open_and_failures_are_kept_apart() -> None:
+def test_unknown_outcomes_stay_pending_and_failures_are_kept_separately() -> None:
     record = pair_events(
         events(
             ("invoke", 1, WRITE),
@@ -50,11 +50,14 @@ def test_unknown_outcomes_stay_open_and_failures_are_kept_apart() -> None:
             ("invoke", 3, WRITE),
         )
     )
-    assert [(one.process, one.type, one.ended) for one in record.operations] == [(1, "info", None), (3, "info", None)]
-    assert [one.process for one in record.failed] == [2]
+    assert [(operation.process, operation.type, operation.ended) for operation in record.operations] == [
+        (1, "info", None),
+        (3, "info", None),
+    ]
+    assert [operation.process for operation in record.failed] == [2]
 
 
-def test_events_of_nemesis_and_harness_are_passed_over() -> None:
+def test_events_of_nemesis_and_harness_are_skipped() -> None:
     record = pair_events(
         events(
             ("invoke", "nemesis", {"f": "inject", "number": 1}),
@@ -63,11 +66,11 @@ def test_events_of_nemesis_and_harness_are_passed_over() -> None:
             ("ok", 1, WRITE),
         )
     )
-    assert [(one.began, one.ended) for one in record.operations] == [(2, 3)]
+    assert [(operation.began, operation.ended) for operation in record.operations] == [(2, 3)]
 
 
 @pytest.mark.parametrize(
-    ("rows", "said"),
+    ("rows", "message"),
     [
         (
             [("invoke", 1, WRITE), ("invoke", 1, WRITE)],
@@ -82,21 +85,21 @@ def test_events_of_nemesis_and_harness_are_passed_over() -> None:
         ([("invoke", 1, {"f": 7})], "f 7"),
     ],
 )
-def test_histories_that_cannot_be(rows, said: str) -> None:
+def test_malformed_histories_are_rejected(rows, message: str) -> None:
     with pytest.raises(BadHistory) as caught:
         pair_events(events(*rows))
-    assert said in wording(str(caught.value))
+    assert message in wording(str(caught.value))
 
 
 def test_intervals_that_touch_are_concurrent() -> None:
-    one, other, later = set_positions_by_time(
+    first, other, later = set_positions_by_time(
         [
             operation(1, "write", 1, None, 0, 10),
             operation(2, "read", None, None, 10, 20),
             operation(3, "read", None, 1, 21),
         ]
     )
-    assert one.ended > other.began
+    assert first.ended > other.began
     assert other.ended < later.began
     assert later.ended is None
 

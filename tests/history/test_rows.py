@@ -32,11 +32,15 @@ def nothing_to_clean_up(monkeypatch):
     monkeypatch.setattr("rashomon.harness.clusters.cleanup.clean_up", list)
 
 
-def judge(tmp_path: Path, text: str | bytes, name: str = "history.csv") -> tuple[int, str, str]:
+def run_check(tmp_path: Path, text: str | bytes, name: str = "history.csv") -> tuple[int, str, str]:
     """Return the exit code, the output and the messages of `rashomon check`, without line breaks."""
     (tmp_path / name).write_bytes(text if isinstance(text, bytes) else text.encode())
-    told = CliRunner().invoke(main, ["check", str(tmp_path / name)])
-    return told.exit_code, " ".join(told.stdout.split()), " ".join(told.stderr.replace(f"{tmp_path}/", "").split())
+    output = CliRunner().invoke(main, ["check", str(tmp_path / name)])
+    return (
+        output.exit_code,
+        " ".join(output.stdout.split()),
+        " ".join(output.stderr.replace(f"{tmp_path}/", "").split()),
+    )
 
 
 @pytest.mark.parametrize(
@@ -55,9 +59,9 @@ def judge(tmp_path: Path, text: str | bytes, name: str = "history.csv") -> tuple
         "f,value,result,call,return\nwrite,1,,0,1\nwrite,2,,2,None\nread,,1,4,5\nread,,2,6,7\n",
     ],
 )
-def test_what_was_not_answered_or_not_there_is_no_violation(tmp_path, text):
-    code, said, _ = judge(tmp_path, text)
-    assert (code, said[:5]) == (0, "valid")
+def test_a_missing_response_or_a_missing_value_is_not_a_violation(tmp_path, text):
+    code, result, _ = run_check(tmp_path, text)
+    assert (code, result[:5]) == (0, "valid")
 
 
 def test_an_operation_certainly_did_not_happen_only_if_its_type_says_so(tmp_path):
@@ -72,14 +76,14 @@ def test_an_operation_certainly_did_not_happen_only_if_its_type_says_so(tmp_path
         ("timeout", "", 0),
         ("ok", "reset by peer", 0),
     ):
-        assert judge(tmp_path, table.format(kind, error))[0] == code, (kind, error)
+        assert run_check(tmp_path, table.format(kind, error))[0] == code, (kind, error)
 
 
-def test_a_text_that_looks_like_an_error_is_a_value_if_somebody_wrote_it(tmp_path):
+def test_a_string_that_looks_like_an_error_is_a_value_if_a_client_wrote_it(tmp_path):
     table = "f,value,result,call,return\nwrite,{},,0,1\nwrite,2,,2,3\nread,,{},4,5\n"
-    assert judge(tmp_path, table.format("failed", "failed"))[0] == 1
-    code, _, told = judge(tmp_path, table.format("1", "failed"))
-    assert (code, told) == (0, snapshot('rashomon: history.csv: result "failed" = unknown outcome'))
+    assert run_check(tmp_path, table.format("failed", "failed"))[0] == 1
+    code, _, output = run_check(tmp_path, table.format("1", "failed"))
+    assert (code, output) == (0, snapshot('rashomon: history.csv: result "failed" = unknown outcome'))
     door = [{"f": "cas", "value": ["ok", "failed"], "result": True, "call": 0, "return": 1}]
     door += [{"f": "read", "result": "failed", "call": 2, "return": 3}]
     assert check(door, initial="ok").verdict == "valid"
@@ -91,7 +95,7 @@ def test_a_text_that_looks_like_an_error_is_a_value_if_somebody_wrote_it(tmp_pat
 @pytest.mark.parametrize(
     "result", [False, "ERR timeout", {"ok": False}, {"error": "no leader"}, {"status": "timed out"}]
 )
-def test_a_write_that_was_answered_with_an_error_may_not_have_happened(result):
+def test_a_write_that_returned_an_error_may_not_have_happened(result):
     history = [
         {"f": "write", "value": 1, "call": 0, "return": 1, "result": {"ok": True, "error": None}},
         {"f": "write", "value": 2, "call": 2, "return": 3, "result": result},
@@ -104,19 +108,19 @@ def test_a_write_that_was_answered_with_an_error_may_not_have_happened(result):
     assert check([{**once[0], "result": False}, once[1]], "write-once").verdict == "violation"
 
 
-def test_a_word_for_nothing_that_was_written_is_refused_if_it_matters(tmp_path):
+def test_a_written_word_that_also_means_null_is_rejected_if_it_matters(tmp_path):
     table = "f,value,result,call,return\nwrite,None,,0,1\nread,,{},2,3\n"
-    code, _, told = judge(tmp_path, table.format("None"))
+    code, _, output = run_check(tmp_path, table.format("None"))
     assert (
         code,
-        snapshot("history.csv:2: 'None' could be a string or null: write null") in wording(told),
+        snapshot("history.csv:2: 'None' could be a string or null: write null") in wording(output),
     ) == (3, True)
-    assert judge(tmp_path, table.format(""))[0] == 3
-    assert judge(tmp_path, table.format("7"))[0] == 1
+    assert run_check(tmp_path, table.format(""))[0] == 3
+    assert run_check(tmp_path, table.format("7"))[0] == 1
     quoted = table.replace("None", '"""None"""')
-    assert judge(tmp_path, quoted.format('"""None"""'))[0] == 0
-    assert judge(tmp_path, quoted.format("None"))[0] == 1
-    assert judge(tmp_path, table.replace("None", "null").format("None"))[0] == 0
+    assert run_check(tmp_path, quoted.format('"""None"""'))[0] == 0
+    assert run_check(tmp_path, quoted.format("None"))[0] == 1
+    assert run_check(tmp_path, table.replace("None", "null").format("None"))[0] == 0
 
 
 @pytest.mark.parametrize(
@@ -144,16 +148,16 @@ def test_a_word_for_nothing_that_was_written_is_refused_if_it_matters(tmp_path):
         (STALE.removesuffix("\n"), ""),
     ],
 )  # fmt: skip
-def test_tables_as_people_have_them(tmp_path, text, notes):
-    code, said, told = judge(tmp_path, text)
+def test_typical_user_tables(tmp_path, text, notes):
+    code, result, output = run_check(tmp_path, text)
     assert (
         code,
         snapshot(
             "stale read: A read returned a value that had already been overwritten. c1's write of 1 was acknowledged at 1.000 s. c1's write of 2 was acknowledged at 3.000 s. c2 read 1 between 4.000 s and 5.000 s"
         )
-        in wording(said),
-    ) == (1, True), told
-    assert told == (notes and f"rashomon: history.csv: {notes}")
+        in wording(result),
+    ) == (1, True), output
+    assert output == (notes and f"rashomon: history.csv: {notes}")
     (tmp_path / "anything").write_bytes(text if isinstance(text, bytes) else text.encode())
     assert open_history(tmp_path / "anything").format == "csv"
 
@@ -183,13 +187,13 @@ NOON = datetime(2026, 3, 2, 12, tzinfo=timezone(timedelta(hours=2)))
     ],
 )
 def test_times_are_recognized_and_count_from_the_first(tmp_path, spell, notes):
-    code, said, told = judge(tmp_path, times(spell))
-    assert (code, told) == (1, notes and f"rashomon: history.csv: {notes}")
-    assert "read 1 between 4.000 s and" in said or "read 1 between 4.500 s and" in said
+    code, result, output = run_check(tmp_path, times(spell))
+    assert (code, output) == (1, notes and f"rashomon: history.csv: {notes}")
+    assert "read 1 between 4.000 s and" in result or "read 1 between 4.500 s and" in result
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "message"),
     [
         (times(lambda time: f"01/02/2024 10:00:0{time}"), snapshot(":2: call '01/02/2024 10:00:00' is not a time: day and month may")),
         (times(lambda time: f"10:00:0{time}"), snapshot(":2: call '10:00:00' is not a time: it lacks its date")),
@@ -204,17 +208,17 @@ def test_times_are_recognized_and_count_from_the_first(tmp_path, spell, notes):
         (STALE.replace("c2,read", "c2,read,read"), snapshot(":4: 7 cells, but the table has 6 columns")),
     ],
 )  # fmt: skip
-def test_what_can_be_read_in_two_ways_is_refused(tmp_path, text, said):
-    code, _, told = judge(tmp_path, text)
-    assert (code, said in wording(told)) == (3, True), told
+def test_ambiguous_input_is_rejected(tmp_path, text, message):
+    code, _, output = run_check(tmp_path, text)
+    assert (code, message in wording(output)) == (3, True), output
 
 
 def test_times_that_most_operations_share_are_a_warning(tmp_path):
-    code, _, told = judge(tmp_path, times(lambda time: "1.76648E+12").replace("call;return", "call_ms;return_ms"))
+    code, _, output = run_check(tmp_path, times(lambda time: "1.76648E+12").replace("call;return", "call_ms;return_ms"))
     assert (
         code,
-        snapshot("warning: most operations have the same times") in wording(told),
-        snapshot("format these cells") in wording(told),
+        snapshot("warning: most operations have the same times") in wording(output),
+        snapshot("format these cells") in wording(output),
     ) == (0, True, True)
 
 
@@ -229,24 +233,24 @@ def test_lists_in_json(tmp_path, monkeypatch, size):
     texts = [json.dumps(items, indent=indent) for indent in (None, 0, 2)]
     texts += ["\n".join(json.dumps(item, indent=2) for item in items), lines := "\n".join(map(json.dumps, items))]
     for text in texts:
-        code, said, told = judge(tmp_path, text, "history.json")
+        code, result, output = run_check(tmp_path, text, "history.json")
         assert (
             code,
             snapshot(
                 "stale read: A read returned a value that had already been overwritten. p0's write of 1 was acknowledged at 1.000 s. p1's write of 2 was acknowledged at 3.000 s. p0 read 1 between 4.000 s and 5.000 s"
             )
-            in wording(said),
+            in wording(result),
         ) == (1, True), text
-        assert told == snapshot("rashomon: history.json: client = process")
-        cut = judge(tmp_path, text[:-9], "history.json")
+        assert output == snapshot("rashomon: history.json: client = process")
+        cut = run_check(tmp_path, text[:-9], "history.json")
         assert (cut[0], "that line was ignored" in cut[2]) == (0, text != lines), text
     assert check(items).statistics["read_as"] == "client = process"
     broken = json.dumps(items, indent=0).replace('"f": "read"', '"f": read')
     assert snapshot("history.json:18: not JSON (Expecting value)") in wording(
-        judge(tmp_path, broken, "history.json")[2]
+        run_check(tmp_path, broken, "history.json")[2]
     )
-    code, _, told = judge(tmp_path, json.dumps({"meta": {}, "ops": items}, indent=1), "history.json")
-    assert (code, snapshot("this object contains the list 'ops'") in wording(told)) == (3, True)
+    code, _, output = run_check(tmp_path, json.dumps({"meta": {}, "ops": items}, indent=1), "history.json")
+    assert (code, snapshot("this object contains the list 'ops'") in wording(output)) == (3, True)
 
 
 def test_events_in_json_whose_value_is_the_result(tmp_path):
@@ -279,41 +283,41 @@ def test_lists_of_pandas_and_of_datetimes():
 def test_a_last_row_without_a_line_break_proves_no_more_than_it_can(tmp_path):
     """Its last time may lack digits, its other values may not."""
     table = "f,value,result,call,return\nwrite,1,,0,1\nread,,1,30,40\nwrite,2,,2,{}"
-    assert judge(tmp_path, table.format("25"))[0] == 2
-    assert judge(tmp_path, table.format("25") + "\n")[0] == 1
-    assert judge(tmp_path, "f,value,call,return,result\nwrite,1,0,1,\nread,,2,3,12")[0] == 2
+    assert run_check(tmp_path, table.format("25"))[0] == 2
+    assert run_check(tmp_path, table.format("25") + "\n")[0] == 1
+    assert run_check(tmp_path, "f,value,call,return,result\nwrite,1,0,1,\nread,,2,3,12")[0] == 2
 
 
 def test_a_terminal_without_the_letters_of_a_value_gets_escapes(tmp_path):
     (tmp_path / "x.csv").write_text("f,value,result,call,return\nwrite,1,,0,1\nread,,é🎉,2,3\n")
     for options in ([], ["--explain"]):
-        told = CliRunner(charset="ascii").invoke(main, ["check", str(tmp_path / "x.csv"), *options])
-        assert (told.exit_code, r"\u00e9\ud83c\udf89" in told.stdout) == (1, True)
-    told = CliRunner(charset="ascii").invoke(main, ["check", str(tmp_path / "x.csv"), "--json"])
-    assert json.loads(told.stdout_bytes)[0]["findings"][0]["operations"][0]["result"] == "é🎉"
+        completed = CliRunner(charset="ascii").invoke(main, ["check", str(tmp_path / "x.csv"), *options])
+        assert (completed.exit_code, r"\u00e9\ud83c\udf89" in completed.stdout) == (1, True)
+    completed = CliRunner(charset="ascii").invoke(main, ["check", str(tmp_path / "x.csv"), "--json"])
+    assert json.loads(completed.stdout_bytes)[0]["findings"][0]["operations"][0]["result"] == "é🎉"
 
 
-def test_texts_of_windows_stay_different(tmp_path):
+def test_strings_in_windows_encodings_stay_distinct(tmp_path):
     table = "f,value,result,call,return\nwrite,à,,0,1\nread,,{},2,3\n"
     for read, code in (("à", 0), ("é", 1)):
-        assert judge(tmp_path, table.format(read).encode("cp1252"))[0] == code
+        assert run_check(tmp_path, table.format(read).encode("cp1252"))[0] == code
 
 
 @pytest.mark.parametrize(
-    ("magic", "said"),
+    ("magic", "message"),
     [
         (b"\x1f\x8b\x08", "unpack it"),
         (b"PK\x03\x04", snapshot("save the sheet as CSV")),
         (b"\xd0\xcf\x11\xe0", "as CSV"),
     ],
 )
-def test_what_is_no_text_is_refused_with_the_remedy(tmp_path, magic, said):
-    code, _, told = judge(tmp_path, magic + b"\x00\xff", "history.csv")
-    assert (code, said in wording(told)) == (3, True)
+def test_a_binary_file_is_rejected_with_advice(tmp_path, magic, message):
+    code, _, output = run_check(tmp_path, magic + b"\x00\xff", "history.csv")
+    assert (code, message in wording(output)) == (3, True)
 
 
 @pytest.mark.slow
-def test_functions_of_ones_own_keep_their_results(tmp_path):
+def test_user_defined_functions_keep_their_results(tmp_path):
     (tmp_path / "bank.py").write_text(
         "from rashomon import Model\n\n\nclass Bank(Model):\n    functions = {'put': 'the result says failed'}\n\n"
         "    def initial(self):\n        return 0\n\n    def step(self, state, operation):\n"
@@ -350,13 +354,13 @@ def spellings(rows: list[dict[str, Any]], rng: random.Random) -> tuple[str, byte
     table = csv.writer(text, delimiter=delimiter, lineterminator=rng.choice(("\n", "\r\n")))
     has_index = rng.random() < 0.3
     fields = rng.sample(sorted(WORDS), len(WORDS))
-    table.writerow([*([""] * has_index), *(names[one] + unit * (one in ("call", "return")) for one in fields)])
+    table.writerow([*([""] * has_index), *(names[field] + unit * (field in ("call", "return")) for field in fields)])
     for number, row in enumerate(rows):
         cells = {field: nothing if value is None else value for field, value in row.items()}
         for name in ("call", "return"):
             if row[name] is not None:
-                moment = (NOON + timedelta(seconds=row[name])).isoformat()
-                cells[name] = row[name] * scale if scale else moment
+                instant = (NOON + timedelta(seconds=row[name])).isoformat()
+                cells[name] = row[name] * scale if scale else instant
         if rng.random() < 0.5:
             cells["f"] = cells["f"].upper()
         table.writerow([*([number] * has_index), *(cells[field] for field in fields)])
@@ -367,17 +371,17 @@ def spellings(rows: list[dict[str, Any]], rng: random.Random) -> tuple[str, byte
 def shape(record: PairedOperations) -> list[Any]:
     return [
         (
-            one.process,
-            one.f.lower(),
-            one.key,
-            one.value,
-            one.result,
-            one.type,
-            one.began,
-            one.ended,
-            one.call_ns - first,
+            operation.process,
+            operation.f.lower(),
+            operation.key,
+            operation.value,
+            operation.result,
+            operation.type,
+            operation.began,
+            operation.ended,
+            operation.call_ns - first,
         )
-        for one in record.operations
+        for operation in record.operations
         if (first := record.operations[0].call_ns) is not None
     ]
 
@@ -404,11 +408,11 @@ def test_every_spelling_of_a_history_reads_the_same(tmp_path):
             assert shape(open_history(tmp_path / name).read()) == clean, text
 
 
-def test_a_table_is_converted_as_it_is_judged(tmp_path):
+def test_a_table_is_converted_the_same_way_as_it_is_checked(tmp_path):
     table = (
         "f,value,result,call,return,error\nwrite,1,OK,0,1,\nwrite,2,timeout,2,3,\nread,,1,4,5,\nread,,,6,7,refused\n"
     )
-    assert judge(tmp_path, table)[0] == 0
+    assert run_check(tmp_path, table)[0] == 0
     for format in ("jsonl", "edn", "csv", "jepsen-log"):
         write_history(open_history(tmp_path / "history.csv").events(), tmp_path / format, format)
         assert check(tmp_path / format).verdict == "valid", format
@@ -423,8 +427,8 @@ def test_operation_maps_without_a_last_line_break_keep_their_times(tmp_path):
     ]
     events += ["invoke :f :read :value nil", "ok :f :read :value 1"]
     text = "\n".join(f"{{:process 0 :type :{event} :time {time}000000000}}" for time, event in enumerate(events, 1))
-    assert snapshot("read 1 between 5.000 s and 6.000 s") in wording(judge(tmp_path, text, "history.edn")[1])
+    assert snapshot("read 1 between 5.000 s and 6.000 s") in wording(run_check(tmp_path, text, "history.edn")[1])
     reader = open_history(tmp_path / "history.edn")
-    assert [[one.call_ns for one in reader.read(whole=whole).operations] for whole in (True, False)] == [
+    assert [[operation.call_ns for operation in reader.read(whole=whole).operations] for whole in (True, False)] == [
         [10**9, 3 * 10**9, 5 * 10**9]
     ] * 2

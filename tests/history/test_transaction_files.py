@@ -24,11 +24,11 @@ from tests.support.typed_transactions import SKEW, events, rashomon, write
 def test_histories_of_elle_are_recognized(tmp_path: Path, kind: str, has_f: bool) -> None:
     history = [{name: value for name, value in event.items() if has_f or name != "f"} for event in events(SKEW)]
     file = write(tmp_path, kind, history)
-    told = rashomon("check", file)
-    assert told.exit_code == 0, told.output
-    assert told.stdout.splitlines()[0] == "strongest: strong-snapshot-isolation"
-    assert "write skew: T1" in told.stdout
-    assert rashomon("check", file, "--model", "isolation").stdout == told.stdout
+    completed = rashomon("check", file)
+    assert completed.exit_code == 0, completed.output
+    assert completed.stdout.splitlines()[0] == "strongest: strong-snapshot-isolation"
+    assert "write skew: T1" in completed.stdout
+    assert rashomon("check", file, "--model", "isolation").stdout == completed.stdout
     assert rashomon("check", file, "--model", "serializable").exit_code == 1
     assert rashomon("check", file, "--model", "snapshot-isolation").exit_code == 0
 
@@ -50,12 +50,12 @@ AS_SAVED = [
 
 
 @pytest.mark.parametrize("text", [TABLE, *AS_SAVED])
-def test_a_table_that_a_person_types_is_judged(tmp_path: Path, text: str) -> None:
+def test_a_handwritten_table_is_checked(tmp_path: Path, text: str) -> None:
     (tmp_path / "history.csv").write_text(text)
-    told = rashomon("check", tmp_path / "history.csv")
-    assert told.exit_code == 0, told.output
-    assert told.stdout.startswith("strongest: strong-session-snapshot-isolation\n")
-    assert matches(snapshot(r"T1 \(line \d\) must come before T2 \(line \d\)"), " ".join(told.stdout.split()))
+    completed = rashomon("check", tmp_path / "history.csv")
+    assert completed.exit_code == 0, completed.output
+    assert completed.stdout.startswith("strongest: strong-session-snapshot-isolation\n")
+    assert matches(snapshot(r"T1 \(line \d\) must come before T2 \(line \d\)"), " ".join(completed.stdout.split()))
     assert rashomon("check", tmp_path / "history.csv", "--model", "serializable").exit_code == 1
 
 
@@ -72,8 +72,8 @@ def test_a_table_may_have_times_and_outcomes(tmp_path: Path) -> None:
         "bob,,append x 3,20,\n"
         'cy,ok,"r x [1, 3]",40,50\n'
     )
-    told = rashomon("check", tmp_path / "history.csv", "--model", "strict-serializable")
-    assert told.exit_code == 0, told.output
+    completed = rashomon("check", tmp_path / "history.csv", "--model", "strict-serializable")
+    assert completed.exit_code == 0, completed.output
 
 
 def test_decimals_may_have_a_comma(tmp_path: Path) -> None:
@@ -81,11 +81,11 @@ def test_decimals_may_have_a_comma(tmp_path: Path) -> None:
     assert check(tmp_path / "history.csv", "strict-serializable").verdict == "valid"
 
 
-def test_nothing_strong_is_said_without_times(tmp_path: Path) -> None:
+def test_no_strong_level_is_claimed_without_times(tmp_path: Path) -> None:
     (tmp_path / "history.csv").write_text(TABLE)
-    told = rashomon("check", tmp_path / "history.csv", "--model", "strict-serializable")
-    assert told.exit_code == 3
-    assert snapshot("add call and return times") in wording(told.stderr)
+    completed = rashomon("check", tmp_path / "history.csv", "--model", "strict-serializable")
+    assert completed.exit_code == 3
+    assert snapshot("add call and return times") in wording(completed.stderr)
 
 
 BAD = {
@@ -98,7 +98,7 @@ BAD = {
 
 
 @pytest.mark.parametrize("name", BAD)
-def test_bad_input_is_one_sentence_with_its_line(tmp_path: Path, name: str) -> None:
+def test_bad_input_gives_one_message_with_its_line(tmp_path: Path, name: str) -> None:
     value, problem = BAD[name]
     history = [{"process": 0, "type": kind, "value": [["append", "x", 1]]} for kind in ("invoke", "ok")]
     history += [{"process": 0, "type": kind, "value": value} for kind in ("invoke", "ok")]
@@ -124,7 +124,7 @@ def test_a_bad_row_of_a_table_is_named(tmp_path: Path, row: str, problem: str) -
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["edn", "jsonl", "csv"])
-def test_damaged_histories_are_judged_or_refused(tmp_path: Path, kind: str) -> None:
+def test_damaged_histories_are_checked_or_rejected(tmp_path: Path, kind: str) -> None:
     file = tmp_path / f"history.{kind}"
     history = events("+x1 y~ | x=1 y:2 | x= y~2")
     whole = TABLE.encode() if kind == "csv" else write(tmp_path, kind, history).read_bytes()
@@ -167,8 +167,8 @@ def test_missing_packages_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_transactions_are_converted(tmp_path: Path, kind: str) -> None:
     (tmp_path / "table.csv").write_text(TABLE)
     for source in (tmp_path / "table.csv", write(tmp_path, "json", events(SKEW)), write(tmp_path, "edn", events(SKEW))):
-        told = rashomon("convert", source, tmp_path / f"out.{kind}", "--to", kind)
-        assert told.exit_code == 0, told.output
+        completed = rashomon("convert", source, tmp_path / f"out.{kind}", "--to", kind)
+        assert completed.exit_code == 0, completed.output
         first, again = check(source), check(tmp_path / f"out.{kind}")
         assert again.statistics["strongest"] == first.statistics["strongest"]
         assert [finding.anomaly for finding in again.findings] == [finding.anomaly for finding in first.findings]
@@ -187,7 +187,7 @@ def test_elle_gets_keywords_and_numbers(tmp_path: Path) -> None:
 # ---- programs
 
 
-def test_a_list_of_operations_is_judged() -> None:
+def test_a_list_of_operations_is_checked() -> None:
     history = [
         {"process": 0, "value": [["append", "x", 1]], "call": 0, "return": 1},
         {"process": 1, "value": [["r", "x", None]], "result": [["r", "x", [1]]], "call": 2, "return": 3},

@@ -165,7 +165,7 @@ def test_values_that_are_nested_too_deeply_are_rejected(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("initial", [0, 0.0, "", False, 2**70])
-def test_null_is_an_unwritten_value_if_registers_hold_another_at_first(initial: Any) -> None:
+def test_null_is_an_unwritten_value_if_registers_have_another_initial_value(initial: Any) -> None:
     assert check(serial([["r", "x", initial]], [["w", "x", None]], [["r", "x", None]]), STRICT, initial=initial)
     lost = check(serial([["r", "x", initial]], [["r", "x", None]]), STRICT, initial=initial)
     assert anomalies(lost) == [snapshot("value from nowhere")]
@@ -408,12 +408,12 @@ def test_rows_have_the_times_and_errors_of_other_tables(tmp_path: Path, table: s
         ('{"process": 0, "type": "ok", "value": []}\n', snapshot("no committed transaction has a step")),
     ],
 )
-def test_rows_that_are_no_transactions_are_rejected(tmp_path: Path, table: str, problem: str) -> None:
+def test_rows_that_are_not_transactions_are_rejected(tmp_path: Path, table: str, problem: str) -> None:
     with pytest.raises(BadInput, check=message_matches(problem)):
         check_text(tmp_path, table)
 
 
-def test_a_cut_table_proves_only_what_no_missing_row_can_explain(tmp_path: Path) -> None:
+def test_a_truncated_table_proves_only_violations_that_no_missing_row_can_explain(tmp_path: Path) -> None:
     assert check_text(tmp_path, "transaction\nw x 12\nr x 1").verdict == "unknown"
     late_read = "client,transaction\nann,append x 1\nann,r x []\nann,r x [1"
     assert check_text(tmp_path, late_read, "auto").verdict != "violation"

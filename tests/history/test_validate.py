@@ -103,14 +103,14 @@ BREACHES = {
 
 
 @pytest.mark.parametrize("breach", BREACHES)
-def test_every_rule_notices_its_breach(breach: str) -> None:
+def test_every_rule_detects_its_violation(breach: str) -> None:
     spoil, words = BREACHES[breach]
     problems = validate(spoil(good()))
     assert words in wording("\n".join(problems)), problems
     assert all(problem.startswith("event ") for problem in problems)
 
 
-def test_very_many_breaches_are_counted() -> None:
+def test_very_many_violations_are_counted() -> None:
     problems = validate({**event, "type": "?"} for _ in range(10) for event in good())
     assert len(problems) == 21
     assert problems[-1].startswith("and ")

@@ -37,7 +37,7 @@ FAILURES = Failures(MONTH, 60, replicas=3, seed=1)
 # ---- generating failures and summing downtime
 
 
-def test_a_period_has_the_failures_that_mttf_and_mttr_say() -> None:
+def test_a_period_has_the_failures_that_mttf_and_mttr_predict() -> None:
     spans = Failures(600, 60, replicas=3, seed=1).generate_period(660_000)
     assert sum(span.seconds for span in spans) == pytest.approx(660_000)
     assert sum(span.is_kill for span in spans) == pytest.approx(3_000, rel=0.06)
@@ -49,29 +49,29 @@ def test_a_period_has_the_failures_that_mttf_and_mttr_say() -> None:
         assert span.down == len(down)
 
 
-def nines_by_formula(mttf: float, mttr: float, replicas: int, least_down: int) -> float:
+def nines_by_formula(mttf: float, mttr: float, replicas: int, min_down: int) -> float:
     share = mttr / (mttf + mttr)
-    counts = range(least_down, replicas + 1)
+    counts = range(min_down, replicas + 1)
     return -math.log10(sum(math.comb(replicas, n) * share**n * (1 - share) ** (replicas - n) for n in counts))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("mttf", "mttr", "replicas", "least_down"),
+    ("mttf", "mttr", "replicas", "min_down"),
     [(MONTH, 60, 3, 1), (MONTH, 60, 3, 2), (MONTH, 60, 3, 3), (7_200, 60, 5, 3), (3_600, 2, 3, 2), (120, 60, 3, 2)],
 )
-def test_the_weights_give_the_binomial_formula(mttf: float, mttr: float, replicas: int, least_down: int) -> None:
+def test_the_weights_give_the_binomial_formula(mttf: float, mttr: float, replicas: int, min_down: int) -> None:
     """Uses an ideal cluster, which responds unless the given number of replicas is down."""
 
     def ideal(span: Span) -> Measured:
-        is_steady, is_down = span.seconds > 10, span.down >= least_down
+        is_steady, is_down = span.seconds > 10, span.down >= min_down
         return Measured({"repair": span.seconds} if is_down else {}, 10 if is_steady else None, is_down and is_steady)
 
     failures = Failures(mttf, mttr, replicas, seed=1)
     episodes = failures.generate_episodes(6_000)
     found = add_up("ideal", failures, episodes, [ideal(span) for episode in episodes for span in episode])
     expected = [
-        nines_by_formula(*times, replicas, least_down) for times in ((mttf, mttr), (mttf, mttr / 2), (mttf * 2, mttr))
+        nines_by_formula(*times, replicas, min_down) for times in ((mttf, mttr), (mttf, mttr / 2), (mttf * 2, mttr))
     ]
     assert [found.nines, found.nines_with_half_mttr, found.nines_with_double_mttf] == pytest.approx(expected, abs=0.06)
     assert found.total_seconds == pytest.approx(YEAR_SECONDS * 10 ** -expected[0], rel=4 * found.error + 0.001)
@@ -100,13 +100,15 @@ def lost_by_each_replica(variant: AvailabilityVariant, replay_seconds: float = 0
         for span in (Span(replica, True, 3_600, 1), Span(replica, False, MONTH + 20, 0))
     ]
     measured = measure(variant, FAILURES, spans, replay_seconds)
-    assert all(sum(one.lost.values()) < 5 for one in measured[1::2]), "service resumes when all replicas are back"
-    return [one.lost for one in measured[::2]]
+    assert all(sum(measurement.lost.values()) < 5 for measurement in measured[1::2]), (
+        "service resumes when all replicas are back"
+    )
+    return [measurement.lost for measurement in measured[::2]]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", PROTOCOLS.paths)
-def test_every_shipped_protocol_is_measured(name: str) -> None:
+def test_every_builtin_protocol_is_measured(name: str) -> None:
     variant = variants_of([name])[0]
     assert variant in variants_of([])
     spans = [Span(f"n{down}", True, 1, down) for down in (1, 2)] + [Span("n3", True, 3_600, 3)]
@@ -119,7 +121,7 @@ def test_primary_backup_waits_for_its_failure_detector() -> None:
         assert 2.8 < lost["detection"] <= sum(lost.values()) < 3.4
 
 
-def test_a_lease_costs_what_is_left_of_it_after_the_detection() -> None:
+def test_a_lease_adds_its_remaining_time_after_the_detection() -> None:
     variant = AvailabilityVariant("long", "leased-primary", {"lease_seconds": 4, "max_drift": 0})
     outages = [lost for lost in lost_by_each_replica(variant) if lost]
     assert outages
@@ -197,7 +199,7 @@ class OnlyLocks(Agreeing):
 
 
 @pytest.fixture(autouse=True)
-def own_folders(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def isolated_directories(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Every command first cleans up what killed runs have left. Here it must not see the runs of others."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.chdir(tmp_path)
@@ -266,7 +268,7 @@ def test_a_picture_without_outages() -> None:
     ],
     ids=lambda text: text[:24],
 )
-def test_bad_input_gets_one_sentence(arguments: str, sentence: str) -> None:
+def test_bad_input_gives_one_message(arguments: str, sentence: str) -> None:
     Path("file").touch()
     result = availability(arguments)
     assert result.exit_code == 3

@@ -22,7 +22,7 @@ from tests.support.waiting import wait_for
 DATABASE = '''
 import threading
 
-committed, versions, one_at_a_time, moment = {}, {}, threading.Lock(), threading.Lock()
+committed, versions, one_at_a_time, mutex = {}, {}, threading.Lock(), threading.Lock()
 
 class Conflict(Exception):
     pass
@@ -44,7 +44,7 @@ class Database:
         return self.execute(steps)
 
     def execute(self, steps):
-        with moment:
+        with mutex:
             data = committed if self.level == "read uncommitted" else dict(committed)
             began = dict(versions)
         before, written = dict(data), set()
@@ -54,12 +54,12 @@ class Database:
                 if f == "r":
                     value = data.get(key)
                 elif f == "find":
-                    value = sorted(name for name, one in list(data.items()) if one == value)
+                    value = sorted(name for name, stored in list(data.items()) if stored == value)
                 else:
                     written.add(key)
                     data[key] = value if f == "w" else [*data.get(key, []), value]
                 done.append([f, key, value])
-            with moment:
+            with mutex:
                 if self.level == "snapshot" and any(versions.get(key) != began.get(key) for key in written):
                     raise Conflict("somebody else has written this key")
                 committed.update({key: data[key] for key in written})
@@ -103,7 +103,7 @@ def start(tmp_path: Path) -> Iterator[Start]:
 
 
 @pytest.mark.long
-def test_levels_are_told_apart(start: Start) -> None:
+def test_levels_are_distinguished(start: Start) -> None:
     database = start(DATABASE)
     levels = {level: database.check_level(level) for level in database.levels}
     everything = [anomaly.symbol for anomaly in ANOMALIES]
@@ -145,7 +145,7 @@ def test_without_the_option_there_is_one_level(start: Start) -> None:
         ("snapshot", "  raise\n", "  committed.update(data)\n", snapshot("keeps what it wrote before an error")),
     ],
 )
-def test_a_client_that_cannot_take_part_is_told_what_to_change(
+def test_a_client_that_cannot_take_part_gets_advice(
     start: Start, level: str, right: str, wrong: str, sentence: str
 ) -> None:
     assert right in DATABASE
@@ -160,7 +160,7 @@ def test_steps_that_a_client_lacks_are_left_out(start: Start) -> None:
     assert {symbol for symbol, how in found.items() if how == "not tried"} == {"PMP", "G2"}
 
 
-def test_an_error_in_commit_that_proves_nothing_leaves_it_open(start: Start) -> None:
+def test_an_inconclusive_commit_error_leaves_the_outcome_unknown(start: Start) -> None:
     found = start(DATABASE.replace("not_done = Conflict", "")).check_level("snapshot").found
     assert found["P4"] == "unknown"
 

@@ -58,7 +58,7 @@ def test_the_distance_of_two_replicas_is_that_of_their_places() -> None:
         ),
     ],
 )
-def test_places_that_leave_a_delay_open_are_refused(tmp_path: Path, simulation: str, sentence: str) -> None:
+def test_places_that_leave_a_delay_undefined_are_rejected(tmp_path: Path, simulation: str, sentence: str) -> None:
     file = tmp_path / "far.yaml"
     file.write_text(f"systems: raft\nreplicas: 3\ncluster: simulated\nsimulation: {simulation}\n")
     with pytest.raises(BadInput, check=message_contains(sentence)):
@@ -71,7 +71,7 @@ def test_places_that_leave_a_delay_open_are_refused(tmp_path: Path, simulation: 
 @functools.cache
 def nearest_copy(balancer: str, faults: str = "none") -> tuple[RunSpec, SimulationResult]:
     cases = load_campaign(ROOT / "campaigns" / "nearest-copy.yaml")
-    (spec,) = [one for one in cases if (one.system.options["balancer"], one.nemesis.name) == (balancer, faults)]
+    (spec,) = [case for case in cases if (case.system.options["balancer"], case.nemesis.name) == (balancer, faults)]
     return spec, simulate(spec, statuses=False)
 
 
@@ -79,10 +79,10 @@ def nearest_copy(balancer: str, faults: str = "none") -> tuple[RunSpec, Simulati
     ("balancer", "faults", "one_way_ms"),
     [("none", "none", 40), ("hardware", "none", 12), ("nearest", "none", 0), ("nearest", "nearest-dies", 12)],
 )
-def test_a_read_takes_the_way_to_its_copy_and_back(balancer: str, faults: str, one_way_ms: int) -> None:
+def test_a_read_takes_a_round_trip_to_its_copy(balancer: str, faults: str, one_way_ms: int) -> None:
     operations = pair_events(nearest_copy(balancer, faults)[1].events).operations
-    reads = [one for one in operations if one.f == "read" and 3e9 < one.call_ns < 7e9]
-    took_ms = sorted((one.return_ns - one.call_ns) / 1e6 for one in reads if one.return_ns)
+    reads = [operation for operation in operations if operation.f == "read" and 3e9 < operation.call_ns < 7e9]
+    took_ms = sorted((read.return_ns - read.call_ns) / 1e6 for read in reads if read.return_ns)
     assert len(took_ms) == len(reads) > 100
     assert 2 * one_way_ms < median(took_ms) < 2 * one_way_ms + 4
     assert (took_ms[-1] > 2 * 85) == (balancer == "hardware"), "only the hardware balancer sends reads to Tokyo"
@@ -130,20 +130,24 @@ def test_the_table_agrees_with_a_calculation(
     assert measure(Variant(protocol), function, replicas, ocean_ms) == calculated
 
 
-def test_every_protocol_is_measured_also_a_new_one() -> None:
+def test_every_protocol_is_measured_including_a_new_protocol() -> None:
     assert {variant.protocol for variant in variants_of(PROTOCOLS)} == set(PROTOCOLS)
     assert variants_of(["new", "raft", "new"]) == [Variant("raft"), Variant("new")]
 
 
-def cost(folder: Path, *arguments: str) -> tuple[int, str]:
-    done = CliRunner().invoke(main, ["cost", "--results", str(folder), *arguments])
+def cost(directory: Path, *arguments: str) -> tuple[int, str]:
+    done = CliRunner().invoke(main, ["cost", "--results", str(directory), *arguments])
     return done.exit_code, " ".join(done.output.split())
 
 
-def test_the_command_prints_the_table_and_draws_it(tmp_path: Path) -> None:
+def test_the_command_prints_the_table_and_renders_it(tmp_path: Path) -> None:
     code, printed = cost(tmp_path / "new", "--systems", "paxos,two-phase-commit", "--ocean-ms", "50")
     assert code == 0 and "two-phase-commit 1 6 1 100.5 0 0 0.5 0.5 paxos 2 10 1.5 200.5 0 0 0.5 0.5" in printed
-    bars = [one for one in ElementTree.parse(tmp_path / "new" / "cost.svg").getroot() if one.get("height") == "12"]
+    bars = [
+        element
+        for element in ElementTree.parse(tmp_path / "new" / "cost.svg").getroot()
+        if element.get("height") == "12"
+    ]
     lengths = [float(bar.attrib["width"]) for bar in bars]
     assert [length / lengths[2] * 200.5 for length in lengths] == pytest.approx([100.5, 0.5, 200.5, 0.5], abs=0.1)
 
@@ -161,6 +165,6 @@ def test_a_distance_beyond_the_timeouts_gives_no_figure(tmp_path: Path) -> None:
         ("--replicas 1", "2<=x<=9"),
     ],
 )
-def test_bad_arguments_are_refused(tmp_path: Path, arguments: str, sentence: str) -> None:
+def test_bad_arguments_are_rejected(tmp_path: Path, arguments: str, sentence: str) -> None:
     code, printed = cost(tmp_path, *arguments.split())
     assert code == 3 and sentence in wording(printed)

@@ -50,7 +50,7 @@ class World:
     ) -> None:
         self.seconds = 0.0
         self.events: list[Event] = []
-        self.asked: list[tuple[float, Send]] = []
+        self.requests: list[tuple[float, Send]] = []
         self.closed = False
         self._service = service
         self._stop_at = stop_at
@@ -86,29 +86,29 @@ class World:
         queue: list[tuple[float, int, int, Any]] = [(self.seconds, place, place, None) for place in range(len(lives))]
         count = len(queue)
         while queue:
-            self.seconds, _, place, answer = heapq.heappop(queue)
+            self.seconds, _, place, response = heapq.heappop(queue)
             try:
-                step = lives[place].send(answer if answer is not Wait else self.seconds >= self._stop_at)
+                step = lives[place].send(response if response is not Wait else self.seconds >= self._stop_at)
             except StopIteration:
                 continue
             if isinstance(step, Send):
-                self.asked.append((self.seconds, step))
+                self.requests.append((self.seconds, step))
                 took, reply = self._service(step)
-                answer = reply
+                response = reply
             else:
-                took, answer = max(0.0, min(step.seconds, self._stop_at - self.seconds)), Wait
+                took, response = max(0.0, min(step.seconds, self._stop_at - self.seconds)), Wait
             count += 1
-            heapq.heappush(queue, (self.seconds + took, count, place, answer))
+            heapq.heappush(queue, (self.seconds + took, count, place, response))
 
 
-def ok(ask: Send) -> tuple[float, Outcome]:
-    return 0.01, Outcome.ok(None if ask.operation["f"] != "cas" else True)
+def ok(request: Send) -> tuple[float, Outcome]:
+    return 0.01, Outcome.ok(None if request.operation["f"] != "cas" else True)
 
 
 def moody(seed: int) -> Service:
     chance = random.Random(seed)
     outcomes = [Outcome.ok(None), Outcome.fail("no", "n2"), Outcome.info("perhaps"), Outcome.fail("no")]
-    return lambda ask: (chance.uniform(0.001, 0.3), chance.choices(outcomes, [5, 2, 1, 1])[0])
+    return lambda request: (chance.uniform(0.001, 0.3), chance.choices(outcomes, [5, 2, 1, 1])[0])
 
 
 def test_an_operation_yields_its_requests() -> None:
@@ -125,7 +125,7 @@ def test_an_operation_yields_its_requests() -> None:
         raise AssertionError("it goes on after it has its answer")
 
 
-def test_some_repetitions_come_when_the_cluster_has_long_gone_on() -> None:
+def test_some_retries_arrive_long_after_the_cluster_has_moved_on() -> None:
     selector = ReplicaSelector(("n1", "n2"), 0, True, random.Random(1))
     selector.record(Outcome.info("no answer"))
     delays = [selector.retry_unknown_delay_seconds() for _ in range(200)]
@@ -162,12 +162,12 @@ def test_clients_that_cannot_connect_wait_longer_each_time_and_not_together() ->
 
 
 def test_recovery_is_noticed_soon_by_clients_that_could_not_connect() -> None:
-    def service(ask: Send) -> tuple[float, Outcome]:
-        return (0.001, Outcome.fail("cannot connect: refused")) if world.seconds < 6.0 else ok(ask)
+    def service(request: Send) -> tuple[float, Outcome]:
+        return (0.001, Outcome.fail("cannot connect: refused")) if world.seconds < 6.0 else ok(request)
 
     world = World(service, concurrency=10, rate_per_second=50.0, mode="pinned")
     world.run(world.clients)
-    assert sum(seconds < 6.0 for seconds, _ in world.asked) > 60
+    assert sum(seconds < 6.0 for seconds, _ in world.requests) > 60
     succeeded = {event["process"]: event["time"] / 1e9 for event in reversed(world.events) if event["type"] == "ok"}
     assert min(succeeded.values()) < 6.3
     assert len(succeeded) == 10 and max(succeeded.values()) < 7.1
@@ -197,22 +197,22 @@ def test_clients_keep_their_rate_in_virtual_time() -> None:
 
 
 def test_the_same_seed_makes_the_same_history() -> None:
-    one, other = (World(moody(7)) for _ in range(2))
-    one.run(one.clients)
+    world, other = (World(moody(7)) for _ in range(2))
+    world.run(world.clients)
     other.run(other.clients)
-    assert validate(one.events) == []
-    assert one.events == other.events
-    assert {event["type"] for event in one.events} == {"invoke", "ok", "fail", "info"}
+    assert validate(world.events) == []
+    assert world.events == other.events
+    assert {event["type"] for event in world.events} == {"invoke", "ok", "fail", "info"}
     another = World(moody(8))
     another.run(another.clients)
-    assert another.events != one.events
+    assert another.events != world.events
 
 
 def test_the_replicas_that_a_seed_chooses_stay_the_same() -> None:
     """Else no earlier run could be repeated."""
     world = World(moody(7))
     world.run(world.clients)
-    chosen = "".join(send.replica[1] for _, send in world.asked)
+    chosen = "".join(send.replica[1] for _, send in world.requests)
     assert chosen.startswith("12311112321211232122313223233323222233233323131211222122312311312312331313131212")
 
 
@@ -222,10 +222,10 @@ def test_clients_follow_the_leader_that_the_harness_knows() -> None:
 
     world = World(moody(3), leaders=leaders)
     world.run(world.clients)
-    assert {send.replica for seconds, send in world.asked if seconds < 5.0} == {"n2"}, (
+    assert {send.replica for seconds, send in world.requests if seconds < 5.0} == {"n2"}, (
         "no other replica is known to be the leader"
     )
-    assert {send.replica for seconds, send in world.asked if seconds > 5.0} == {"n3"}
+    assert {send.replica for seconds, send in world.requests if seconds > 5.0} == {"n3"}
     assert validate(world.events) == []
     world._stop_at = 100.0
     before = len(world.events)
@@ -234,24 +234,24 @@ def test_clients_follow_the_leader_that_the_harness_knows() -> None:
 
 
 def test_clients_find_the_leader_of_their_key_among_several() -> None:
-    def service(ask: Send) -> tuple[float, Outcome]:
-        keeper = "n1" if sum(map(ord, ask.operation["key"])) % 2 else "n3"
-        return ok(ask) if ask.replica == keeper else (0.01, Outcome.fail("another replica leads this key"))
+    def service(request: Send) -> tuple[float, Outcome]:
+        keeper = "n1" if sum(map(ord, request.operation["key"])) % 2 else "n3"
+        return ok(request) if request.replica == keeper else (0.01, Outcome.fail("another replica leads this key"))
 
     world = World(service, leaders=lambda: ["n1", "n3"])
     world.run(world.clients)
     assert Counter(event["type"] for event in world.events).keys() == {"invoke", "ok"}
-    assert {send.replica for _, send in world.asked} == {"n1", "n3"}
+    assert {send.replica for _, send in world.requests} == {"n1", "n3"}
 
 
 def test_a_process_ends_with_an_unknown_outcome() -> None:
-    world = World(lambda ask: (0.5, Outcome.info("no answer within 0.5 s")), attempts=1)
+    world = World(lambda request: (0.5, Outcome.info("no answer within 0.5 s")), attempts=1)
     world.run(world.clients)
     assert validate(world.events) == []
     invoked = [event["process"] for event in world.events if event["type"] == "invoke"]
     assert len(set(invoked)) == len(invoked) > 40
     for client in range(4):
-        numbers = [ask.number for _, ask in world.asked if int(ask.client[1:]) % 4 == client]
+        numbers = [request.number for _, request in world.requests if int(request.client[1:]) % 4 == client]
         assert numbers == list(range(len(numbers))), "the client's next process continues the numbering"
 
 
@@ -259,11 +259,11 @@ def test_clients_end_when_the_history_is_closed() -> None:
     world = World(ok)
     world.closed = True
     world.run(world.clients)
-    assert world.asked == [] and world.events == []
+    assert world.requests == [] and world.events == []
     assert world.seconds < 1.0, "no client continues"
 
 
-def test_final_reads_share_the_keys_and_count_what_is_left() -> None:
+def test_final_reads_share_the_keys_and_count_the_unread_keys() -> None:
     world = World(ok)
     world.run(world.clients)
     world._stop_at = 100.0
@@ -272,26 +272,28 @@ def test_final_reads_share_the_keys_and_count_what_is_left() -> None:
     world.run(list(final.readers))
     assert final.failed_count == 0
     assert validate(world.events) == []
-    told = [event for event in world.events[before:] if event["type"] == "ok"]
+    completions = [event for event in world.events[before:] if event["type"] == "ok"]
     keys = {event["key"] for event in world.events[:before]}
-    assert {(event["key"], event["replica"]) for event in told} == {(key, f"n{n}") for key in keys for n in (1, 2, 3)}
-    assert min(event["process"] for event in told) >= world.spec.concurrency
+    assert {(event["key"], event["replica"]) for event in completions} == {
+        (key, f"n{n}") for key in keys for n in (1, 2, 3)
+    }
+    assert min(event["process"] for event in completions) >= world.spec.concurrency
 
 
 def test_final_reads_give_up_in_time() -> None:
-    world = World(lambda ask: (0.5, Outcome.info("no answer within 0.5 s")), stop_at=2.0)
+    world = World(lambda request: (0.5, Outcome.info("no answer within 0.5 s")), stop_at=2.0)
     world.run(world.clients)
     world._stop_at = 100.0
     began = world.seconds
     final = FinalReads(world.context, world.clients, 3.0)
     world.run(list(final.readers))
-    asked = {event["key"] for event in world.events}
-    assert final.failed_count == 3 * len(asked)
+    requested_keys = {event["key"] for event in world.events}
+    assert final.failed_count == 3 * len(requested_keys)
     # The last operation was begun in time, and took three attempts with a wait after each.
     assert world.seconds - began <= 3.0 + 3 * (0.5 + 0.25)
 
 
-def test_a_client_that_stays_with_its_replica_leaves_it_only_while_that_is_no_member() -> None:
+def test_a_pinned_client_leaves_its_replica_only_while_the_replica_is_not_a_member() -> None:
     members = ["n1", "n2", "n3"]
     selector = ReplicaSelector(("n1", "n2", "n3"), 1, False, random.Random(1), lambda: members)
     assert selector.replica == "n2"

@@ -104,21 +104,21 @@ def events_of(history: HistoryWriter) -> list[Event]:
         ("trickle", "info", True),
     ],
 )
-def test_only_a_definite_answer_is_definite(
+def test_only_a_definite_response_gives_a_definite_outcome(
     service: FakeService, session: Connections, mode: str, outcome: str, executed: bool
 ) -> None:
     service.modes["n1"] = mode
-    answer = session.send("n1", WRITE, RequestId("p0", 0))
-    assert answer.type == outcome
+    response = session.send("n1", WRITE, RequestId("p0", 0))
+    assert response.type == outcome
     assert ("x" in service.values) == executed
     assert len(service.received) == 1, "the request is sent once, regardless of the outcome"
-    assert (answer.error is None) == (outcome == "ok")
+    assert (response.error is None) == (outcome == "ok")
 
 
 def test_a_refused_connection_is_a_definite_failure(service: FakeService, session: Connections) -> None:
     service.refuse("n1")
-    answer = session.send("n1", WRITE, RequestId("p0", 0))
-    assert answer == Outcome.fail("connection refused")
+    response = session.send("n1", WRITE, RequestId("p0", 0))
+    assert response == Outcome.fail("connection refused")
 
 
 def test_a_closed_connection_is_opened_again(service: FakeService, session: Connections) -> None:
@@ -164,7 +164,7 @@ def test_every_request_has_the_full_timeout(service: FakeService, session: Conne
     assert [session.send("n1", WRITE, RequestId("p0", sequence)).type for sequence in range(3)] == ["ok"] * 3
 
 
-def test_an_answer_that_arrives_twice_is_not_taken_for_the_next_one(service: FakeService, session: Connections) -> None:
+def test_a_duplicate_response_is_not_taken_for_the_next_response(service: FakeService, session: Connections) -> None:
     """Otherwise every later operation on the connection would get the result of its predecessor."""
     session.send("n1", WRITE, RequestId("p0", 0))
     service.modes["n1"] = "twice"
@@ -173,7 +173,7 @@ def test_an_answer_that_arrives_twice_is_not_taken_for_the_next_one(service: Fak
     assert session.send("n1", read, RequestId("p0", 2)) == Outcome.ok(1), "on a new connection"
 
 
-def test_an_answer_to_an_earlier_attempt_is_not_taken_for_that_of_a_later_one(
+def test_a_response_to_an_earlier_attempt_is_not_matched_to_a_later_attempt(
     service: FakeService, session: Connections
 ) -> None:
     """Both have the same client and sequence. The first had certainly no effect, the second had."""
@@ -428,7 +428,7 @@ def test_clients_wait_longer_and_longer_for_a_cluster_that_is_down(
     assert time.monotonic() - began >= 0.025 + 0.05 + 0.1 + 0.1
 
 
-def test_stopping_waits_for_what_is_open_and_records_it(service: FakeService, history: HistoryWriter) -> None:
+def test_stopping_waits_for_pending_operations_and_records_them(service: FakeService, history: HistoryWriter) -> None:
     service.modes.update(dict.fromkeys(service.replicas, "hang"))
     clients = make_clients(service, history, concurrency=3)
     clients.start()

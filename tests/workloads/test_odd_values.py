@@ -25,7 +25,7 @@ from rashomon.harness.workloads.workload import Memory
 from rashomon.node.codec import copy
 from rashomon.node.machine import Machine
 from tests.support import careless_machines
-from tests.support.brute import operation as judged
+from tests.support.brute import operation as history_operation
 from tests.support.simulations import simulated_spec
 
 WRITES = {
@@ -76,7 +76,7 @@ def differs_from_model(kind: type[Machine], seed: int) -> bool:
         numbers[process] += 1
         assert machine.problem(operation) is None, operation
         result = json.loads(json.dumps(machine.apply(operation)))
-        seen = judged(process, operation["f"], operation["value"], result, 0, 1)
+        seen = history_operation(process, operation["f"], operation["value"], result, 0, 1)
         after = model.step(states.get(operation["key"], model.initial()), seen)
         if isinstance(after, str):
             return True
@@ -98,7 +98,7 @@ def test_a_simulated_run_finds_a_machine_that_takes_empty_values_for_null() -> N
         spec = simulated_spec(
             seed=seed, system={"name": "raft"}, machine="tests.support.careless_machines:EmptyIsNothing"
         )
-        if any(one.kind.checker == "linearizable" for one in check_run(spec, simulate(spec, statuses=False))[0]):
+        if any(result.kind.checker == "linearizable" for result in check_run(spec, simulate(spec, statuses=False))[0]):
             return
     raise AssertionError("not found in 20 runs")
 
@@ -112,14 +112,14 @@ def test_odd_values_stay_the_same_in_simulated_messages_histories_and_scenarios(
     writer.close()
     assert [repr(event["value"]) for event in read_history(tmp_path / "history.jsonl")] == [*map(repr, values)]
     operations = [
-        ScenarioOperation(at_seconds=0.1, process=0, replica="n1", f="write", key="k", value=one) for one in values
+        ScenarioOperation(at_seconds=0.1, process=0, replica="n1", f="write", key="k", value=value) for value in values
     ]
     simulated_spec(scenario=ScenarioSpec(operations=operations)).save(tmp_path / "run.yaml")
     scenario = read_spec(tmp_path).scenario
-    assert scenario is not None and [repr(one.value) for one in scenario.operations] == [*map(repr, values)]
+    assert scenario is not None and [repr(operation.value) for operation in scenario.operations] == [*map(repr, values)]
 
 
-def test_a_system_of_ones_own_gets_odd_values_only_if_it_or_the_campaign_says_so(tmp_path: Path) -> None:
+def test_an_external_system_gets_odd_values_only_if_it_or_the_campaign_enables_them(tmp_path: Path) -> None:
     campaign = tmp_path / "campaign.yaml"
 
     def share(text: str) -> float:

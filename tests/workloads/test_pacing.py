@@ -24,7 +24,7 @@ def simulate(pace: Pace, client: int, until: float, operation_seconds: float = 0
         now = turn.seconds + operation_seconds
 
 
-def test_a_process_tells_its_worker_and_its_generation() -> None:
+def test_a_process_number_determines_its_worker_and_generation() -> None:
     process = 3
     for generation_ in range(4):
         assert client_of(process, 10) == 3
@@ -34,11 +34,11 @@ def test_a_process_tells_its_worker_and_its_generation() -> None:
 
 
 @pytest.mark.parametrize(("taken", "fresh"), [(10, 10), (11, 20), (1, 10), (44, 50)])
-def test_a_fresh_row_begins_behind_all_numbers_taken(taken: int, fresh: int) -> None:
+def test_a_fresh_row_begins_after_all_used_numbers(taken: int, fresh: int) -> None:
     assert first_unused_process(taken, 10) == fresh
 
 
-def test_draws_follow_from_seed_and_names_alone() -> None:
+def test_random_values_depend_only_on_seed_and_names() -> None:
     assert rng_for(1, "a", 2).random() == rng_for(1, "a", 2).random()
     others = {rng_for(seed, name, number).random() for seed in range(3) for name in "ab" for number in range(3)}
     assert len(others) == 18
@@ -46,7 +46,7 @@ def test_draws_follow_from_seed_and_names_alone() -> None:
 
 @pytest.mark.parametrize("rate", [1.0, 40.0, 1000.0])
 @pytest.mark.parametrize("clients", [1, 7, 20])
-def test_all_together_keep_the_rate(rate: float, clients: int) -> None:
+def test_all_workers_together_keep_the_rate(rate: float, clients: int) -> None:
     seconds = max(10.0, 20 * clients / rate)
     pace = Pace(5, clients, rate)
     count = sum(len(simulate(pace, client, seconds)) for client in range(clients))
@@ -66,7 +66,7 @@ def test_workers_do_not_march_in_step() -> None:
     assert len({round(gap, 6) for gap in gaps}) == len(gaps)
 
 
-def test_the_same_seed_gives_the_same_turns_and_another_one_others() -> None:
+def test_the_same_seed_gives_the_same_turns_and_another_seed_different_turns() -> None:
     assert simulate(Pace(1, 3, 30.0), 2, 5.0) == simulate(Pace(1, 3, 30.0), 2, 5.0)
     assert simulate(Pace(1, 3, 30.0), 2, 5.0) != simulate(Pace(2, 3, 30.0), 2, 5.0)
 

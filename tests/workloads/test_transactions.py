@@ -63,7 +63,7 @@ def live(workload: Workload, count: int, weights: list[int]) -> tuple[list[dict[
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", NAMES)
-def test_clients_that_work_one_after_the_other_are_serializable(name: str) -> None:
+def test_clients_that_work_sequentially_are_serializable(name: str) -> None:
     history, state = live(make(name), 1500, [1] * CLIENTS)
     result = Isolation().check(history, CheckOptions())
     assert result.statistics["strongest"] == ["strict-serializable"], result.sentence
@@ -104,7 +104,7 @@ def test_without_skew_keys_are_alike_and_readers_can_see_all_of_them() -> None:
 
 
 @pytest.mark.slow
-def test_slow_clients_go_on_with_the_keys_of_the_others() -> None:
+def test_slow_clients_continue_with_the_keys_of_the_others() -> None:
     history, _ = live(make("list-append", writes_per_key=20), 3000, [9, 9, 9, 9, 9, 1])
     latest: dict[int, str] = {}
     for event in history:
@@ -125,36 +125,39 @@ def test_transactions_that_only_read_may_go_to_any_replica() -> None:
 
 
 @pytest.mark.slow
-def test_refused_transactions_are_followed_by_new_ones_and_reads_go_everywhere() -> None:
+def test_rejected_transactions_are_followed_by_new_transactions_and_reads_go_everywhere() -> None:
     chance = random.Random(3)
 
-    def refuse_some(ask: Send) -> tuple[float, Outcome]:
-        refused = chance.random() < 0.5
-        return 0.01, Outcome.fail("serialization failure") if refused else Outcome.ok(ask.operation["value"])
+    def reject_some(request: Send) -> tuple[float, Outcome]:
+        rejected = chance.random() < 0.5
+        return 0.01, Outcome.fail("serialization failure") if rejected else Outcome.ok(request.operation["value"])
 
     world = World(
-        refuse_some, leaders=lambda: ["n2"], workload=make("list-append"), concurrency=CLIENTS, rate_per_second=0
+        reject_some, leaders=lambda: ["n2"], workload=make("list-append"), concurrency=CLIENTS, rate_per_second=0
     )
     world.run(world.clients)
-    asked = [ask for _, ask in world.asked]
-    assert len(asked) > 0.4 * 10 / 0.01 * CLIENTS, "clients barely wait after a rejection"
-    assert {ask.replica for ask in asked if any(f != "r" for f, _, _ in ask.operation["value"])} <= {"n1", "n2"}
-    reads = Counter(ask.replica for ask in asked if all(f == "r" for f, _, _ in ask.operation["value"]))
+    requests = [request for _, request in world.requests]
+    assert len(requests) > 0.4 * 10 / 0.01 * CLIENTS, "clients barely wait after a rejection"
+    assert {request.replica for request in requests if any(f != "r" for f, _, _ in request.operation["value"])} <= {
+        "n1",
+        "n2",
+    }
+    reads = Counter(request.replica for request in requests if all(f == "r" for f, _, _ in request.operation["value"]))
     assert min(reads[replica] for replica in ("n1", "n2", "n3")) > 0.25 * reads.total()
-    written = Counter((key, value) for ask in asked for f, key, value in ask.operation["value"] if f != "r")
+    written = Counter((key, value) for request in requests for f, key, value in request.operation["value"] if f != "r")
     assert set(written.values()) == {1}
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_in_the_end_each_replica_is_asked_for_the_latest_keys(name: str) -> None:
+def test_final_reads_fetch_the_latest_keys_from_each_replica(name: str) -> None:
     workload = make(name, final_keys=10)
     keys = list(dict.fromkeys(key for number in range(400) for _, key, _ in workload.plan(0, number)["value"]))
-    asked: dict[str, set[str]] = {"n1": set(), "n2": set()}
+    keys_by_replica: dict[str, set[str]] = {"n1": set(), "n2": set()}
     for operation, replica in workload.final_operations(keys, ["n1", "n2"]):
         assert operation["f"] == TRANSACTION
         assert {f for f, _, _ in operation["value"]} == {"r"}
-        asked[replica] |= {key for _, key, _ in operation["value"]}
-    assert asked["n1"] == asked["n2"] >= set(keys[-10:])
+        keys_by_replica[replica] |= {key for _, key, _ in operation["value"]}
+    assert keys_by_replica["n1"] == keys_by_replica["n2"] >= set(keys[-10:])
 
 
 def recorded(*transactions: tuple[str, list[Any], list[Any] | None]) -> list[dict[str, Any]]:
@@ -179,7 +182,7 @@ def recorded(*transactions: tuple[str, list[Any], list[Any] | None]) -> list[dic
         (["w", "x", 2], snapshot("a key must be used either as a list (append) or as a register (w)")),
     ],
 )
-def test_what_can_not_be_judged_is_unknown_with_the_reason(steps: list[Any], sentence: str) -> None:
+def test_a_history_that_cannot_be_checked_is_unknown_with_the_reason(steps: list[Any], sentence: str) -> None:
     result = Isolation().check(recorded(("ok", [["append", "x", 1]], None), ("ok", [steps], None)), CheckOptions())
     assert result.verdict == "unknown"
     assert sentence in wording(result.sentence)

@@ -70,19 +70,19 @@ def test_few_processes_share_a_key() -> None:
         assert min(sharing.values()) >= min(3, clients)
 
 
-def test_clients_of_one_key_ask_different_replicas_first() -> None:
+def test_clients_of_one_key_contact_different_replicas_first() -> None:
     for clients, replicas in itertools.product(range(1, 13), range(1, 8)):
         workload = register(clients=clients)
-        asked: dict[str, list[int]] = {}
+        replicas_by_key: dict[str, list[int]] = {}
         for client in range(clients):
-            asked.setdefault(workload.plan(client, 0)["key"], []).append(client % replicas)
-        for first_replicas in asked.values():
+            replicas_by_key.setdefault(workload.plan(client, 0)["key"], []).append(client % replicas)
+        for first_replicas in replicas_by_key.values():
             assert len(set(first_replicas)) == min(replicas, len(first_replicas)), (
                 f"{clients} clients, {replicas} replicas"
             )
 
 
-def test_a_key_with_hundreds_of_operations_is_beside_many_with_a_few() -> None:
+def test_one_key_has_hundreds_of_operations_and_many_keys_have_a_few() -> None:
     workload = register(clients=3)
     planned = [workload.plan(client, number) for number in range(100) for client in range(3)]
     counts = Counter(operation["key"] for operation in planned)
@@ -178,12 +178,12 @@ def test_of_very_many_keys_the_latest_and_a_sample_are_read() -> None:
     assert len(chosen) == len(set(chosen)) == 20
     assert set(keys[-10:]) <= set(chosen)
     assert chosen == [operation["key"] for operation, _ in workload.final_operations(keys, ("n1",))]
-    one = register(final_keys=1, final_reads_per_key=1).final_operations(keys, ("n1",))
-    assert [operation["key"] for operation, _ in one] == ["k999"]
+    single_read = register(final_keys=1, final_reads_per_key=1).final_operations(keys, ("n1",))
+    assert [operation["key"] for operation, _ in single_read] == ["k999"]
 
 
 @pytest.mark.parametrize("options", [{"write": 0, "cas": 0}, {"read": -1}, {"processes_per_key": 0}, {"reads": 1}])
-def test_options_that_make_no_sense_are_refused(options: dict[str, float]) -> None:
+def test_invalid_options_are_rejected(options: dict[str, float]) -> None:
     with pytest.raises(ValidationError):
         register(**options)
 

@@ -19,12 +19,12 @@ from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.errors import BadInput
 from rashomon.harness.fault_catalogue import FAULTS
-from rashomon.harness.history.operations import HistoryOperation as Judged
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.workload import Memory, Workload
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocols import PROTOCOLS
-from tests.support.brute import operation as judged
+from tests.support.brute import operation as history_operation
 from tests.support.snapshots import message_matches
 
 KEYED = [name for name in WORKLOADS if not WORKLOADS[name].has_transactions()]
@@ -39,7 +39,7 @@ def make(name: str, seed: int = 1, clients: int = 6) -> Workload:
 
 
 @pytest.mark.parametrize("name", WORKLOADS)
-def test_a_workload_names_what_exists(name: str) -> None:
+def test_a_workload_names_only_registered_parts(name: str) -> None:
     workload = make(name)
     assert workload.name == name and workload.summary.endswith(".")
     assert workload.machine in MACHINES and workload.model in MODELS
@@ -63,7 +63,7 @@ def test_every_option_has_an_upper_limit() -> None:
     assert missing == list(UNLIMITED)
 
 
-def test_an_option_above_its_limit_is_refused_in_a_sentence(tmp_path: Path) -> None:
+def test_an_option_above_its_limit_is_rejected_with_a_message(tmp_path: Path) -> None:
     campaign = tmp_path / "many.yaml"
     campaign.write_text("systems: raft\nworkloads: {register: {final_reads_per_key: 1000000000}}\n")
     with pytest.raises(
@@ -74,8 +74,8 @@ def test_an_option_above_its_limit_is_refused_in_a_sentence(tmp_path: Path) -> N
 
 @pytest.mark.parametrize("name", WORKLOADS)
 def test_a_plan_follows_from_seed_process_and_number_alone(name: str) -> None:
-    one, same, other = make(name), make(name), make(name, seed=2)
-    forward = [[one.plan(process, number) for number in range(40)] for process in (0, 3, 13)]
+    workload, same, other = make(name), make(name), make(name, seed=2)
+    forward = [[workload.plan(process, number) for number in range(40)] for process in (0, 3, 13)]
     for place, process in reversed(list(enumerate((0, 3, 13)))):
         for number in reversed(range(40)):
             assert same.plan(process, number) == forward[place][number]
@@ -101,7 +101,7 @@ def test_machine_and_model_know_every_operation_and_agree_on_a_life(name: str) -
         where = f"{name}: {operation}"
         assert machine.problem(operation) is None, where
         result = json.loads(json.dumps(machine.apply(operation)))
-        seen: Judged = judged(process, operation["f"], operation["value"], result, 0, 1)
+        seen: HistoryOperation = history_operation(process, operation["f"], operation["value"], result, 0, 1)
         assert model.problem(seen) is None, where
         after = model.step(states.get(operation["key"], model.initial()), seen)
         assert not isinstance(after, str), f"{where} = {result}: {after}"
@@ -123,23 +123,25 @@ def test_near_values_meet_in_one_key(name: str) -> None:
         if planned["f"] in ("append", "send", "enqueue", "write", "add"):
             assert machine.problem(planned) is None
             by_key.setdefault(planned["key"], []).append(planned["value"])
-    pairs = [(one, other) for values in by_key.values() for one, other in itertools.combinations(values, 2)]
-    assert any(one == other for one, other in pairs)
+    pairs = [(first, other) for values in by_key.values() for first, other in itertools.combinations(values, 2)]
+    assert any(first == other for first, other in pairs)
     if name == "mailbox":
-        assert any(one != other and one.lower().strip() == other.lower().strip() for one, other in pairs)
+        assert any(first != other and first.lower().strip() == other.lower().strip() for first, other in pairs)
         return
-    assert any(isinstance(one, dict) and isinstance(other, dict) and len(one) != len(other) for one, other in pairs)
-    assert any(isinstance(one, int) and isinstance(other, int) and one == other + 1 for one, other in pairs)
+    assert any(
+        isinstance(first, dict) and isinstance(other, dict) and len(first) != len(other) for first, other in pairs
+    )
+    assert any(isinstance(first, int) and isinstance(other, int) and first == other + 1 for first, other in pairs)
     assert "near_values" in options.model_dump() and "near_values" not in kind.Options().model_dump()
 
 
 @pytest.mark.parametrize("name", KEYED)
-def test_every_key_is_asked_for_in_the_end_by_way_of_several_replicas(name: str) -> None:
+def test_every_key_is_read_at_the_end_through_several_replicas(name: str) -> None:
     workload = make(name)
     machine = MACHINES[workload.machine]()
-    asked = workload.final_operations(["a", "b"], ["n1", "n2", "n3"])
+    final_operations = workload.final_operations(["a", "b"], ["n1", "n2", "n3"])
     ways: dict[str, set[str]] = {}
-    for operation, replica in asked:
+    for operation, replica in final_operations:
         assert machine.problem(operation) is None
         ways.setdefault(operation["key"], set()).add(replica)
     assert ways == {"a": {"n1", "n2", "n3"}, "b": {"n1", "n2", "n3"}}

@@ -81,10 +81,10 @@ def final_state(order: Sequence[HistoryOperation], step: Callable[[Any, HistoryO
         ("log", lambda rng, number: ("append", number), append, ()),
     ],
 )
-def test_an_operation_is_gone_exactly_if_no_order_with_it_explains_the_last_reads(
+def test_an_operation_is_lost_exactly_if_no_order_with_it_explains_the_last_reads(
     name: str, plan: Any, step: Any, empty: Any
 ) -> None:
-    gone_in_all = 0
+    total_lost = 0
     for seed in range(HISTORIES):
         rng = random.Random(seed)
         changes = random_changes(rng, plan)
@@ -111,12 +111,12 @@ def test_an_operation_is_gone_exactly_if_no_order_with_it_explains_the_last_read
         found = find_lost_operations("x", history, MODELS[name](), reads[0].began - 1)
         assert set(found.candidates if found else ()) == expected, f"seed {seed}: {history}"
         assert (found.lost_count if found else 0) == len(expected)
-        gone_in_all += len(expected)
-    assert gone_in_all > HISTORIES / 40
+        total_lost += len(expected)
+    assert total_lost > HISTORIES / 40
 
 
-def test_no_more_additions_are_gone_than_must_be_for_the_sum() -> None:
-    gone_in_all = 0
+def test_only_as_many_additions_are_lost_as_the_sum_requires() -> None:
+    total_lost = 0
     for seed in range(HISTORIES):
         rng = random.Random(seed)
         largest, sign = rng.choice([1, 1, 4]), rng.choice([1, -1])
@@ -125,7 +125,7 @@ def test_no_more_additions_are_gone_than_must_be_for_the_sum() -> None:
         total = sum(change.value for change in rng.choice(parts))
         reads = [operation("read", None, total, 200 + place, 300) for place in range(2)]
         acknowledged = [change for change in changes if change.type == "ok"]
-        fewest = min(
+        min_lost = min(
             sum(change not in part for change in acknowledged)
             for part in parts
             if sum(change.value for change in part) == total
@@ -134,13 +134,13 @@ def test_no_more_additions_are_gone_than_must_be_for_the_sum() -> None:
             "x", set_positions_by_time([*changes, *reads]), MODELS["counter"](), reads[0].began - 1
         )
         count = found.lost_count if found else 0
-        assert count == fewest if largest == 1 and all(change.value for change in changes) else count <= fewest
-        gone_in_all += count
-    assert gone_in_all > HISTORIES / 10
+        assert count == min_lost if largest == 1 and all(change.value for change in changes) else count <= min_lost
+        total_lost += count
+    assert total_lost > HISTORIES / 10
 
 
-def test_no_more_values_are_gone_than_must_be_for_a_queue_that_is_empty() -> None:
-    gone_in_all = 0
+def test_only_as_many_values_are_lost_as_an_empty_queue_requires() -> None:
+    total_lost = 0
     for seed in range(HISTORIES):
         rng = random.Random(seed)
         changes = random_changes(
@@ -167,16 +167,16 @@ def test_no_more_values_are_gone_than_must_be_for_a_queue_that_is_empty() -> Non
                 returned = tuple(results[take] for take in takes if take.type == "ok")
                 lost = sum(change not in order for change in acknowledged)
                 explained[returned] = min(lost, explained.get(returned, lost))
-        returned, fewest = rng.choice(list(explained.items()))
+        returned, min_lost = rng.choice(list(explained.items()))
         for take, result in zip([take for take in takes if take.type == "ok"], returned, strict=True):
             take.result = result
         last = [operation("dequeue", None, None, 200 + place, 300) for place in range(2)]
         found = find_lost_operations(
             "x", set_positions_by_time([*changes, *last]), MODELS["queue"](), last[0].began - 1
         )
-        assert (found.lost_count if found else 0) <= fewest, f"seed {seed}: {changes}"
-        gone_in_all += found.lost_count if found else 0
-    assert gone_in_all > HISTORIES / 10
+        assert (found.lost_count if found else 0) <= min_lost, f"seed {seed}: {changes}"
+        total_lost += found.lost_count if found else 0
+    assert total_lost > HISTORIES / 10
 
 
 @pytest.mark.parametrize(
@@ -184,18 +184,20 @@ def test_no_more_values_are_gone_than_must_be_for_a_queue_that_is_empty() -> Non
     [[], [1], [1, 3], [3, 1]],
     ids=["never read", "read once, perhaps stale", "seen in the end", "seen by one of the last reads"],
 )
-def test_what_may_only_have_been_overwritten_is_not_counted(reads: list[int]) -> None:
+def test_a_write_that_may_have_been_overwritten_is_not_counted(reads: list[int]) -> None:
     writes = [operation("write", value, None, value * 10, value * 10 + 5) for value in (1, 2, 3)]
     stale = [operation("read", None, 1, 40 + place, 50) for place in range(3)]
     last = [operation("read", None, value, 100 + place, 110) for place, value in enumerate(reads)]
     history = set_positions_by_time([*writes, *stale, *last])
     assert (
-        find_lost_operations("x", history, MODELS["register"](), final_reads=max(one.ended or 0 for one in stale))
+        find_lost_operations(
+            "x", history, MODELS["register"](), final_reads=max(operation.ended or 0 for operation in stale)
+        )
         is None
     )
 
 
-def test_a_result_says_how_many_operations_are_gone_and_when_they_were_acknowledged() -> None:
+def test_a_result_says_how_many_operations_were_lost_and_when_they_were_acknowledged() -> None:
     history: list[Event] = []
 
     def append(seconds: int, f: str, key: str, value: Any, result: Any = None) -> None:

@@ -60,28 +60,30 @@ def parsed(text: str | None) -> Any:
 
 
 def operation_of(number: int, bar: re.Match[str]) -> HistoryOperation:
-    owner, f, value, result, failed, drawn = bar.groups()
+    owner, f, value, result, failed, bar_text = bar.groups()
     if f == "cas":  # `cas 1 -> 2` has no result but its failure
-        asked, given = [parsed(value), parsed(result)], not failed
+        arguments, given = [parsed(value), parsed(result)], not failed
     else:
-        asked, given = (owner, True) if owner else (parsed(value), parsed(result))
-    returned = bar.end(6) - 1 if drawn.endswith("|") else None
-    return operation(number, f, asked, given if returned else None, bar.start(6), returned)
+        arguments, given = (owner, True) if owner else (parsed(value), parsed(result))
+    returned = bar.end(6) - 1 if bar_text.endswith("|") else None
+    return operation(number, f, arguments, given if returned else None, bar.start(6), returned)
 
 
 @pytest.mark.parametrize(("bars", "is_linearizable"), drawings())
-def test_drawn_histories_have_the_verdict_beside_them(bars: list[re.Match[str]], is_linearizable: bool) -> None:
+def test_diagrams_are_labeled_with_the_correct_verdict(bars: list[re.Match[str]], is_linearizable: bool) -> None:
     history = set_positions_by_time([operation_of(number, bar) for number, bar in enumerate(bars)])
-    name = next(MODEL_OF[one.f] for one in history if one.f in MODEL_OF)
-    if name == "counter" and any(one.f == "contains" or isinstance(one.result, list) for one in history):
+    name = next(MODEL_OF[operation.f] for operation in history if operation.f in MODEL_OF)
+    if name == "counter" and any(
+        operation.f == "contains" or isinstance(operation.result, list) for operation in history
+    ):
         name = "set"
-    for one in history:
-        if name == "counter" and one.f == "add":
-            one.value = 1  # the diagram uses a name instead of an amount: add A
+    for op in history:
+        if name == "counter" and op.f == "add":
+            op.value = 1  # the diagram uses a name instead of an amount: add A
     model = MODELS[name]()
-    assert [model.problem(one) for one in history] == [None] * len(history)
+    assert [model.problem(operation) for operation in history] == [None] * len(history)
     assert decide(history, model, Budget(Limits())).linearizable is is_linearizable
 
 
-def test_the_drawings_are_found() -> None:
+def test_the_diagrams_are_found() -> None:
     assert len(drawings()) > 12
