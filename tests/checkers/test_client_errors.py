@@ -512,12 +512,12 @@ def done(f: str, value: Any, result: Any, call: int) -> dict[str, Any]:
     ],
 )
 def test_an_empty_read_first_raises_the_question_of_error_responses(operations: Sequence[Any], question: str) -> None:
-    requested = question_of_client(as_finding({"anomaly": "lost write", "operations": operations}))
-    assert requested.replace(_REMOVED, "").startswith(question)
-    assert (_REMOVED in requested) == question.startswith("can")
+    actual = question_of_client(as_finding({"anomaly": "lost write", "operations": operations}))
+    assert actual.replace(_REMOVED, "").startswith(question)
+    assert (_REMOVED in actual) == question.startswith("can")
     passed = question_of_client(as_finding({"anomaly": "stale read", "operations": operations}), has_passed=True)
     assert passed.startswith("can the client mistake an error response for") == question.startswith("can")
-    assert _REMOVED not in passed, "the check would have shown it"
+    assert _REMOVED not in passed, "the client check would have detected this cause"
     assert wording(passed).endswith(
         snapshot("does a read request the latest value, or does the system's documentation allow it to be stale?")
     )
@@ -535,7 +535,7 @@ def test_causes_excluded_by_the_client_check_are_not_suggested_again() -> None:
         )
     assert snapshot("after an error response from a follower?") in wording(
         question_of_client(as_finding(twice), has_passed=True)
-    ), "a single one is none"
+    ), "the client check uses a single replica, so it has no follower"
     assert not question_of_client(as_finding(twice), is_http=True), "Rashomon sends nothing twice"
     assert snapshot("never for an error response") in wording(
         question_of_client(as_finding({"anomaly": "cas refused wrongly"}), has_passed=True)
@@ -770,7 +770,7 @@ def test_a_bug_found_by_the_client_check_is_reported_immediately_until_the_files
     assert check_before_run("systems: mine.yaml\nworkloads: {register: {cas: 0}}\n") == (1, ["mine"]), (
         "not the same check"
     )
-    mine.write_text(f"{mine.read_text()}# mended\n")
+    mine.write_text(f"{mine.read_text()}# fixed\n")
     results.append(checked(verdict="valid", operations=checked()["operations"]))
     assert check_before_run() == (1, [])
     assert check_before_run() == (0, [])

@@ -87,7 +87,7 @@ HARD_CASES: dict[str, tuple[str, list[Row]]] = {
             ("read", None, [[True], [1]], 2, 3),
         ],
     ),
-    "a write is refused before the one that was read": (
+    "a write is rejected before the write that was read": (
         "write-once",
         [("write", 3, False, 0, 1), ("write", 4, None, 0, None), ("write", 2, None, 4, None), ("read", None, 2, 4, 6)],
     ),

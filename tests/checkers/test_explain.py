@@ -380,7 +380,7 @@ ANOMALIES: dict[str, tuple[Model, list[HistoryOperation], str, int, str]] = {
             'p2 did not find "m" (n2) between 5.000 s and 6.000 s.'
         ),
     ),
-    "mail: gone, as a send tells that isn't needed": (
+    "mail: a missing message, revealed by a send that the proof does not need": (
         Mailbox(),
         [
             at(1, "send", "m", None, 1, 2),

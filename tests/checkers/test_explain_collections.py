@@ -83,7 +83,7 @@ CASES: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]
             ("value from nowhere", snapshot("No client added 3."), {2}),
         ],
     ),
-    "set: two reads that differ by what nobody added": (
+    "set: two reads that differ by an element that was never added": (
         "set",
         [
             row("add", 2, None, 0, 1),
@@ -203,7 +203,7 @@ CASES: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]
             ),
         ],
     ),
-    "set: an add that was told nothing found nothing missing": (
+    "set: an add without a result does not show that the element was missing": (
         "set",
         [row("add", 2, None, 0, 1), row("remove", 2, None, 2, 3), row("contains", 2, True, 4, 5)],
         [
@@ -219,7 +219,7 @@ CASES: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]
             )
         ],
     ),
-    "log: equal values, told and read": (
+    "log: equal values, acknowledged and read": (
         "log",
         [
             row("append", 1, None, 0, 1),
@@ -308,7 +308,7 @@ CASES: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]
             ),
         ],
     ),
-    "counter: nobody had begun to add": (
+    "counter: no add had begun": (
         "counter",
         [row("read", None, -1, 0, 1), row("read", None, 1, 2, 3), row("add", -1, None, 4, 5)],
         [
@@ -366,7 +366,7 @@ CASES: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]
             )
         ],
     ),
-    "queue: nobody is known to have taken it": (
+    "queue: no client is known to have taken the value": (
         "queue",
         [row("enqueue", 1, None, 0, 1), row("dequeue", None, None, 2, 3), row("dequeue", None, None, 4, None)],
         [
@@ -382,7 +382,7 @@ CASES: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]
             )
         ],
     ),
-    "stack: nobody is known to have taken it": (
+    "stack: no client is known to have taken the value": (
         "stack",
         [row("push", 1, None, 0, 1), row("pop", None, None, 2, 3), row("pop", None, None, 4, None)],
         [
@@ -411,7 +411,7 @@ CASES: dict[str, tuple[str, list[dict[str, Any]], list[tuple[str, str, set[int]]
             )
         ],
     ),
-    "queue: a failed enqueue, beside one that did not fail": (
+    "queue: a failed enqueue and an enqueue that did not fail": (
         "queue",
         [
             row("enqueue", 1, None, 0, 1),
@@ -583,7 +583,7 @@ def test_named_operations_are_shown_and_shown_operations_contradict_each_other(m
 
 
 def events_of(*operations: tuple[str, Any, Any, str | None]) -> list[dict[str, Any]]:
-    """f, value, result, error: one after the other. With an error the operation has failed."""
+    """Return the events of sequential (f, value, result, error) operations. An operation with an error has failed."""
     events = []
     for number, (f, value, result, error) in enumerate(operations):
         event = {"process": number, "f": f, "key": "x", "time": 2 * number}

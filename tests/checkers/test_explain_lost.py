@@ -134,7 +134,7 @@ SEEN_LATER: dict[str, tuple[str, list[Row]]] = {
             ("read", None, 3),
         ],
     ),
-    "a key that was put anew": (
+    "a key that was put again": (
         "kv",
         [
             ("append", "a", None),

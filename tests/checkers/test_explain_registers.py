@@ -84,7 +84,7 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
             "row 1's write of 1 did not begin until 2.000 s."
         ),
     ),
-    "a read of what was refused": (
+    "a read of a rejected write": (
         "register",
         [("cas", [3, 1], False, 0, 4), ("read", None, 1, 2, 5)],
         snapshot("value from nowhere"),
@@ -105,7 +105,7 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
             "Each of them requires the other to have come first."
         ),
     ),
-    "three in a circle, two without an answer": (
+    "three in a cycle, two without a response": (
         "register",
         [("cas", [1, 2], None, 0, None), ("cas", [2, 3], None, 0, None), ("cas", [3, 1], True, 0, 10)],
         snapshot("cas in a circle"),
@@ -152,7 +152,7 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
         "no order",
         snapshot("row 3 released the lock (2.000 s to 3.000 s).\nrow 4 acquired the lock with the token 4"),
     ),
-    "refused beside an acquire without an answer": (
+    "rejected during an acquire without a response": (
         "lock",
         [("acquire", "a", None, 0, None), ("acquire", "b", False, 2, 3), ("acquire", "b", True, 4, 5)],
         snapshot("acquire refused wrongly"),
@@ -164,7 +164,7 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
             'That is true whatever the outcome of row 0\'s acquire of "a" at 0.000 s.'
         ),
     ),
-    "refused beside an acquire without an answer, and a release": (
+    "rejected during an acquire without a response, and a release": (
         "lock",
         [
             ("acquire", "a", None, 0, None),
@@ -248,7 +248,7 @@ HISTORIES: dict[str, tuple[str, list[Row], str, str]] = {
             'row 2\'s append of "b" did not begin until 4.000 s.'
         ),
     ),
-    "refused although there was nobody": (
+    "rejected although there was no holder": (
         "lock",
         [("acquire", "a", False, 2, 3), ("acquire", "b", None, 5, None)],
         snapshot("acquire refused wrongly"),
@@ -378,12 +378,12 @@ REENTRANT: dict[str, tuple[list[Row], str]] = {
         [("acquire", "a", 2, 0, 1), ("release", "a", True, 2, 3), ("acquire", "b", 2, 4, 5)],
         "violation",
     ),
-    "an acquire without an answer": (
+    "an acquire without a response": (
         [("acquire", "a", None, 0, None), ("acquire", "b", False, 2, 3), ("release", "b", None, 4, None)],
         "valid",
     ),
-    "refused while it was free": ([("acquire", "a", False, 0, 1)], "violation"),
-    "refused to its holder": ([("acquire", "a", True, 0, 1), ("release", "a", False, 2, 3)], "violation"),
+    "rejected while the lock was free": ([("acquire", "a", False, 0, 1)], "violation"),
+    "a release by the holder is rejected": ([("acquire", "a", True, 0, 1), ("release", "a", False, 2, 3)], "violation"),
 }
 
 

@@ -1,4 +1,4 @@
-"""Each built-in model is found through one record, which only exactly its class has."""
+"""Tests the traits record of each built-in model. The record applies to that exact class and not to subclasses."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ MAYBE_1 = op("write", 1, None, 0, 1, "info")
         ("nothing", [], True),
         ("a read of what was written", [WRITE_1, op("read", None, 1, 2, 3)], True),
         ("a stale read", [WRITE_1, op("read", None, None, 2, 3)], False),
-        ("an old value beside a write", [op("write", 1, None, 0, 5), op("read", None, None, 1, 2)], True),
+        ("the previous value during a write", [op("write", 1, None, 0, 5), op("read", None, None, 1, 2)], True),
         ("new, then old", [op("write", 1, None, 0, 9), op("read", None, 1, 1, 2), op("read", None, None, 3, 4)], False),
         ("a value from nowhere", [op("read", None, 7, 0, 1)], False),
         ("a failed write that is read", [op("write", 1, None, 0, 1, "fail"), op("read", None, 1, 2, 3)], False),

@@ -1,4 +1,4 @@
-"""The two readers of `history.jsonl`: the fast one returns what the careful one returns, or leaves the file to it."""
+"""Tests that the fast reader of `history.jsonl` either agrees with the validating reader or falls back to it."""
 
 from __future__ import annotations
 

@@ -77,7 +77,7 @@ BREACHES = {
     "a completion of another function": (change(3, f="read"), snapshot("completes a different operation")),
     "a completion of another key": (change(3, key="y"), snapshot("completes a different operation")),
     "a completion of another value": (change(3, value=True), snapshot("completes a different operation")),
-    "a process goes on after info": (with_more(client(12, "invoke", 1)), snapshot("process 1 continues although")),
+    "a process continues after info": (with_more(client(12, "invoke", 1)), snapshot("process 1 continues although")),
     "a completion twice": (
         with_more(client(12, "ok"), client(13, "ok")),
         snapshot("completes an operation that it didn't begin"),

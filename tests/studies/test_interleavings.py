@@ -28,7 +28,7 @@ class Conflict(Exception):
     pass
 
 class Database:
-    """`read uncommitted` has no isolation at all, `snapshot` refuses the second one who writes a key."""
+    """`read uncommitted` has no isolation at all. `snapshot` rejects the second writer of a key."""
 
     not_done = Conflict
 

@@ -122,7 +122,7 @@ def test_an_operation_yields_its_requests() -> None:
     except StopIteration as end:
         assert end.value == Result(Outcome.ok(7), "n2", 2)
     else:
-        raise AssertionError("it goes on after it has its answer")
+        raise AssertionError("the operation continued after its response")
 
 
 def test_some_retries_arrive_long_after_the_cluster_has_moved_on() -> None:
