@@ -72,7 +72,7 @@ class TestClientsAndHealing:
         assert client.local_port == port
         assert upstream.executed == 2
 
-    def test_disabling_closes_open_connections_and_refuses_new_ones(
+    def test_disabling_closes_open_connections_and_refuses_new_connections(
         self, lab: ProxyLab, upstream: CountingUpstream
     ) -> None:
         upstream.hold_answers()

@@ -87,7 +87,7 @@ class TestHttp:
             {"Host": "host.docker.internal", "Origin": "http://host.docker.internal"},
         ],
     )
-    def test_a_web_page_is_rejected_whatever_its_user_agent_is(
+    def test_a_web_page_is_rejected_regardless_of_its_user_agent(
         self, process: ProxyProcess, header: dict[str, str]
     ) -> None:
         """Otherwise a web page could expose a port of this machine to the network."""

@@ -84,7 +84,7 @@ class TestEnds:
         toxic = lab.add("latency", "downstream", latency=60_000)
         with lab.connect() as client, accept(listener) as service:
             service.sendall(b"under way")
-            eventually(lambda: lab.traffic()["buffered_bytes"] == 9, "the answer is inside the proxy")
+            eventually(lambda: lab.traffic()["buffered_bytes"] == 9, "the response is inside the proxy")
             client.shutdown(socket.SHUT_WR)
             assert receive_to_end(service) == b""
             lab.remove(toxic)
@@ -428,7 +428,7 @@ class TestApply:
         self.apply(api, {"name": lab.name, "toxics": [hole, slow]})
         with lab.connect() as client, accept(listener) as service:
             service.sendall(b"late")
-            eventually(lambda: lab.traffic()["buffered_bytes"] == 4, "the answer is inside the proxy")
+            eventually(lambda: lab.traffic()["buffered_bytes"] == 4, "the response is inside the proxy")
             slow["attributes"] = {"latency": 1}
             self.apply(api, {"name": lab.name, "toxics": [hole, slow]})
             assert receive(client, 4) == b"late"

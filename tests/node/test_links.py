@@ -231,7 +231,7 @@ def test_a_ping_distinguishes_kinds_of_failure() -> None:
 
 
 @pytest.mark.parametrize(
-    ("answer", "expected"),
+    ("response", "expected"),
     [
         (b"HTTP/1.1 204 No Content\r\n\r\n", "ok"),
         (b"", "closed"),

@@ -10,10 +10,10 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.history.operations import HistoryOperation as Judged
+from rashomon.harness.history.operations import HistoryOperation
 from rashomon.node.machine import Machine, Operation
 from rashomon.node.machines import MACHINES
-from tests.support.brute import operation as judged
+from tests.support.brute import operation as history_operation
 from tests.support.snapshots import wording
 
 NAMES = ["a", "b"]
@@ -217,7 +217,7 @@ def test_a_machine_and_its_model_give_the_same_results(name: str) -> None:
             assert copy.digest() == machine.digest(), where
             if machine.is_query(op(f, value)):
                 assert effect is None, where
-            seen: Judged = judged(0, f, value, json.loads(json.dumps(result)), 0, 1)
+            seen: HistoryOperation = history_operation(0, f, value, json.loads(json.dumps(result)), 0, 1)
             assert model.problem(seen) is None, where
             response = model.step(state, seen)
             assert not isinstance(response, str), f"{where} = {result}: {response}"

@@ -96,13 +96,13 @@ def test_any_class_can_be_named_by_its_module() -> None:
 
 
 def test_a_module_with_an_error_is_reported_in_one_sentence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    (tmp_path / "with_a_mistake.py").write_text("def (\n")
+    (tmp_path / "with_an_error.py").write_text("def (\n")
     monkeypatch.syspath_prepend(tmp_path)
     with pytest.raises(
         UnknownName,
-        check=message_matches(snapshot(r"cannot import checker 'with_a_mistake:Checker' \(SyntaxError: invalid")),
+        check=message_matches(snapshot(r"cannot import checker 'with_an_error:Checker' \(SyntaxError: invalid")),
     ):
-        CHECKERS["with_a_mistake:Checker"]
+        CHECKERS["with_an_error:Checker"]
 
 
 @pytest.mark.parametrize("registry", [CHECKERS, MACHINES, PROTOCOLS, WORKLOADS], ids=lambda registry: registry.kind)

@@ -88,7 +88,7 @@ def test_a_run_with_many_faults_is_linearizable_and_its_faults_are_verified(seed
 
 def test_simulations_never_read_a_real_clock(monkeypatch: pytest.MonkeyPatch) -> None:
     def never(*_: object) -> float:
-        raise AssertionError("somebody asks for the time")
+        raise AssertionError("the simulation read a real clock")
 
     spec = simulated_spec(nemesis=STORM)
     for name in ("time", "time_ns", "monotonic", "monotonic_ns", "sleep"):
