@@ -333,7 +333,7 @@ class TestWatchdog:
         server.kill(signal.SIGSTOP)
         self.assert_as_before(lab, server)
         assert server.restarts == 1
-        assert snapshot("did not answer") in wording(lab.network.tainted or "")
+        assert snapshot("did not respond") in wording(lab.network.tainted or "")
 
     def test_without_a_way_to_restart_a_change_fails_with_one_sentence(
         self, server: RestartableServer, places: dict[Link, ProxyAddress]
