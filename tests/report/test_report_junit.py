@@ -107,7 +107,7 @@ def test_an_index_lists_every_run_newest_first_and_links_its_report(tmp_path: Pa
     (campaign / "notes").mkdir()
     html = write_index(campaign).read_text("utf-8")
     assert snapshot("2 of 3 runs did not have the expected verdict.") in wording(html)
-    assert html.index("third") < html.index("was acknowledged") < html.index("first #1")
+    assert html.index("third") < html.index("had already been overwritten") < html.index("first #1")
     assert 'href="20260101T100000-first%20%231/report.html"' in html
     assert "(no report)" in html
     assert "<img" not in html and "quick &lt;start&gt;" in html
