@@ -63,7 +63,7 @@ from rashomon.harness.checkers.single_pass.base import MAX_FINDINGS
 from rashomon.harness.checkers.written_values import NO_VALUE, READS, ambiguous_keys, problem_of_origin, written_value
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events
-from rashomon.harness.history.values import canonical, show
+from rashomon.harness.history.values import canonical, show, single_line
 
 _MINIMIZED = ("overwritten in its past", "replicas disagree", "causal cycle")
 
@@ -373,11 +373,12 @@ class Causal(Checker):
         if onward:
             path = [*_without_detours(_path_from(onward, write))[:0:-1], *path]
         found = "found nothing" if read.read is None else f"read {show(read.operation.result)}"
+        key = single_line(read.key)
         lines = [
             "A read missed a write that causally precedes it.",
             *_describe_path(path[:-1]),
-            f"{who(read.operation)} then {found} in {read.key} at {called(read.operation)}.",
-            f"The write of {show(written_value(write.operation))} to {read.key} was in the causal past of that read.",
+            f"{who(read.operation)} then {found} in {key} at {called(read.operation)}.",
+            f"The write of {show(written_value(write.operation))} to {key} was in the causal past of that read.",
         ]
         sentence = "\n".join(lines)
         self._add("overwritten in its past", sentence, read.key, [node.operation for node in path])
@@ -456,8 +457,8 @@ class Convergent(Causal):
                 proof += [*_without_detours(path), following]
                 value, before = show(written_value(following.operation)), show(written_value(node.operation))
                 parts.append(
-                    f"{who(read.operation)} read {value} in {read.key}{via(read.operation)} with the write of {before} in its "
-                    f"causal past, so {value} must be newer than {before}."
+                    f"{who(read.operation)} read {value} in {single_line(read.key)}{via(read.operation)} "
+                    f"with the write of {before} in its causal past, so {value} must be newer than {before}."
                 )
             elif node.session != following.session or following is cycle[0]:
                 proof += [node, following]
@@ -540,7 +541,7 @@ def _describe_action(node: Node) -> str:
         verb = f"wrote {show(written_value(operation))} to"
     else:
         verb = "found nothing in" if operation.result is None else f"read {show(operation.result)} in"
-    return f"{verb} {operation.key}{via(operation)}"
+    return f"{verb} {single_line(operation.key)}{via(operation)}"
 
 
 def _describe_path(nodes: Sequence[Node]) -> list[str]:

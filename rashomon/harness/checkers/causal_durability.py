@@ -13,7 +13,7 @@ from typing import NamedTuple
 from rashomon.harness.checkers.describe import via, who
 from rashomon.harness.checkers.written_values import NO_VALUE, READS, ambiguous_keys, written_value
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.history.values import canonical, show
+from rashomon.harness.history.values import canonical, show, single_line
 
 
 class MissingCausalWrite(NamedTuple):
@@ -30,7 +30,8 @@ class MissingCausalWrite(NamedTuple):
         )
         lines = [
             "An acknowledged write was lost.",
-            f"{who(write)} wrote {show(written_value(write))} to {write.key}{via(write)}, and the write was acknowledged.",
+            f"{who(write)} wrote {show(written_value(write))} to {single_line(write.key)}{via(write)}, "
+            "and the write was acknowledged.",
             f"The repeated final reads returned {found}.",
         ]
         if self.earlier:

@@ -18,17 +18,17 @@ from decimal import Decimal
 from typing import Any
 
 from rashomon.harness.history.operations import HistoryOperation
-from rashomon.harness.history.values import show
+from rashomon.harness.history.values import show, single_line
 
 
 def who(operation: HistoryOperation) -> str:
     """Return the name of the operation's client process: `p7` for process 7, or the name itself if it is a string."""
-    return f"p{operation.process}" if isinstance(operation.process, int) else operation.process
+    return f"p{operation.process}" if isinstance(operation.process, int) else single_line(operation.process)
 
 
 def via(operation: HistoryOperation) -> str:
     """Format the replica that the operation was last sent to, as in ` (n3)`. Returns an empty string if it is unknown."""
-    return f" ({operation.replica})" if operation.replica else ""
+    return f" ({single_line(operation.replica)})" if operation.replica else ""
 
 
 def what(operation: HistoryOperation) -> str:
@@ -37,7 +37,7 @@ def what(operation: HistoryOperation) -> str:
         name = f"cas {change(operation)}"
     else:
         name = operation.f if operation.value is None else f"{operation.f} of {show(operation.value)}"
-    return f"{who(operation)}'s {name}{via(operation)}"
+    return f"{who(operation)}'s {single_line(name)}{via(operation)}"
 
 
 def change(operation: HistoryOperation) -> str:
@@ -47,7 +47,7 @@ def change(operation: HistoryOperation) -> str:
 
 def did(operation: HistoryOperation) -> str:
     """Format an operation as a clause in the past tense: `p2 wrote 18 (n1)`, `p7 read 17 (n3)`."""
-    return f"{who(operation)} {_verb_phrase(operation)}{via(operation)}"
+    return f"{who(operation)} {single_line(_verb_phrase(operation))}{via(operation)}"
 
 
 _MAX_LENGTH = 60

@@ -15,7 +15,7 @@ from typing import Any
 
 from rashomon.harness.history.formats.jepsen import RETURNING, is_transaction
 from rashomon.harness.history.operations import TRANSACTION
-from rashomon.harness.history.values import show, show_steps, visible
+from rashomon.harness.history.values import show, show_steps, single_line, visible
 
 _MAX_AXIS_WIDTH = 48
 _MAX_STEP_WIDTH = 6
@@ -55,7 +55,8 @@ def _bar(operation: Mapping[str, Any], column_by_time: Mapping[int, int], end: i
 
 def _label(operation: Mapping[str, Any]) -> str:
     process = operation["process"]
-    text = visible(f"{f'p{process}' if isinstance(process, int) else process} {describe_operation(operation)}")
+    name = f"p{process}" if isinstance(process, int) else process
+    text = single_line(visible(f"{name} {describe_operation(operation)}"))
     return text if len(text) <= _MAX_LABEL_WIDTH else f"{text[: _MAX_LABEL_WIDTH - 3]}..."
 
 

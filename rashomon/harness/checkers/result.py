@@ -144,9 +144,8 @@ class CheckResult:
         if not self.findings:
             raise AssertionError(self.sentence)
         first, *others = self.findings
-        headline, *details = first.sentence.split("\n")
         more = [f"({len(others)} more {'finding' if len(others) == 1 else 'findings'} not shown)"] if others else []
-        lines = [f"{first.anomaly}: {headline}", *details, *render_bars(first.operations), *more]
+        lines = [f"{first.anomaly}: {first.sentence}", *render_bars(first.operations), *more]
         raise AssertionError("\n    ".join(lines))
 
     def as_json(self) -> dict[str, Any]:

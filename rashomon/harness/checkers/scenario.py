@@ -14,7 +14,7 @@ from rashomon.harness.checkers.checker import Checker, CheckOptions, ExpectedOpe
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import HistoryOperation, pair_events
-from rashomon.harness.history.values import canonical, show
+from rashomon.harness.history.values import canonical, show, single_line
 
 
 class ScenarioChecker(Checker):
@@ -65,4 +65,4 @@ def _difference(expected: ExpectedOperation, operation: HistoryOperation | None)
 
 def _describe(expected: ExpectedOperation) -> str:
     value = "" if expected.value is None else f" {show(expected.value)}"
-    return f"{expected.f} {expected.key}{value} by p{expected.process}"
+    return f"{expected.f} {single_line(expected.key)}{value} by p{expected.process}"

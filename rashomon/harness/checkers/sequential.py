@@ -40,7 +40,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.written_values import NO_VALUE, READS, written_value
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import NEVER, HistoryOperation, PairedOperations, pair_events
-from rashomon.harness.history.values import canonical
+from rashomon.harness.history.values import canonical, single_line
 
 MAX_OPERATIONS = 300
 # A few seconds of work. The limit applies separately to checking all keys, checking pairs of keys, and minimizing a
@@ -272,5 +272,7 @@ def _describe(operations: Sequence[HistoryOperation]) -> list[str]:
     by_process: dict[str, list[str]] = {}
     for operation in operations:
         action = did(operation).removeprefix(f"{who(operation)} ")
-        by_process.setdefault(who(operation), []).append(f"{action} in {operation.key}" if operation.key else action)
+        by_process.setdefault(who(operation), []).append(
+            f"{action} in {single_line(operation.key)}" if operation.key else action
+        )
     return [f"{process} {', then '.join(actions)}." for process, actions in by_process.items()]

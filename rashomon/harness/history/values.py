@@ -129,6 +129,11 @@ def visible(text: str) -> str:
     return _INVISIBLE.sub(lambda match: f"\\u{ord(match.group()):04x}", text)
 
 
+def single_line(name: object) -> str:
+    """Escape the newlines in a name from a history, such as a key, so that it cannot start a new line of a finding."""
+    return str(name).replace("\n", "\\n")
+
+
 def show(value: Any, limit: int = 60) -> str:
     """Format a value as JSON for use in a message, truncated to `limit` characters."""
     text = json.dumps(value, ensure_ascii=False, separators=(", ", ": "), default=str)

@@ -29,6 +29,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory, Event, read_history
 from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.values import single_line
 from rashomon.node.registry import unknown_name
 
 _NO_LEVEL_NAMED = "neither the campaign nor the system's option `isolation` specifies a known level"
@@ -152,8 +153,12 @@ def _finding(write: MissingWrite, silent: Sequence[str]) -> Finding:
 
     verb = "appended" if write.f == "append" else "wrote"
     lines = ["An acknowledged write was lost."]
-    lines += [f"{introduce(writer)} wrote an older value to {write.key}." for writer in write.older_writers]
-    lines.append(f"{introduce(write.transaction)} {verb} {seen(write.value)} to {write.key} and was acknowledged.")
+    lines += [
+        f"{introduce(writer)} wrote an older value to {single_line(write.key)}." for writer in write.older_writers
+    ]
+    lines.append(
+        f"{introduce(write.transaction)} {verb} {seen(write.value)} to {single_line(write.key)} and was acknowledged."
+    )
     lines += [f"{introduce(read.transaction)} read {seen(read.result)}." for read in write.reads]
     where = f"none of the replicas that responded ({', '.join(silent)} did not respond)" if silent else "no replica"
     lines.append(f"The repeated final reads found the write on {where}.")

@@ -25,6 +25,7 @@ from rashomon.harness.checkers.models.traits import traits_of
 from rashomon.harness.checkers.result import CheckResult, Finding, RejectedOperation, sort_findings
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, pair_events_in_parts
+from rashomon.harness.history.values import single_line
 
 if TYPE_CHECKING:
     from rashomon.harness.checkers.linearizable.explain.lost_operations import LostOperations
@@ -207,7 +208,7 @@ def _valid_sentence(statistics: dict[str, Any]) -> str:
 def _violation_sentence(keys: Sequence[str], undecided: str) -> str:
     sentence = "the history is not linearizable"
     if list(keys) != [""]:
-        names = ", ".join(key or "(none)" for key in keys[:_MAX_KEYS_IN_SENTENCE])
+        names = ", ".join(single_line(key) or "(none)" for key in keys[:_MAX_KEYS_IN_SENTENCE])
         more = len(keys) - _MAX_KEYS_IN_SENTENCE
         sentence += f" for {'key' if len(keys) == 1 else 'keys'} {names}{f' and {more:,} more' if more > 0 else ''}"
     return f"{sentence}; {undecided}" if undecided else sentence
@@ -234,7 +235,7 @@ def _undecided_reason(undecided: Sequence[KeyPartition], model: Model) -> tuple[
     partition = next(searched, undecided[0])
     progress, stopped = partition.progress, partition.stopped
     assert stopped is not None
-    name = f"key {partition.key}" if partition.key or len(undecided) > 1 else "the history"
+    name = f"key {single_line(partition.key)}" if partition.key or len(undecided) > 1 else "the history"
     hints = [stopped.hint]
     if progress.explored > 0 and stopped.limit in ("time", "memory"):
         has_many_crashed = 2 * progress.crashed_now > progress.open_now

@@ -21,7 +21,7 @@ from rashomon.harness.checkers.models.revisions.fast import claim, written
 from rashomon.harness.checkers.models.revisions.model import Revisions, is_change, revision_of
 from rashomon.harness.checkers.models.shared.wording import during, fact, finding_lines, in_order, timeline
 from rashomon.harness.history.operations import HistoryOperation, precedes
-from rashomon.harness.history.values import canonical, show
+from rashomon.harness.history.values import canonical, show, single_line
 
 _REVISION_SKIPPED = "The store skipped a revision."
 
@@ -134,7 +134,7 @@ def _unwritten_value(violation: Violation) -> Explanation | None:
             )
         first = min(writers, key=lambda other: other.began)
         if precedes(operation, first):
-            began = f"{who(first)} did not begin to put {key} = {show(value)}{via(first)} until {called(first)}."
+            began = f"{who(first)} did not begin to put {single_line(key)} = {show(value)}{via(first)} until {called(first)}."
             sentence = finding_lines("A read returned a value before it was written.", seen, began)
             return Explanation("value from the future", sentence, (first,))
         if len(writers) == 1 and first.type == "ok" and revision_of(first) != modified:
@@ -276,25 +276,24 @@ def _describe(operation: HistoryOperation, key: str | None = None) -> str:
     """Describe what the operation did, and at which revision. For a range, `key` selects the key whose value is shown."""
     f, value, result = operation.f, operation.value, operation.result
     at = f"{via(operation)} at revision {revision_of(operation)}"
+    name = single_line(operation.key)
     if f == "put":
-        return f"{who(operation)} put {operation.key} = {show(value)}{at}"
+        return f"{who(operation)} put {name} = {show(value)}{at}"
     if f == "delete":
-        return f"{who(operation)} {'deleted' if result[0] else 'tried to delete the missing key'} {operation.key}{at}"
+        return f"{who(operation)} {'deleted' if result[0] else 'tried to delete the missing key'} {name}{at}"
     if f == "txn" and result[0]:
-        change = f"put {operation.key} = {show(value[2])}" if value[1] == "put" else f"deleted {operation.key}"
+        change = f"put {name} = {show(value[2])}" if value[1] == "put" else f"deleted {name}"
         expected = f"in place of revision {value[0]}" if value[0] else "expecting no such key"
         return f"{who(operation)} {change} {expected}{at}"
     if f == "txn":
-        return (
-            f"{who(operation)} expected revision {value[0]} of {operation.key}, and found {_content(*result[1:3])}{at}"
-        )
+        return f"{who(operation)} expected revision {value[0]} of {name}, and found {_content(*result[1:3])}{at}"
     if f == "range" and key is None:
         return (
             f"{who(operation)} read {len(result[0])} key{'s' * (len(result[0]) != 1)} starting at {operation.key!r}{at}"
         )
-    name = key or operation.key
-    content = result[0].get(name, (None, 0)) if f == "range" else result[:2]
-    return f"{who(operation)} read {name} = {_content(*content)}{at}"
+    key = key or operation.key
+    content = result[0].get(key, (None, 0)) if f == "range" else result[:2]
+    return f"{who(operation)} read {single_line(key)} = {_content(*content)}{at}"
 
 
 def _content(value: object, modified: int) -> str:
