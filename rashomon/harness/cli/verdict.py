@@ -11,11 +11,14 @@ from rich.markup import escape
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.checkers.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.finding_lines import split_finding
+from rashomon.harness.checkers.result import Finding
 from rashomon.harness.cli.terminal import VERDICT_STYLE, counted, print_finding, print_indented
 from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.page import notes_on_client
 from rashomon.harness.report.summary import silent_sentence
 from rashomon.harness.run_result import RunResult
+
+_MAX_FIRST_FINDINGS = 3
 
 
 def print_verdict(out: Console, result: RunResult) -> None:
@@ -46,10 +49,11 @@ def print_verdict(out: Console, result: RunResult) -> None:
         print_indented(out, f"    [yellow]{escape(caveat)}[/]", "      ")
     if result.kept:
         print_indented(out, f"    {escape(result.kept.sentence)}", "      ")
-    for index, finding in enumerate(findings[:3]):
+    shown = _findings_to_print(findings)
+    for index, finding in enumerate(shown):
         lines = split_finding(finding.checker, finding.anomaly, finding.sentence)
         print_finding(out, f"[red]{escape(lines.label)}[/]", lines, "    ", after="" if index else result.headline)
-    if (more := result.findings_total - min(3, len(findings))) > 0:
+    if (more := result.findings_total - len(shown)) > 0:
         out.print(f"    and {more} more in the report")
     if (demand := result.statistics("isolation").get("demand")) and demand not in reason:
         print_indented(out, f"    [dim]{escape(demand)}[/]", "      ")
@@ -70,6 +74,18 @@ def print_verdict(out: Console, result: RunResult) -> None:
         out.print(f"    repeat: rashomon replay {path}", markup=False, soft_wrap=True)
         if CLUSTER_KINDS[result.cluster].is_deterministic and not result.case.endswith(" shrunk"):
             out.print(f"    shrink: rashomon shrink {path}", markup=False, soft_wrap=True)
+
+
+def _findings_to_print(findings: list[Finding]) -> list[Finding]:
+    """Return the first findings, and the first finding of each checker that has none among them.
+
+    A later checker's finding, such as a crash, often explains the other findings, so it must not be hidden.
+    """
+    shown = findings[:_MAX_FIRST_FINDINGS]
+    for finding in findings[_MAX_FIRST_FINDINGS:]:
+        if all(finding.checker != other.checker for other in shown):
+            shown.append(finding)
+    return shown
 
 
 def _print_errors(out: Console, result: RunResult) -> None:

@@ -1,0 +1,30 @@
+"""The summary of a run prints only a few findings, but at least one from each checker."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+
+from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.cli.terminal import console
+from rashomon.harness.cli.verdict import print_verdict
+from rashomon.harness.runs.results import RunRecord
+from tests.support.specs import spec_of
+
+
+def test_a_crash_is_not_hidden_by_the_findings_of_another_checker(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    stale_reads = [Finding("linearizable", "stale read", f"Read {index} was stale.") for index in range(5)]
+    crashes = [Finding("liveness", "replica crashed", f"{replica} crashed.") for replica in ("n1", "n2")]
+    checks = [
+        CheckResult(findings[0].checker, "violation", "a summary", findings) for findings in (stale_reads, crashes)
+    ]
+    print_verdict(console(), RunRecord(spec_of(), tmp_path, datetime.now(UTC), checks=checks).results())
+    assert capsys.readouterr().out.splitlines()[1:6] == [
+        *(f"    stale read: Read {index} was stale." for index in range(3)),
+        "    replica crashed: n1 crashed.",
+        "    and 3 more in the report",
+    ]
