@@ -15,7 +15,7 @@ import inspect
 import json
 import reprlib
 import traceback
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from types import FrameType, NoneType
 from typing import Any, NoReturn, cast
@@ -86,10 +86,16 @@ def _class_problems(protocol: type[Protocol]) -> Iterator[str]:
     attributes: list[tuple[str, Callable[[Any], bool], str]] = [
         ("consistency", lambda value: isinstance(value, str), 'a string, such as "linearizable"'),
         ("roles", _is_none_or_container, 'a tuple of strings, such as ("leader", "follower")'),
+        ("known_parts", _is_none_or_container, 'None or a tuple such as ("server", "spare")'),
         (
-            "known_parts",
-            _is_none_or_container,
-            'None or a tuple such as ("server", "spare")',
+            "background_messages",
+            lambda value: hasattr(value, "__contains__"),
+            'a set of message types, such as frozenset({"heartbeat"})',
+        ),
+        (
+            "message_templates",
+            _are_templates,
+            'a dict of strings or lists of strings, such as {"ack": "ack of {index}"}',
         ),
         (
             "machines",
@@ -104,6 +110,13 @@ def _class_problems(protocol: type[Protocol]) -> Iterator[str]:
 
 def _is_none_or_container(value: object) -> bool:
     return value is None or hasattr(value, "__contains__")
+
+
+def _are_templates(value: object) -> bool:
+    """Return whether `describe_message` can use this value as its templates. It treats every empty value like `{}`."""
+    if not isinstance(value, Mapping):
+        return not value
+    return all(isinstance(templates, Iterable) for templates in value.values())
 
 
 def _expected_signature(method: str) -> str:

@@ -27,7 +27,7 @@ class TwoChangesAtOnce(Bug, Raft):
     )
     shows_under = ("join", "leave", "partition")
 
-    def _is_change_pending(self) -> bool:
+    def _is_change_open(self) -> bool:
         return self._is_newcomer(self.change.replica) if self.change else False
 
 
@@ -50,8 +50,8 @@ class DisturbsAfterLeaving(Bug, Raft):
     rule = "A removed replica must not disrupt the cluster. Its higher terms would depose the leader repeatedly."
     shows_under = ("leave",)
 
-    def _may_be_candidate(self) -> bool:
-        return super()._may_be_candidate() or self.log.last_index > 0
+    def _may_stand(self) -> bool:
+        return super()._may_stand() or self.log.last_index > 0
 
     def _start_pre_vote(self) -> None:
         if self.is_member:
@@ -68,5 +68,5 @@ class VotesWithoutItsDisk(Bug, Raft):
     rule = "A replica that has lost its disk has forgotten its votes and entries, so it must rejoin as a new member."
     shows_under = ("replace", "kill")
 
-    def _random_disk_number(self) -> int:
+    def _draw_disk_number(self) -> int:
         return 0

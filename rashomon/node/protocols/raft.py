@@ -453,7 +453,7 @@ class Raft(ChangesMembers):
             remaining = self.election_timeout
         elif remaining <= 0:
             remaining = self.election_timeout = self._random_election_timeout()
-            if self._may_be_candidate():
+            if self._may_stand():
                 self._start_pre_vote()
             else:
                 self.leader = None

@@ -213,7 +213,7 @@ class ChangesMembers(Protocol):
         self.change.first_round = self.round
         self._replicate_to(newcomer)
 
-    def _may_be_candidate(self) -> bool:
+    def _may_stand(self) -> bool:
         """Return whether this replica may be a candidate: it is a member, or does not yet know that its removal is
         committed.
 
@@ -229,10 +229,10 @@ class ChangesMembers(Protocol):
 
     def _begin_without_data(self) -> None:
         """Start with an empty disk in an existing cluster. The replica knows no members until it receives a configuration."""
-        self._use_disk(self._random_disk_number())
+        self._use_disk(self._draw_disk_number())
         self.io.append(self._disk_record())
 
-    def _random_disk_number(self) -> int:
+    def _draw_disk_number(self) -> int:
         return self.io.random.randrange(1, 1 << 32)
 
     def _disk_record(self) -> Record:
@@ -275,7 +275,7 @@ class ChangesMembers(Protocol):
             return f"there is no replica {replica!r}"
         if not self._may_begin_change():
             return "this leader has not committed an entry of its own term yet"
-        if self._is_change_pending():
+        if self._is_change_open():
             return f"one change at a time, and {self.change or 'an earlier one'} is not committed yet"
         if f == "leave":
             return self._problem_with_members([member for member in self.members.disks if member != replica])
@@ -302,7 +302,7 @@ class ChangesMembers(Protocol):
         """Return whether the leader has committed an entry of its own term, which settles any change by an earlier leader."""
         return self.applied >= self.noop_index
 
-    def _is_change_pending(self) -> bool:
+    def _is_change_open(self) -> bool:
         return self.change is not None or self.members.index > self.applied
 
     def _write_members(self, disks: Disks) -> None:
