@@ -459,7 +459,7 @@ def test_converting_warns_if_the_file_may_have_been_cut(tmp_path: Path, text: st
     (tmp_path / "history").write_text(text + end if end else text.removesuffix("}"))
     converted = rashomon("convert", tmp_path / "history", tmp_path / "out", "--to", "edn")
     assert converted.exit_code == 0
-    assert ("may have been cut" in converted.stderr) == (not end)
+    assert ("may be truncated" in converted.stderr) == (not end)
 
 
 @pytest.mark.slow
