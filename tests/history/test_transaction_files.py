@@ -27,7 +27,8 @@ def test_histories_of_elle_are_recognized(tmp_path: Path, kind: str, has_f: bool
     completed = rashomon("check", file)
     assert completed.exit_code == 0, completed.output
     assert completed.stdout.splitlines()[0] == "strongest: strong-snapshot-isolation"
-    assert "write skew: T1" in completed.stdout
+    assert "write skew: Transactions missed each other's writes" in completed.stdout
+    assert "But T2 must come before T1" in completed.stdout
     assert rashomon("check", file, "--model", "isolation").stdout == completed.stdout
     assert rashomon("check", file, "--model", "serializable").exit_code == 1
     assert rashomon("check", file, "--model", "snapshot-isolation").exit_code == 0
