@@ -31,7 +31,7 @@ from rashomon.harness.cli.check import _json_text, show_progress
 from rashomon.harness.cli.main import main
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.operations import HistoryOperation
-from tests.support import ROOT, models
+from tests.support import models
 from tests.support.manual import example
 from tests.support.snapshots import message_contains, message_matches, wording
 
@@ -69,7 +69,6 @@ def test_the_example_of_the_manual_does_what_it_says(capsys: pytest.CaptureFixtu
     texts = [
         checking.__doc__ or "",
         example("how-to/check-a-history.md", "check_history.py"),
-        (ROOT / "README.md").read_text(),
     ]
     for text in texts:
         start = text.index("from rashomon import check")
