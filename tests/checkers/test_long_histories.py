@@ -65,7 +65,7 @@ def test_checking_in_parts_gives_the_same_verdict_as_checking_the_whole(
     whole = results()
     assert whole[0]["verdict"] == ("violation" if wrong_reads else "valid")
     for module in ("linearizable.checker", "single_pass.base"):
-        monkeypatch.setattr(f"rashomon.harness.checkers.{module}.most_operations", lambda limits: 300)
+        monkeypatch.setattr(f"rashomon.harness.checkers.{module}.max_operations", lambda limits: 300)
     parts = results()
     assert [result["sentence"] for result in parts] == [result["sentence"] for result in whole]
     assert [result["statistics"] for result in parts] == [result["statistics"] for result in whole]

@@ -49,7 +49,7 @@ def test_a_stale_value_is_a_violation(name: str) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["register", "kv"])
 def test_a_contradiction_among_the_last_operations_is_a_violation(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(last_operations, "_FIRST_WIDTH", 1)
+    monkeypatch.setattr(last_operations, "_INITIAL_WIDTH", 1)
     monkeypatch.setattr(last_operations, "_GROWTH", 2)
     rng = random.Random(name)
     wanted, violations, found = history_count(1500), 0, 0
