@@ -22,7 +22,7 @@ import yaml
 from click.testing import CliRunner, Result
 
 from rashomon import check
-from rashomon.harness.campaign.load import BUILT_IN_CAMPAIGNS, load_campaign
+from rashomon.harness.campaign.load import BUILTIN_CAMPAIGNS, load_campaign
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.cli.main import COMMANDS, main
 from rashomon.harness.errors import BadInput
@@ -131,7 +131,7 @@ def test_damaged_histories() -> None:
 
 @pytest.mark.slow
 def test_damaged_campaigns() -> None:
-    texts = [path.read_bytes() for path in sorted(BUILT_IN_CAMPAIGNS.glob("*.yaml"))]
+    texts = [path.read_bytes() for path in sorted(BUILTIN_CAMPAIGNS.glob("*.yaml"))]
 
     def try_input(rng: random.Random) -> None:
         text = rng.choice(texts)
@@ -228,7 +228,7 @@ def test_damaged_run_directories(run_directory: Path) -> None:
 @pytest.mark.slow
 def test_damaged_simulated_runs() -> None:
     """Damaged directories of simulated runs are replayed, if `replay` accepts them."""
-    spec = load_campaign(BUILT_IN_CAMPAIGNS / "explore.yaml")[0]
+    spec = load_campaign(BUILTIN_CAMPAIGNS / "explore.yaml")[0]
     clients = spec.clients.model_copy(update={"concurrency": 3, "rate_per_second": 20.0})
     changes = {
         "cluster": "simulated",

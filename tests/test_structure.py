@@ -88,7 +88,7 @@ def test_there_is_no_import_cycle() -> None:
         ("model", "from rashomon.harness.checkers.models.queue import Queue\ntype(model) is Queue"),
         ("model", "model.name == 'write-once'"),
         ("system", "isinstance(system, ExternalSystem)"),
-        ("system", "is_described(name)"),
+        ("system", "is_description_path(name)"),
         ("cluster", "spec.cluster in ('local', 'docker')"),
         ("protocol", "{'raft': ('vote', 'append')}"),
         ("fault", "('kill', 'wipe')"),

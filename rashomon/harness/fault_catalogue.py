@@ -56,7 +56,7 @@ def recorded_fault_traits(name: str) -> FaultTraits:
     return declared_traits(FAULTS.trusted(name), FaultTraits)
 
 
-def built_in_faults(category: Category) -> list[str]:
+def builtin_faults(category: Category) -> list[str]:
     """Return the names of the built-in faults in a category."""
     return [name for name in FAULTS.paths if fault_traits(name).category == category]
 

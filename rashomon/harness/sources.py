@@ -79,12 +79,12 @@ class DescriptionSource(CodeSource):
 
 def source_of(name: str) -> CodeSource:
     """Return the source of a system, fault, workload, checker, state machine or bug."""
-    if is_described(name):
+    if is_description_path(name):
         return DescriptionSource(name)
     return PythonSource(name) if ":" in name else CodeSource(name)
 
 
-def is_described(system: str) -> bool:
+def is_description_path(system: str) -> bool:
     """Return whether a system's name is the path of a YAML system description."""
     return system.endswith((".yaml", ".yml"))
 

@@ -234,7 +234,7 @@ class Replica:
             links=links,
             clock=self._clock,
             rng=rng_for_incarnation(provision.seed, self.id, incarnation),
-            acts=ActionLog(self._action_log_file) if provision.acts else None,
+            action_log=ActionLog(self._action_log_file) if provision.acts else None,
             crash=self._crash,
             parts=provision.parts,
             is_newcomer=provision.newcomer,

@@ -199,7 +199,7 @@ class Runtime:
         links: Mapping[str, Outbound],
         clock: SkewableClock,
         rng: random.Random,
-        acts: ActionLog | None = None,
+        action_log: ActionLog | None = None,
         crash: Crash = crash,
         mailbox_limit: int = MAILBOX_LIMIT,
         open_requests_limit: int = PENDING_REQUESTS_LIMIT,
@@ -213,7 +213,7 @@ class Runtime:
         self.clock = clock
         self.timers = Timers(clock)
         self.machine = machine
-        self.action_log = acts
+        self.action_log = action_log
         """The log of the replica's actions, or None if this run does not check invariants."""
         self.outgoing: list[tuple[str, bytes]] = []
         """The messages to send after the next sync, as (peer, encoded message) pairs."""

@@ -13,7 +13,7 @@ import yaml
 from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.expectation import anomalies_of, anomaly_name
-from rashomon.harness.campaign.load import BUILT_IN_CAMPAIGNS, load_campaign, parse_campaign
+from rashomon.harness.campaign.load import BUILTIN_CAMPAIGNS, load_campaign, parse_campaign
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.cli import case as run_case
 from rashomon.harness.cli import explore_real, shrink
@@ -187,7 +187,7 @@ def test_shrink_keeps_the_expected_anomaly() -> None:
 
 @pytest.mark.slow
 def test_every_known_bug_names_its_anomaly() -> None:
-    cases = load_campaign(BUILT_IN_CAMPAIGNS / "known-bugs.yaml")
+    cases = load_campaign(BUILTIN_CAMPAIGNS / "known-bugs.yaml")
     assert [case.case for case in cases if case.expect == "violation" and not case.expected_anomalies] == []
 
 

@@ -25,7 +25,7 @@ from rashomon.harness.checkers.anomalies import ANOMALIES, IGNORED_ON_MISSING_KE
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.client_advice import _QUESTIONS, _REMOVED, question_of_client
 from rashomon.harness.checkers.client_errors import ClientErrors
-from rashomon.harness.checkers.client_observations import asked_replicas, requests_sent
+from rashomon.harness.checkers.client_observations import contacted_replicas, requests_sent
 from rashomon.harness.checkers.error_counts import count_errors
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.result import CheckResult, Finding, RejectedOperation
@@ -428,7 +428,7 @@ def test_operations_without_a_request_to_their_replica_are_noted(n1: int, n2: in
 )
 def test_one_note_says_which_replicas_a_client_contacts(n2: int, replicas: Sequence[str], noted: str) -> None:
     history = [*CALM, *operation("read", "x", replica="n2") * 400]
-    events = [requests_sent({"n1": 400, "n2": n2}), asked_replicas("read", "n2", replicas)]
+    events = [requests_sent({"n1": 400, "n2": n2}), contacted_replicas("read", "n2", replicas)]
     (note,) = ClientErrors().check([*history, *events], CheckOptions()).statistics["note"]
     assert wording(note).startswith(noted)
 

@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 from inline_snapshot import snapshot
 
-from rashomon.harness.campaign.load import load_campaign, names_described_system
+from rashomon.harness.campaign.load import load_campaign, names_external_system
 from rashomon.harness.cli.explore import explore_command
 from rashomon.harness.cli.explore_real import _exit_code
 from rashomon.harness.errors import BadInput
@@ -345,7 +345,7 @@ def test_the_command_takes_a_description_a_built_in_system_or_a_campaign(tmp_pat
     path = describe(tmp_path)
     (tmp_path / "mixed.yaml").write_text("cases: [{systems: raft}, {systems: [{mine.yaml: {size: 2}}]}]")
     (tmp_path / "simulated.yaml").write_text("systems: raft")
-    assert not names_described_system(tmp_path / "simulated.yaml")
+    assert not names_external_system(tmp_path / "simulated.yaml")
     for name in (str(path), "etcd", str(tmp_path / "mixed.yaml")):
         done = CliRunner().invoke(explore_command, [name, "--dry-run", "--runs", "1"], catch_exceptions=False)
         (tmp_path / "first.yaml").write_text(done.output)

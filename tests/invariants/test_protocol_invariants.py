@@ -645,9 +645,9 @@ def violated_in_simulation(
 class LeaseStartsAtResponse(LeasedPrimary):
     """A primary whose lease starts when a majority has responded, instead of when it sent the requests."""
 
-    def _on_answer(self, sender: str, message: Message) -> None:
+    def _on_response(self, sender: str, message: Message) -> None:
         before = self._confirmed_round()
-        super()._on_answer(sender, message)
+        super()._on_response(sender, message)
         if self.leading and self._confirmed_round() > before:
             self._drop_old_rounds()
             self.rounds[0] = self.rounds[0]._replace(at=self.io.now())

@@ -11,7 +11,7 @@ from inline_snapshot import snapshot
 from pydantic import ValidationError
 
 from rashomon.harness.campaign.checks import check_options
-from rashomon.harness.campaign.load import built_in_campaigns, load_campaign
+from rashomon.harness.campaign.load import builtin_campaigns, load_campaign
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.invariants import cached as cached_invariants
 from rashomon.harness.simulator.run import SimulationResult, simulate
@@ -33,7 +33,7 @@ from tests.support.transaction_clients import LIMITS, TransactionClients
 
 @functools.cache
 def scenarios() -> dict[str, RunSpec]:
-    return {case.scenario.name: case for case in load_campaign(built_in_campaigns()["cached"]) if case.scenario}
+    return {case.scenario.name: case for case in load_campaign(builtin_campaigns()["cached"]) if case.scenario}
 
 
 def play(name: str, *bugs: str, **options: Any) -> tuple[str, SimulationResult]:

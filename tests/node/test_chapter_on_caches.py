@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from rashomon.harness.campaign.load import built_in_campaigns, load_campaign
+from rashomon.harness.campaign.load import builtin_campaigns, load_campaign
 from rashomon.harness.report.narration import details
 from rashomon.harness.simulator.run import simulate
 from rashomon.node.protocols import PROTOCOLS
@@ -23,7 +23,7 @@ STORIES = re.findall(r"^```text\n(\w+): (.*?)\n(.*?)^```", PAGE, re.DOTALL | re.
 def test_the_simulator_plays_the_story(campaign: str, name: str, story: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(details, "MAX_LINES", 10_000)
     (case,) = [
-        one for one in load_campaign(built_in_campaigns()[campaign]) if one.scenario and one.scenario.name == name
+        one for one in load_campaign(builtin_campaigns()[campaign]) if one.scenario and one.scenario.name == name
     ]
     result = simulate(case, trace=True)
     lines = details.narrate_details(result.trace or [], result.events, PROTOCOLS[campaign])

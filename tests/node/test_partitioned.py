@@ -10,7 +10,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.checks import check_options
-from rashomon.harness.campaign.load import built_in_campaigns, load_campaign
+from rashomon.harness.campaign.load import builtin_campaigns, load_campaign
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
@@ -350,7 +350,7 @@ def test_random_faults_find_the_seeded_bugs(bug: str) -> None:
 
 
 def scenarios() -> dict[str, RunSpec]:
-    cases = load_campaign(built_in_campaigns()["partitioned"])
+    cases = load_campaign(builtin_campaigns()["partitioned"])
     return {case.scenario.name: case for case in cases if case.scenario}
 
 

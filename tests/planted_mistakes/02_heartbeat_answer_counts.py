@@ -20,10 +20,10 @@ class TakesHeartbeatsForEntries(Raft):
         for peer, progress in self.progress.items():
             self.sent_before[peer] = (self.round, progress.next_index - 1)
 
-    def _on_answer(self, sender: str, message: Message) -> None:
+    def _on_response(self, sender: str, message: Message) -> None:
         number, last = self.sent_before.get(sender, (0, 0))
         if message["type"] == "alive" and message["round"] == number and self.leading and message["term"] == self.term:
             progress = self.progress[sender]
             if progress.is_matched:
                 self._on_appended(sender, progress, last)
-        super()._on_answer(sender, message)
+        super()._on_response(sender, message)

@@ -27,7 +27,7 @@ class KeepsDirtyKeys(PrimaryBackup):
             self.key_of[self.applied + 1] = key
         super().on_request(request)
 
-    def _answer(self) -> None:
+    def _reply_to_acknowledged(self) -> None:
         for number in [number for number in self.key_of if number <= self._acknowledged()]:
             self.dirty.discard(self.key_of.pop(number))
-        super()._answer()
+        super()._reply_to_acknowledged()

@@ -10,8 +10,8 @@ from rashomon.node.protocols.paxos_state import Agreement, Proposal
 
 
 class AnswersAllReads(Paxos):
-    def _answer_undecided_reads(self, key: str, agreement: Agreement, proposal: Proposal) -> None:
+    def _reply_to_undecided_reads(self, key: str, agreement: Agreement, proposal: Proposal) -> None:
         proposal.readers.update(
             waiting.request.token for waiting in agreement.waiting if self._is_query(waiting.request)
         )
-        super()._answer_undecided_reads(key, agreement, proposal)
+        super()._reply_to_undecided_reads(key, agreement, proposal)

@@ -8,7 +8,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import Overrides, find_campaign, load_campaign
-from rashomon.harness.runs.surviving_write import find_kept_write, without_disks
+from rashomon.harness.runs.surviving_write import find_surviving_write, without_disks
 from rashomon.harness.simulator.run import simulate
 
 KEEP = [
@@ -42,7 +42,7 @@ def reads(spec):
 def test_the_replicas_that_kept_the_write_are_named_and_the_proof_can_be_repeated(system):
     spec = scenario(system)
     result = simulate(spec, trace=True)
-    kept = find_kept_write(spec, result.events, result.trace)
+    kept = find_surviving_write(spec, result.events, result.trace)
 
     assert kept is not None
     assert kept.acknowledged_by == "n1" and set(kept.kept_by) <= {"n2", "n3"}
@@ -55,7 +55,7 @@ def test_the_replicas_that_kept_the_write_are_named_and_the_proof_can_be_repeate
 def test_the_sentence_says_who_had_the_write_before_the_response():
     spec = scenario("raft")
     result = simulate(spec, trace=True)
-    kept = find_kept_write(spec, result.events, result.trace)
+    kept = find_surviving_write(spec, result.events, result.trace)
     expected = snapshot("n2 and n3 had the write on disk before n1 replied; one of them would have been enough")
     assert kept.sentence == expected
 
@@ -63,7 +63,7 @@ def test_the_sentence_says_who_had_the_write_before_the_response():
 def test_a_lost_write_was_kept_by_no_replica():
     spec = load_campaign(find_campaign(Path("lost-write")))[0]
     result = simulate(spec, trace=True)
-    assert find_kept_write(spec, result.events, result.trace) is None
+    assert find_surviving_write(spec, result.events, result.trace) is None
 
 
 @pytest.mark.slow
@@ -71,7 +71,7 @@ def test_without_a_fault_after_the_response_there_is_no_claim():
     for spec in load_campaign(find_campaign(Path("paxos")), Overrides(cluster="simulated")):
         if spec.scenario is not None and spec.expect == "valid":
             result = simulate(spec, trace=True)
-            assert find_kept_write(spec, result.events, result.trace) is None, spec.case
+            assert find_surviving_write(spec, result.events, result.trace) is None, spec.case
 
 
 def test_a_new_role_is_recorded_with_the_time_of_its_change():

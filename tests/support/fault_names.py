@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rashomon.harness.fault_catalogue import built_in_faults
+from rashomon.harness.fault_catalogue import builtin_faults
 
-MEMBERSHIP_FAULTS = built_in_faults("membership")
-PACKET_FAULTS = built_in_faults("packet")
+MEMBERSHIP_FAULTS = builtin_faults("membership")
+PACKET_FAULTS = builtin_faults("packet")

@@ -99,7 +99,7 @@ def _tests_for_system(node: ast.AST) -> bool:
         return False
     if node.func.id in ("isinstance", "issubclass"):
         return any(isinstance(child, ast.Name) and child.id in SYSTEM_CLASSES for child in ast.walk(node))
-    return node.func.id == "is_described"
+    return node.func.id == "is_description_path"
 
 
 def _compared_or_listed(node: ast.AST) -> list[ast.Constant]:

@@ -111,7 +111,7 @@ def _client_bug_suspicion(finding: Finding, checker: Checker, client: CheckResul
     """Return why a finding may be due to an error in the client's own code, or None."""
     if finding.anomaly == NO_PROGRESS and "stall_doubt" in client.statistics:
         return str(client.statistics["stall_doubt"])
-    if is_built_in(type(checker)):
+    if is_builtin(type(checker)):
         return None
     errors = (str(operation.get("error") or "") for operation in finding.operations)
     if bug := next((error for error in errors if OperationError.parse(error).may_be_client_bug), None):
@@ -119,7 +119,7 @@ def _client_bug_suspicion(finding: Finding, checker: Checker, client: CheckResul
     return None
 
 
-def is_built_in(checker: type[Checker]) -> bool:
+def is_builtin(checker: type[Checker]) -> bool:
     """Return whether a checker comes with Rashomon."""
     return checker.__module__.startswith("rashomon.")
 

@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from typing import Any, NamedTuple, get_args
 
-from rashomon.harness.campaign.checks import checker_names, is_built_in
+from rashomon.harness.campaign.checks import checker_names, is_builtin
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.anomalies import ANOMALIES, OTHER_ANOMALIES
 from rashomon.harness.checkers.invariants import ReportedViolations
@@ -142,6 +142,6 @@ def check_anomaly_names(case: RunSpec) -> None:
     """Reject anomaly names that no built-in checker reports. Any name is accepted if the case uses a user-defined checker."""
     lists: dict[str, Sequence[str]] = {"violation": case.expected_anomalies, "tolerate": case.tolerated_anomalies}
     unknown = [(key, name) for key, names in lists.items() for name in names if name not in KNOWN_ANOMALIES]
-    if unknown and all(is_built_in(CHECKERS[name]) for name in checker_names(case)):
+    if unknown and all(is_builtin(CHECKERS[name]) for name in checker_names(case)):
         key, name = unknown[0]
         raise validation_error(str(unknown_name("anomaly", name, KNOWN_ANOMALIES)), "expect", key)

@@ -76,7 +76,7 @@ from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.values import show
-from rashomon.harness.sources import is_described, short_name, source_of
+from rashomon.harness.sources import is_description_path, short_name, source_of
 from rashomon.harness.spec import (
     ChecksSpec,
     ClientsSpec,
@@ -103,7 +103,7 @@ from rashomon.node.registry import RenamedWord, renamed, unknown_name
 
 _log = logging.getLogger(__name__)
 
-BUILT_IN_CAMPAIGNS = Path(rashomon.__file__).parent / "campaigns"
+BUILTIN_CAMPAIGNS = Path(rashomon.__file__).parent / "campaigns"
 LATEST = "latest"
 """The name of the symbolic link in the results directory that points to the newest run."""
 MAX_CASES = 10_000
@@ -385,9 +385,9 @@ class Overrides(BaseModel):
         return {**entry, **changes}
 
 
-def built_in_campaigns() -> dict[str, Path]:
+def builtin_campaigns() -> dict[str, Path]:
     """Return the campaigns that come with Rashomon, by name."""
-    return {path.stem: path for path in sorted(BUILT_IN_CAMPAIGNS.glob("*.yaml"))}
+    return {path.stem: path for path in sorted(BUILTIN_CAMPAIGNS.glob("*.yaml"))}
 
 
 def find_campaign(path: Path) -> Path:
@@ -397,7 +397,7 @@ def find_campaign(path: Path) -> Path:
     """
     if path.exists():
         return path
-    campaigns = built_in_campaigns()
+    campaigns = builtin_campaigns()
     if old_name := renamed(path.stem, campaigns):
         raise BadInput(str(old_name))
     if path.suffix or len(path.parts) != 1:
@@ -432,7 +432,7 @@ def parse_campaign(data: Mapping[str, Any], path: Path) -> list[RunSpec]:
     return _load(Document(path, yaml.safe_dump(dict(data), sort_keys=False)), None)[1]
 
 
-def names_described_system(path: Path) -> bool:
+def names_external_system(path: Path) -> bool:
     """Return whether the file is a system description, or a campaign that tests an external system.
 
     Raises `BadInput` if the file is not valid YAML.
@@ -443,7 +443,7 @@ def names_described_system(path: Path) -> bool:
     named = [_locate_systems(entry, path.parent).get("systems") for entry in entries]
     items = [item for systems in named for item in (systems if isinstance(systems, list) else [systems])]
     names = [next(iter(item), "") if isinstance(item, dict) else item for item in items]
-    return _is_description(data) or any(is_described(str(name)) for name in names)
+    return _is_description(data) or any(is_description_path(str(name)) for name in names)
 
 
 def _is_description(data: Mapping[str, Any]) -> bool:
@@ -469,7 +469,7 @@ def campaign_entries(path: Path) -> list[dict[str, Any]]:
     invalid.
     """
     if _is_description(_read_campaign_or_system(path)):
-        if not is_described(path.name):
+        if not is_description_path(path.name):
             raise BadInput(f"{path}: the name of a system description must end with .yaml: rename the file")
         make_system(str(path.resolve()))  # raises an error with a line number if the description is invalid
         return [{"name": _to_campaign_name(path.stem), "systems": str(path.resolve())}]
@@ -596,8 +596,8 @@ def locate_system(name: str, directory: Path) -> str:
 
     Any other name, such as the name of a protocol, is returned unchanged.
     """
-    built_in = BUILTIN_SYSTEMS_DIRECTORY / f"{name}.yaml"
-    return source_of(name).locate(directory) or (str(built_in) if built_in.is_file() else name)
+    builtin = BUILTIN_SYSTEMS_DIRECTORY / f"{name}.yaml"
+    return source_of(name).locate(directory) or (str(builtin) if builtin.is_file() else name)
 
 
 def _locate_systems(entry: dict[str, Any], directory: Path) -> dict[str, Any]:

@@ -24,7 +24,7 @@ from rashomon.harness.clusters.capabilities import uses_network_namespaces
 from rashomon.harness.fault_catalogue import FAULTS, trigger_problem
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.values import show
-from rashomon.harness.sources import is_described, short_name, source_of
+from rashomon.harness.sources import is_description_path, short_name, source_of
 from rashomon.harness.spec import ChecksSpec, FaultChoice, Named, RunSpec, ScenarioFault, ScenarioOperation, Trigger
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.system import System
@@ -289,8 +289,8 @@ def _nearest_workloads(methods: Set[str]) -> list[str]:
     for name in ["register", *WORKLOADS.paths]:
         nearest.setdefault(frozenset(_required_functions(name)), name)
     known = {needed: name for needed, name in nearest.items() if needed & methods} or {frozenset(): "register"}
-    fewest = min(len(needed - methods) for needed in known)
-    return [name for needed, name in known.items() if len(needed - methods) == fewest]
+    min_missing = min(len(needed - methods) for needed in known)
+    return [name for needed, name in known.items() if len(needed - methods) == min_missing]
 
 
 def _join_names(names: Sequence[str]) -> str:
@@ -357,7 +357,7 @@ def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFa
         system.changes_members,
         system.roles,
         can_be_simulated=any(CLUSTER_KINDS[name].has_virtual_time for name in CLUSTER_KINDS.keys() & system.clusters),
-        is_described=is_described(case.system.name),
+        is_described=is_description_path(case.system.name),
         membership_requirements=system.membership_requirements,
     )
     fault_class = FAULTS[choice.fault]

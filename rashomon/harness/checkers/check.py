@@ -123,7 +123,7 @@ def check(
         checker = strongest.Consistency(consistency)
 
     def check_record(record: PairedOperations, name: str, locate: _Locate, usual_initial: Any = None) -> Result:
-        if _is_built_in(model):
+        if _is_builtin(model):
             _lowercase_function_names(record)
             if record.is_from_rows:
                 name_of_model = model if isinstance(model, str) else getattr(model, "name", "")
@@ -182,7 +182,7 @@ def check(
             return _explain_nil(result, nil_reads, nil_is_unknown) if nil_reads else result
 
         return check_truncated_file(reader, check_opened_file) if reader.may_be_truncated else check_opened_file(True)
-    except _Cancelled:
+    except _Canceled:
         return Result(Linearizable.name, "unknown", f"the check was canceled while {history} was being read")
 
 
@@ -277,12 +277,12 @@ def _run_checker(
     return result
 
 
-class _Cancelled(Exception):
-    """The check was cancelled while the file was being read."""
+class _Canceled(Exception):
+    """The check was canceled while the file was being read."""
 
 
 class _ReadingProgress:
-    """Reports the progress of reading a file, and raises `_Cancelled` if the check is canceled."""
+    """Reports the progress of reading a file, and raises `_Canceled` if the check is canceled."""
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
@@ -294,11 +294,11 @@ class _ReadingProgress:
 
     def report_operations(self, count: int) -> None:
         if self._limits.cancelled():
-            raise _Cancelled
+            raise _Canceled
         if self._limits.progress is not None and time.monotonic() > self._next_report:
             self._next_report = time.monotonic() + SECONDS_PER_REPORT
             if self._limits.progress(CheckProgress("reading", operations=count)) is False:
-                raise _Cancelled
+                raise _Canceled
 
 
 def _iterable(history: object) -> Iterable[Mapping[str, Any] | HistoryOperation]:
@@ -311,7 +311,7 @@ def _locate_event(operation: HistoryOperation) -> str:
     return f"event {operation.index} of the history"
 
 
-def _is_built_in(model: Model | type[Model] | str) -> bool:
+def _is_builtin(model: Model | type[Model] | str) -> bool:
     if isinstance(model, str):
         return model == AUTO or model in MODELS.paths
     return (model if isinstance(model, type) else type(model)).__module__.startswith(

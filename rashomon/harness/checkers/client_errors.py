@@ -41,7 +41,7 @@ from typing import Any, NamedTuple
 from rashomon.faults.cluster import CLIENT
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.client_observations import (
-    ASKED_REPLICAS,
+    CONTACTED_REPLICAS,
     FOUND_APART,
     REPEATED_READS,
     REQUESTS,
@@ -127,7 +127,7 @@ class ClientErrors(Checker):
         valid = CheckResult(self.name, "valid", "no client bug was observed while no fault was active")
         seen = {event["f"]: event for event in history if event.get("process") == HARNESS and "f" in event}
         notes = [*_describe_ignored(_successes_without_request(history), elsewhere)]
-        if (contacted := seen.get(ASKED_REPLICAS)) and (len(contacted["replicas"]) > 1 or not notes):
+        if (contacted := seen.get(CONTACTED_REPLICAS)) and (len(contacted["replicas"]) > 1 or not notes):
             notes = [
                 f"{contacted['value']}, which hides values that are missing on {contacted['meant_for']}. Unless the client is "
                 "meant to find the leader, send requests only to the `host` that was passed to `connect`"

@@ -8,7 +8,7 @@ from rashomon.harness.history.events import HARNESS, Event
 
 REQUESTS = "requests"
 SHARED_STATE = "shared state"
-ASKED_REPLICAS = "asked replicas"
+CONTACTED_REPLICAS = "asked replicas"
 REPEATED_READS = "repeated reads"
 FOUND_APART = "found apart"
 
@@ -28,10 +28,10 @@ def shared_state(names: Sequence[str]) -> Event:
     return {"type": "info", "process": HARNESS, "f": SHARED_STATE, "value": text, "names": list(names)}
 
 
-def asked_replicas(f: str, meant_for: str, replicas: Sequence[str]) -> Event:
+def contacted_replicas(f: str, meant_for: str, replicas: Sequence[str]) -> Event:
     """Return an event that lists the replicas that received `f` operations meant for the single replica `meant_for`."""
     text = f"{f} operations meant for {meant_for} were sent to {', '.join(replicas)}"
-    event: Event = {"type": "info", "process": HARNESS, "f": ASKED_REPLICAS, "value": text}
+    event: Event = {"type": "info", "process": HARNESS, "f": CONTACTED_REPLICAS, "value": text}
     return {**event, "meant_for": meant_for, "replicas": list(replicas)}
 
 

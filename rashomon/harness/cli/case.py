@@ -24,7 +24,7 @@ from rashomon.harness.errors import (
     EXIT_VIOLATION,
     RashomonError,
 )
-from rashomon.harness.fault_catalogue import built_in_faults
+from rashomon.harness.fault_catalogue import builtin_faults
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.run import run
@@ -53,7 +53,7 @@ def print_network(out: Console, cases: Sequence[RunSpec]) -> None:
     )
 
     if reason := wire_process.why_no_namespaces():
-        *others, last = built_in_faults("packet")
+        *others, last = builtin_faults("packet")
         unavailable = f"so the faults {', '.join(others)} and {last} are unavailable"
         advice = f"{escape(reason)}: see `rashomon doctor`"
         out.print(f"Replicas are connected by proxies, {unavailable} ({advice}).", style="dim")

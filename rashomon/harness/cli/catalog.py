@@ -73,9 +73,9 @@ def _entries(registry: Registry, describe: Callable[[str, Any], str]) -> Iterato
 
 
 def _campaigns() -> Iterator[Entry]:
-    from rashomon.harness.campaign.load import built_in_campaigns, describe_campaign  # slow to import
+    from rashomon.harness.campaign.load import builtin_campaigns, describe_campaign  # slow to import
 
-    return ((name, describe_campaign(path), None) for name, path in built_in_campaigns().items())
+    return ((name, describe_campaign(path), None) for name, path in builtin_campaigns().items())
 
 
 def _workloads() -> Iterator[Entry]:

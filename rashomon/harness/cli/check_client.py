@@ -39,7 +39,7 @@ from rashomon.harness.report.page import is_http
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.checked_clients import known_failure, mark_failed, mark_passed, marker_file
 from rashomon.harness.runs.results import MIN_FAILED_ATTEMPTS
-from rashomon.harness.sources import is_described, short_name
+from rashomon.harness.sources import is_description_path, short_name
 from rashomon.harness.spec import Named, RunSpec
 from rashomon.harness.systems.by_name import make_system
 
@@ -72,7 +72,7 @@ def check_client_command(system: str, results: Path) -> None:
     rashomon check-client redis
     """
     name = locate_system(system, Path())
-    if not is_described(name):
+    if not is_description_path(name):
         raise BadInput(f"{system} is not an external system: name a system description, such as redis.yaml")
     if not _supports_single_replica(name):
         raise BadInput(

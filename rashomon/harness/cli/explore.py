@@ -20,7 +20,7 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
-from rashomon.harness.campaign.load import Overrides, load_campaign, names_described_system
+from rashomon.harness.campaign.load import Overrides, load_campaign, names_external_system
 from rashomon.harness.checkers.finding_lines import describe_kind, split_finding
 from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.cli.options import (
@@ -114,7 +114,7 @@ def explore_command(
     Exit codes: 0 as expected, 1 an unexpected violation (or an expected one was not found), 2 unknown, 3 bad input, 4 a
     run failed, 130 interrupted.
     """
-    if names_described_system(campaign):
+    if names_external_system(campaign):
         if jobs is not None or executor != "processes":
             raise BadInput("runs on real replicas execute one at a time on this machine: remove --jobs and --executor")
         from rashomon.harness.cli.explore_real import MINUTES, explore_real  # not on Windows

@@ -35,7 +35,7 @@ from rashomon.harness.explore.real.subject import Subject, load_entry, subjects_
 from rashomon.harness.explore.real.trigger_events import TriggerEventCounter
 from rashomon.harness.runs.directories import make_results_directory, make_run_directory
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.sources import is_described, source_of
+from rashomon.harness.sources import is_description_path, source_of
 
 MINUTES = 10.0
 _PLANNED_RUNS = 8  # the number of runs that --dry-run prints by default
@@ -87,7 +87,7 @@ def _subjects(out: Console, campaign: Path, only: str | None) -> list[Subject]:
     if subjects and only is not None:
         chosen = select_cases([case for subject in subjects for case in subject.cases], only)
         subjects = subjects_of(campaign, chosen.__contains__)
-    external = [subject for subject in subjects if is_described(subject.cases[0].system.name)]
+    external = [subject for subject in subjects if is_description_path(subject.cases[0].system.name)]
     if not external:
         raise BadInput(
             f"{campaign}: no case tests an external system without a scenario; put simulated systems into a separate campaign"

@@ -17,11 +17,11 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, load_external_system
 from rashomon.harness.yaml_document import read_document
 
-_BUILT_IN_CLIENTS = tuple(
+_BUILTIN_CLIENTS = tuple(
     sorted(path.name.removesuffix("_client.py") for path in BUILTIN_SYSTEMS_DIRECTORY.glob("*_client.py"))
 )
 """The names of the built-in external systems that have a Python client class."""
-_CLIENTS = click.Choice(["http", "python", *_BUILT_IN_CLIENTS])
+_CLIENTS = click.Choice(["http", "python", *_BUILTIN_CLIENTS])
 _OPTIONS_FOR_EXISTING_CLUSTERS = {"redis": {"sentinel": False}}
 """Client options for replicas that are started by a compose file or are already running. They have no Redis Sentinel."""
 _PORT = 8000
@@ -239,7 +239,7 @@ def known_system(service: Mapping[str, Any]) -> str | None:
     command = service.get("command") or ""
     program = command.split()[0] if isinstance(command, str) and command.strip() else "".join(command[:1])
     names = [str(name).rpartition("/")[2] for name in (service.get("image", ""), program)]
-    return next((system for system in _BUILT_IN_CLIENTS if any(system in name for name in names)), None)
+    return next((system for system in _BUILTIN_CLIENTS if any(system in name for name in names)), None)
 
 
 # Files
@@ -253,12 +253,12 @@ def _describe_client(
         return _HTTP.format(port=port, **{name: json.dumps(request) for name, request in requests.items()}), ""
     if client == "python":
         return f"client: {name}_client.py:Client\n", _CLIENT.format(name=name, port=port)
-    built_in = load_external_system(str(BUILTIN_SYSTEMS_DIRECTORY / f"{client}.yaml")).description
-    keys: dict[str, Any] = {"client": f"{name}_client.py:{built_in.client.rpartition(':')[2]}"}
-    if built_in.leader_role:
-        keys["leader_role"] = built_in.leader_role
-    if built_in.options:
-        keys["options"] = built_in.options | (
+    builtin = load_external_system(str(BUILTIN_SYSTEMS_DIRECTORY / f"{client}.yaml")).description
+    keys: dict[str, Any] = {"client": f"{name}_client.py:{builtin.client.rpartition(':')[2]}"}
+    if builtin.leader_role:
+        keys["leader_role"] = builtin.leader_role
+    if builtin.options:
+        keys["options"] = builtin.options | (
             {} if "run" in start.keys else _OPTIONS_FOR_EXISTING_CLUSTERS.get(client, {})
         )
     return _as_yaml(keys), (BUILTIN_SYSTEMS_DIRECTORY / f"{client}_client.py").read_text("utf-8")

@@ -17,7 +17,7 @@ from rashomon.harness.campaign.load import locate_system
 from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_indented
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, BadInput, RunFailed
 from rashomon.harness.runs.real import create_cluster
-from rashomon.harness.sources import is_described
+from rashomon.harness.sources import is_description_path
 from rashomon.harness.studies.interleavings import ANOMALIES, Interleavings, LevelResult
 from rashomon.harness.systems.external import ExternalSystem, load_external_system
 from rashomon.node.registry import UnknownName
@@ -83,7 +83,7 @@ def isolation_command(system: str, explain: bool, as_json: bool) -> None:
 
 def _find_system(name: str) -> ExternalSystem:
     path = locate_system(name, Path())
-    if not is_described(path):
+    if not is_description_path(path):
         raise BadInput(
             f"{name} is not a database: name a system description such as my.yaml, or a built-in one such as postgresql-plain"
         )

@@ -64,8 +64,8 @@ def _find_problem(invariants: type[Invariants]) -> str | None:
         function = getattr(invariants, method)
         if inspect.isgeneratorfunction(function) or inspect.iscoroutinefunction(function):
             return f"{name}.{method} would never run: it must be a plain method, without `yield` or `async`"
-    built_in = next(base for base in invariants.__mro__ if base.__module__.startswith("rashomon."))
-    hooks = [method for method in dir(built_in) if method.startswith("on_")]
+    builtin = next(base for base in invariants.__mro__ if base.__module__.startswith("rashomon."))
+    hooks = [method for method in dir(builtin) if method.startswith("on_")]
     for method in dir(invariants):
         if method.startswith("on_") and method not in hooks:
             return f"{name}.{method} would never be called: rename it, or use one of {', '.join(hooks)}"

@@ -85,14 +85,14 @@ class GuardedInvariants(Invariants):
 
     def _location(self, error: BaseException) -> str:
         """Return the location of the innermost traceback frame in the user's code, such as ` (copies.py, line 12)`, or ""."""
-        modules = {base.__module__ for base in self._declared.__mro__ if not is_built_in(base)}
+        modules = {base.__module__ for base in self._declared.__mro__ if not is_builtin(base)}
         for frame, line in reversed(list(traceback.walk_tb(error.__traceback__))):
             if frame.f_globals.get("__name__") in modules:
                 return f" ({Path(frame.f_code.co_filename).name}, line {line})"
         return ""
 
 
-def is_built_in(invariants: type) -> bool:
+def is_builtin(invariants: type) -> bool:
     """Return whether an invariants class is defined in this package. Returns False for a user's subclass of a built-in
     class.
     """

@@ -9,7 +9,7 @@ from typing import Any
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.invariants.declaration import invariants_of
 from rashomon.harness.invariants.executions import Executions
-from rashomon.harness.invariants.guard import GuardedInvariants, is_built_in
+from rashomon.harness.invariants.guard import GuardedInvariants, is_builtin
 from rashomon.harness.invariants.invariants import Invariants, InvariantsContext, ReplicaClocks
 from rashomon.harness.invariants.observations import InvariantChecker
 from rashomon.harness.invariants.replicated_log import LogInvariants
@@ -74,7 +74,7 @@ class InvariantMonitor:
             None if model is None else ModelVerifier(model),
             self.clocks,
         )
-        self._guard = None if is_built_in(declared) else GuardedInvariants(declared, context)
+        self._guard = None if is_builtin(declared) else GuardedInvariants(declared, context)
         self.invariants = self._guard or declared(context)
         if model is None:
             checker.remark = f"{machine.name} has no model, so replicas were only compared with each other"

@@ -36,7 +36,7 @@ from rashomon.harness.report.text import (
     plain_text,
 )
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.sources import is_described
+from rashomon.harness.sources import is_description_path
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, BadDescription, load_external_system
 
 _MAX_FINDINGS_IN_LOG = 5
@@ -318,7 +318,7 @@ def client_advice(result: RunResult, followers: Sequence[str] = ()) -> str:
     """
     system = Path(result.system.name)
     findings = result.findings
-    is_user_system = is_described(system.name) and system.parent.resolve() != BUILTIN_SYSTEMS_DIRECTORY.resolve()
+    is_user_system = is_description_path(system.name) and system.parent.resolve() != BUILTIN_SYSTEMS_DIRECTORY.resolve()
     if result.verdict != "violation" or not findings or not is_user_system:
         return ""
     if observed := plain_text(result.statistics(ClientErrors.name).get("question") or ""):

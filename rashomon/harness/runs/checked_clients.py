@@ -7,7 +7,7 @@ from pathlib import Path
 
 from rashomon.harness.clusters.records import state_directory
 from rashomon.harness.files import write_atomically
-from rashomon.harness.sources import is_described, source_of
+from rashomon.harness.sources import is_description_path, source_of
 from rashomon.harness.spec import Named
 
 PASSED = "checked-clients-4"
@@ -58,4 +58,4 @@ def _workload_key(workload: Named) -> str:
 
 
 def has_passed(system: str) -> bool:
-    return is_described(system) and source_of(system).find() is not None and marker_file(system).exists()
+    return is_description_path(system) and source_of(system).find() is not None and marker_file(system).exists()

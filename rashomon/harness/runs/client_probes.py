@@ -17,7 +17,7 @@ import time
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import closing
 
-from rashomon.harness.checkers.client_observations import asked_replicas, found_apart, repeated_reads
+from rashomon.harness.checkers.client_observations import contacted_replicas, found_apart, repeated_reads
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.history.events import Event
 from rashomon.harness.systems.client import Connections, RequestId
@@ -55,7 +55,7 @@ def probe_clients(cluster: RealCluster, functions: Collection[str], timeout_seco
     with closing(cluster.connect(timeout_seconds)) as connections:
         probe = _ClientProbe(cluster, connections, write, read)
         if contacted := probe.find_misdirected(read) or probe.find_misdirected(write):
-            yield asked_replicas(*contacted)
+            yield contacted_replicas(*contacted)
         yield from probe.compare_replicas()
 
 

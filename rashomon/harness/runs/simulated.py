@@ -9,7 +9,7 @@ from rashomon.harness.checkers.result import worst
 from rashomon.harness.engine.phases import ProgressDisplay
 from rashomon.harness.run_result import SurvivingWrite
 from rashomon.harness.runs.results import RunRecord
-from rashomon.harness.runs.surviving_write import find_kept_write
+from rashomon.harness.runs.surviving_write import find_surviving_write
 from rashomon.harness.simulator.run import SimulationResult, simulate, write_result, write_trace
 from rashomon.harness.spec import RunSpec
 
@@ -67,5 +67,5 @@ class SimulatedRun:
         trace = simulate(self.spec, trace=True, until_ns=until_ns).trace or []
         write_trace(self.directory, trace)
         if scenario is not None and worst(check.verdict for check in record.checks) == "valid":
-            kept = find_kept_write(self.spec, history, trace)
+            kept = find_surviving_write(self.spec, history, trace)
             record.kept = SurvivingWrite(list(kept.kept_by), kept.sentence) if kept else None

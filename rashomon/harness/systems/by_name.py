@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from rashomon.harness.sources import is_described
+from rashomon.harness.sources import is_description_path
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 from rashomon.harness.systems.external import load_external_system
 from rashomon.harness.systems.system import System
@@ -21,7 +21,7 @@ def make_system(
     Raises `rashomon.node.registry.UnknownName` for an unknown name, and pydantic's `ValidationError` for invalid
     options.
     """
-    system_class = load_external_system(name) if is_described(name) else PROTOCOLS[name]
+    system_class = load_external_system(name) if is_description_path(name) else PROTOCOLS[name]
     if isinstance(system_class, type) and issubclass(system_class, System):
         system: System = system_class(system_class.Options.model_validate(options or {}))
         return system

@@ -28,7 +28,7 @@ class ToldBeforeDecided(Bug, Partitioned):
         "leader may decide differently."
     )
     shows_under = ("kill", "partition")
-    course = _BroadcastsBeforeLogging
+    coordinator_class = _BroadcastsBeforeLogging
 
 
 class PreparedForgotten(Bug, Partitioned):

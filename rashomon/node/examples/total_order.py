@@ -55,7 +55,7 @@ class TotalOrder(Paxos):
         return {**super().status(), "commit_index": self.applied}
 
     def on_request(self, request: Request) -> None:
-        if not self.clients.answer(self.io, request):
+        if not self.clients.reply_if_duplicate(self.io, request):
             super().on_request(request)
 
     def _key_of(self, request: Request) -> str:
@@ -80,8 +80,10 @@ class TotalOrder(Paxos):
         self.decided[key] = [value, None]
         ended = self.agreements.pop(key, Agreement())
         self._deliver()
-        self._answer_overdue(ended)
-        undelivered = [waiting for waiting in ended.waiting if not self.clients.answer(self.io, waiting.request)]
+        self._time_out_requests(ended)
+        undelivered = [
+            waiting for waiting in ended.waiting if not self.clients.reply_if_duplicate(self.io, waiting.request)
+        ]
         ended.waiting = []
         if undelivered:
             self._agreement(self._next_slot()).waiting += undelivered

@@ -44,7 +44,7 @@ class ClientTable(dict[str, list[Any]]):
         # The outcome is not `fail`, because the request may have been executed when it first arrived.
         return Outcome.info("an earlier request than the last one of this client: its result is forgotten")
 
-    def answer(self, io: Io, request: Request) -> bool:
+    def reply_if_duplicate(self, io: Io, request: Request) -> bool:
         """Reply from the table if the request is a duplicate. Returns whether a reply was sent."""
         outcome = self.outcome(request.client, request.sequence)
         if outcome is not None:

@@ -392,7 +392,7 @@ class MultiPaxos(Protocol):
 
     def on_request(self, request: Request) -> None:
         if self._is_repeated(request.client, request.sequence):
-            self.clients.answer(self.io, request)
+            self.clients.reply_if_duplicate(self.io, request)
         elif (request.client, request.sequence) in self.pending:
             self.pending.add(request)
         elif not (self.leading or self.candidacy):

@@ -244,7 +244,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
             self.waiting[key] = UncommittedRequest(self.io.now(), [request])
             self._begin_next()
 
-    def _answer(self, key: tuple[str, int], outcome: Outcome) -> None:
+    def _reply(self, key: tuple[str, int], outcome: Outcome) -> None:
         waiting = self.waiting.pop(key, None)
         for request in waiting.requests if waiting else ():
             self.io.reply(request, outcome)
@@ -252,7 +252,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
     def _expire(self) -> None:
         limit = self.io.now() - self.options.answer_seconds
         for key in [key for key, waiting in self.waiting.items() if waiting.since < limit]:
-            self._answer(key, Outcome.info("no majority has answered"))
+            self._reply(key, Outcome.info("no majority has answered"))
         if self.round is not None and self.round.key not in self.waiting:
             self.round = None
             self._begin_next()
@@ -261,7 +261,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
         """Step down for a lower-numbered coordinator. Waiting requests get an unknown outcome, since some may be stored."""
         self.round = None
         for key in list(self.waiting):
-            self._answer(key, Outcome.info("another replica coordinates now", leader=self.coordinator))
+            self._reply(key, Outcome.info("another replica coordinates now", leader=self.coordinator))
 
     # ---- the coordinator
 
@@ -271,7 +271,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
             key = next(iter(self.waiting))
             known = self.clients.outcome(*key)
             if known is not None:
-                self._answer(key, known)
+                self._reply(key, known)
                 continue
             entry = [*key, self.waiting[key].requests[0].operation]
             self.round = SlotRound(self.applied + 1, key, entry, self.io.now())
@@ -298,7 +298,7 @@ class NaiveTwoPhase(RecordCountingProtocol):
         self.round = None
         for peer in self.io.peers:
             self.io.send(peer, {"type": "commit", "slot": current.slot})
-        self._answer(current.key, Outcome.ok(self.clients[current.key[0]][1]))
+        self._reply(current.key, Outcome.ok(self.clients[current.key[0]][1]))
         self._begin_next()
 
     # ---- every replica

@@ -215,7 +215,7 @@ class Paxos(RecordCountingProtocol):
         if agreement.proposal is not None and self.options.back_off:
             agreement.timeouts = min(agreement.timeouts + 1, MAX_DOUBLINGS)
         agreement.proposal = None
-        self._answer_overdue(agreement)
+        self._time_out_requests(agreement)
         if agreement.waiting or agreement.v_a is not None:
             self._prepare(name)
         self._compact_if_due()
@@ -228,7 +228,7 @@ class Paxos(RecordCountingProtocol):
     def on_request(self, request: Request) -> None:
         key = self._key_of(request)
         if key in self.decided:
-            self._answer(request)
+            self._reply_from_decision(request)
             return
         agreement = self._agreement(key)
         if len(agreement.waiting) >= WAITING_PER_KEY:
@@ -246,7 +246,7 @@ class Paxos(RecordCountingProtocol):
     def _is_query(self, request: Request) -> bool:
         return self.machine.is_query(request.operation)
 
-    def _answer(self, request: Request) -> None:
+    def _reply_from_decision(self, request: Request) -> None:
         """Reply to a request whose key is decided, whether this request or a different request was chosen."""
         (client, sequence, _), result = self.decided[request.operation["key"]]
         if (client, sequence) == (request.client, request.sequence):
@@ -258,7 +258,7 @@ class Paxos(RecordCountingProtocol):
         else:
             self.io.reply(request, Outcome.fail("the one decision for this key was another"))
 
-    def _answer_overdue(self, agreement: Agreement) -> None:
+    def _time_out_requests(self, agreement: Agreement) -> None:
         limit = self.io.now() - self.options.answer_seconds
         overdue = [waiting for waiting in agreement.waiting if waiting.since < limit]
         agreement.waiting = [waiting for waiting in agreement.waiting if waiting.since >= limit]
@@ -298,7 +298,7 @@ class Paxos(RecordCountingProtocol):
         if value is None:
             value = self._own_value(agreement)
         if value is None:
-            self._answer_undecided_reads(key, agreement, proposal)
+            self._reply_to_undecided_reads(key, agreement, proposal)
         elif proposal.my_n < agreement.n_h:
             self._back_off(key, agreement, agreement.n_h)
         else:
@@ -320,15 +320,15 @@ class Paxos(RecordCountingProtocol):
                 return [waiting.request.client, waiting.request.sequence, waiting.request.operation]
         return None
 
-    def _answer_undecided_reads(self, key: str, agreement: Agreement, proposal: Proposal) -> None:
+    def _reply_to_undecided_reads(self, key: str, agreement: Agreement, proposal: Proposal) -> None:
         """Reply to the reads that were waiting when the proposal began. No value had been chosen at that time."""
-        answered = [waiting.request for waiting in agreement.waiting if waiting.request.token in proposal.readers]
+        reads = [waiting.request for waiting in agreement.waiting if waiting.request.token in proposal.readers]
         agreement.waiting = [waiting for waiting in agreement.waiting if waiting.request.token not in proposal.readers]
         agreement.proposal = None
         agreement.timeouts = 0
         agreement.is_due = False
         self.io.cancel_timer(key)
-        for request in answered:
+        for request in reads:
             self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
         if agreement.waiting:
             self._prepare(key)
@@ -432,7 +432,7 @@ class Paxos(RecordCountingProtocol):
         self._apply(key, value)
         self.io.cancel_timer(key)
         for waiting in agreement.waiting if agreement else []:
-            self._answer(waiting.request)
+            self._reply_from_decision(waiting.request)
 
     def _apply(self, key: str, value: Command) -> None:
         self.decided[key] = [value, self.machine.apply(value[2])]

@@ -68,7 +68,7 @@ class PendingRequests:
     def reply_to_applied(self, id: RequestId) -> None:
         """Reply to a request that has been applied, either just now or earlier."""
         for request in self._remove(id):
-            self._clients.answer(self._io, request)
+            self._clients.reply_if_duplicate(self._io, request)
 
     def reply_to_committed(self, index: int, reason: str) -> None:
         """Reply to the requests that this replica appended at `index`, after the entry committed there has been
@@ -79,7 +79,7 @@ class PendingRequests:
         for id in self._by_index.pop(index, ()):
             if id in self._pending and self._pending[id].index == index:
                 for request in self._remove(id):
-                    if not self._clients.answer(self._io, request):
+                    if not self._clients.reply_if_duplicate(self._io, request):
                         self._io.reply(request, Outcome.fail(reason, leader=self._leader()))
 
     def reply_to_committed_up_to(self, last: int, reason: str) -> None:

@@ -415,7 +415,7 @@ class PrimaryBackup(RecordCountingProtocol):
             outcome = self._execute(request)
             self.pending.append(Pending(self.last_required, request, outcome))
             self._send_updates(self.last_required)
-            self._answer()
+            self._reply_to_acknowledged()
 
     def _execute(self, request: Request) -> Outcome:
         """Execute a request on the primary, unless it is a duplicate. `_send_updates` later sends the update to the
@@ -449,7 +449,7 @@ class PrimaryBackup(RecordCountingProtocol):
         acked = [-1 if progress.acked is None else progress.acked for progress in self.progress.values()]
         return min(acked, default=self.applied)
 
-    def _answer(self) -> None:
+    def _reply_to_acknowledged(self) -> None:
         acknowledged = self._acknowledged()
         while self.pending and self.pending[0].after <= acknowledged:
             pending = self.pending.popleft()
@@ -575,7 +575,7 @@ class PrimaryBackup(RecordCountingProtocol):
         if progress.acked is None or message["applied"] > progress.acked:
             progress.acked = message["applied"]
             progress.progressed_at = self.io.now()
-            self._answer()
+            self._reply_to_acknowledged()
 
     # ---- state transfer and compaction
 
@@ -715,7 +715,7 @@ class PrimaryBackup(RecordCountingProtocol):
         # Excluded replicas accept only the highest view.
         if members != set(self.view.members) or self.highest > self.view.rank:
             self._begin_view(members, since=self.view.since)
-        self._answer()
+        self._reply_to_acknowledged()
         for peer, progress in self.progress.items():
             if now - progress.progressed_at < self.options.heartbeat_seconds:
                 continue
@@ -805,7 +805,7 @@ class PrimaryBackup(RecordCountingProtocol):
         if self.role == "primary" and not message["active"]:
             if sender not in self.view.members and tuple(message["highest"]) == self.view.rank:
                 self.progress.pop(sender, None)  # it has left the view, and can return only through a state transfer
-                self._answer()
+                self._reply_to_acknowledged()
             if self.peer_states[sender].hears_me and sender in self.admitted:
                 self._admit(sender)
         elif self.role == "joining":

@@ -229,7 +229,7 @@ class Quorum(RecordCountingProtocol):
 
     def on_timer(self, name: str) -> None:
         self.io.set_timer("tick", self.options.retry_seconds / 2)
-        self._answer_overdue()
+        self._time_out_requests()
         self._compact_if_due()
         long_ago = self.io.now() - self.options.retry_seconds
         for task in self.tasks.values():
@@ -270,7 +270,7 @@ class Quorum(RecordCountingProtocol):
         elif self._numbered_by(id) == self.io.id:
             task = self._write(id, request.operation)
             if task is None:
-                self._answer_outdated(request)
+                self._reply_to_outdated(request)
             else:
                 task.requests.append(request)
                 self._advance(task)
@@ -305,11 +305,11 @@ class Quorum(RecordCountingProtocol):
         for request in forwarded.requests if forwarded else []:
             self.io.reply(request, Outcome.ok(message["result"]))
 
-    def _answer_outdated(self, request: Request) -> None:
+    def _reply_to_outdated(self, request: Request) -> None:
         error = "an earlier request than the last one of this client: forgotten"
         self.io.reply(request, Outcome.info(error))
 
-    def _answer_overdue(self) -> None:
+    def _time_out_requests(self) -> None:
         limit = self.io.now() - self.options.answer_seconds
         for task in [task for task in self.tasks.values() if task.since < limit]:
             self._end(task)

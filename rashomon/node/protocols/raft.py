@@ -373,7 +373,7 @@ class Raft(ChangesMembers):
 
     def on_request(self, request: Request) -> None:
         is_query = self.machine.is_query(request.operation)
-        if not is_query and self.clients.answer(self.io, request):
+        if not is_query and self.clients.reply_if_duplicate(self.io, request):
             return
         if (request.client, request.sequence) in self.pending:
             self.pending.add(request)
@@ -404,7 +404,7 @@ class Raft(ChangesMembers):
         self.reads.append(PendingRead(self.round + 1, self._read_index(), request))
         if is_idle:
             self._begin_round()
-        self._answer_reads()
+        self._serve_reads()
 
     def _read_index(self) -> int:
         """Return the index that must be applied before a read that arrives now can be served.
@@ -428,7 +428,7 @@ class Raft(ChangesMembers):
             commit = min(self.applied, progress.match_index)
             self._send(peer, {"type": "heartbeat", "commit": commit, "round": self.round})
 
-    def _answer_reads(self) -> None:
+    def _serve_reads(self) -> None:
         if not self.reads:
             return
         confirmed = self._confirmed_round()
@@ -632,7 +632,7 @@ class Raft(ChangesMembers):
                 progress.in_flight.clear()
                 self._replicate_to(peer)
 
-    def _on_answer(self, sender: str, message: Message) -> None:
+    def _on_response(self, sender: str, message: Message) -> None:
         """Handle any response from a follower. Every response also confirms this replica's leadership."""
         if not self.leading or message["term"] < self.term:
             return
@@ -655,7 +655,7 @@ class Raft(ChangesMembers):
             self._replicate_to(sender)
         if self.change is not None and self._is_newcomer(sender):
             self._on_newcomer(self.change, progress)
-        self._answer_reads()
+        self._serve_reads()
 
     def _on_appended(self, sender: str, progress: Progress, match: int) -> None:
         progress.is_matched = True
@@ -844,7 +844,7 @@ class Raft(ChangesMembers):
             case "snapshot":
                 self._on_snapshot(sender, message)
             case "appended" | "refused" | "alive":
-                self._on_answer(sender, message)
+                self._on_response(sender, message)
 
     # ---- observations for the simulator's invariants
 

@@ -295,8 +295,8 @@ class ChangesMembers(Protocol):
         ]
         if Members(members).agree(reachable):
             return None
-        answering = " and ".join(reachable) or "nobody"
-        return f"only {answering} would answer of {' '.join(members)}, and that is no majority"
+        responding = " and ".join(reachable) or "nobody"
+        return f"only {responding} would answer of {' '.join(members)}, and that is no majority"
 
     def _may_begin_change(self) -> bool:
         """Return whether the leader has committed an entry of its own term, which settles any change by an earlier leader."""

@@ -405,7 +405,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         if task is not None:
             self.io.reply(task.request, Outcome(message["outcome"], message["result"], message["error"]))
 
-    def _answer(self, requester: Request | PeerRequest, outcome: Outcome) -> None:
+    def _reply(self, requester: Request | PeerRequest, outcome: Outcome) -> None:
         if isinstance(requester, Request):
             self.io.reply(requester, outcome)
             return
@@ -477,12 +477,12 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         origin.
         """
         if self.is_origin or self.options.spread == "push":
-            self._answer(requester, Outcome.ok(self.machine.execute(operation).result))
+            self._reply(requester, Outcome.ok(self.machine.execute(operation).result))
             return
         key = json.dumps([operation["f"], operation["key"], operation["value"]], sort_keys=True)
         cached = self.cache.get(key)
         if cached is not None and self._is_fresh(cached):
-            self._answer(requester, Outcome.ok(cached.result))
+            self._reply(requester, Outcome.ok(cached.result))
         elif key in self.fetches:
             self.fetches[key].waiters.append((requester, self.io.now()))
         else:
@@ -513,7 +513,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
             del self.cache[next(iter(self.cache))]
         for requester, since in fetch.waiters:
             if self._is_fresh(cached, since):
-                self._answer(requester, Outcome.ok(cached.result))
+                self._reply(requester, Outcome.ok(cached.result))
         # A delayed response may already have expired for the reads that arrived later, so fetch again for those reads.
         late = [(requester, since) for requester, since in fetch.waiters if not self._is_fresh(cached, since)]
         if late:
@@ -534,7 +534,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
     def _give_up_fetch(self, key: str, outcome: Outcome) -> None:
         self.fetching = {id: other for id, other in self.fetching.items() if other != key}
         for requester, _ in self.fetches.pop(key).waiters:
-            self._answer(requester, outcome)
+            self._reply(requester, outcome)
 
     # ---- the state
 
@@ -585,7 +585,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
                 self._on_state(message)
             case "change":
                 outcome = self._change(message["client"], message["sequence"], message["operation"])
-                self._answer(PeerRequest(sender, message["id"]), outcome)
+                self._reply(PeerRequest(sender, message["id"]), outcome)
             case "read" | "fetch":
                 self._read(message["operation"], PeerRequest(sender, message["id"]))
             case "answer":

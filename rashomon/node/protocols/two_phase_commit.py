@@ -294,7 +294,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
             self.queue.append(request)
             self._begin_next()
 
-    def _answer(self, client: str, sequence: int, outcome: Outcome) -> None:
+    def _reply(self, client: str, sequence: int, outcome: Outcome) -> None:
         for request in self.waiting.pop((client, sequence), ()):
             self.io.reply(request, outcome)
 
@@ -317,7 +317,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
             known = self._remembered(request)
             if known is None:
                 return request
-            self._answer(request.client, request.sequence, known)
+            self._reply(request.client, request.sequence, known)
         return None
 
     def _send_prepare(self, current: TransactionRound) -> None:
@@ -362,7 +362,7 @@ class TwoPhaseCommit(RecordCountingProtocol):
         for peer in self.io.peers:
             self.io.send(peer, {"type": "decide", "number": number, "commit": commit})
         if commit:
-            self._answer(client, sequence, Outcome.ok(self.clients[client][1]))
+            self._reply(client, sequence, Outcome.ok(self.clients[client][1]))
         self._begin_next()
 
     def _record_aborted(self, requests: Iterable[tuple[str, int]]) -> None:
@@ -380,9 +380,9 @@ class TwoPhaseCommit(RecordCountingProtocol):
         self.queue.clear()
         self._decide(False, also_aborted)
         outcome = Outcome.fail(f"aborted: no vote of {silent}")
-        self._answer(client, sequence, outcome)
+        self._reply(client, sequence, outcome)
         for request in also_aborted:
-            self._answer(request.client, request.sequence, outcome)
+            self._reply(request.client, request.sequence, outcome)
 
     def _send_decision(self, sender: str, number: int) -> None:
         """Send the decision on a transaction to a replica, unless the transaction is still undecided."""
@@ -416,13 +416,13 @@ class TwoPhaseCommit(RecordCountingProtocol):
             return
         self._append({"type": "decision", "number": number, "commit": commit, "refused": {}})
         self._finish(number, commit)
-        self._answer_reads()
+        self._serve_reads()
 
     def _wait_for_decision(self, prepared: Prepared) -> None:
         """Request the decision from the leader, which is the only replica that is certain to know it."""
         self.io.send(self.leader, {"type": "ask", "number": prepared.number})
 
-    def _answer_reads(self) -> None:
+    def _serve_reads(self) -> None:
         while self.reads:
             self._read(self.reads.popleft().request)
 

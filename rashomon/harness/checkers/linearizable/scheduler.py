@@ -90,14 +90,14 @@ class ProgressReporter:
     def __init__(self, limits: Limits) -> None:
         """The check must use `self.limits` instead of `limits`, so that it notices cancellation by the progress callback."""
         self._given = limits
-        self._is_cancelled = False
+        self._is_canceled = False
         self.limits = replace(limits, cancelled=self.cancelled)
         self._status = CheckProgress("judging")
         self._searching: set[KeyPartition] = set()
         self._configurations = 0
 
     def cancelled(self) -> bool:
-        return self._is_cancelled or self._given.cancelled()
+        return self._is_canceled or self._given.cancelled()
 
     def set_partitions(self, partitions: Sequence[KeyPartition]) -> None:
         operations = sum(len(partition.operations) for partition in partitions)
@@ -127,7 +127,7 @@ class ProgressReporter:
             now = sum(partition.progress.explored for partition in self._searching)
             status = replace(self._status, configurations=self._configurations + now)
             if self._given.progress(status) is False:
-                self._is_cancelled = True
+                self._is_canceled = True
 
 
 def decide_partitions(

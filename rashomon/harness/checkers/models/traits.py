@@ -33,7 +33,7 @@ class ModelTraits(NamedTuple):
     """The import path of the model's `ModelExplainer` subclass. If None, a finding lists a minimal proof with the
     reason from `step`.
     """
-    gone_rule: str | None = None
+    lost_operations_rule: str | None = None
     """The import path of the function that counts lost operations after the final reads. If None, losses are not counted."""
     doubt_guess: str | None = None
     """The import path of a function `(record, limits)` that gives a second opinion on a violation when the model was

@@ -91,8 +91,8 @@ def _add_to_path(directory: Path) -> None:
 
 def guard_model(model: Model) -> Model:
     """Wrap a user's model in a `GuardedModel`. Built-in and already guarded models are returned unchanged."""
-    is_built_in = type(model).__module__.startswith(f"{__package__}.")
-    return model if is_built_in or isinstance(model, GuardedModel) else GuardedModel(model)
+    is_builtin = type(model).__module__.startswith(f"{__package__}.")
+    return model if is_builtin or isinstance(model, GuardedModel) else GuardedModel(model)
 
 
 def limit_guarded_model(model: Model, budget: Budget) -> Model:

@@ -14,7 +14,7 @@ import yaml
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.generate_run import without_seed
-from rashomon.harness.fault_catalogue import built_in_faults
+from rashomon.harness.fault_catalogue import builtin_faults
 from rashomon.harness.spec import ExploreSpec, FaultChoice, NemesisSpec, RunSpec
 from rashomon.node.bugs import Bug, bugs_of
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
@@ -113,7 +113,7 @@ def tolerated_faults(protocol: str) -> tuple[str, ...]:
     protocols.
     """
     promised = promised_cases(protocol)
-    membership = built_in_faults("membership")
+    membership = builtin_faults("membership")
     changes = [fault.fault for spec in promised for fault in _faults(spec) if fault.fault in membership]
     return tuple(dict.fromkeys([*(fault.fault for spec in promised[:1] for fault in _faults(spec)), *changes]))
 

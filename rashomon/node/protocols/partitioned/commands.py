@@ -40,7 +40,7 @@ class Commands:
         id = (sender, message["ask"])
         if id in self._pending:
             if self._group.is_leader:  # tell the sender that it need not try other members
-                self._send(sender, {**_answer(message, None), "leader": self._io.id})
+                self._send(sender, {**_response(message, None), "leader": self._io.id})
             return
         command = self._pending[id] = Command(sender, message, self._io.now())
         self._try(command)
@@ -63,7 +63,7 @@ class Commands:
         elif changes or f in state.queries:
             self._submit(command, f, value)
         elif result[0] != "begun":
-            self._answer(command, result)
+            self._respond(command, result)
 
     def _wait(self, command: Command, blocker: str) -> None:
         """Keep a blocked command waiting, or reject it if it has waited for longer than `lock_seconds`."""
@@ -75,9 +75,9 @@ class Commands:
             request = {"client": value["client"], "sequence": value["sequence"], "reason": reason}
             self._submit(command, "refuse", request)
         elif f == "lock":
-            self._answer(command, ["no", ["fail", reason]])
+            self._respond(command, ["no", ["fail", reason]])
         elif f == "read":
-            self._answer(command, ["fail", reason])
+            self._respond(command, ["fail", reason])
 
     def _submit(self, command: Command, f: str, value: Any) -> None:
         command.is_submitted = True
@@ -85,17 +85,17 @@ class Commands:
         def on_outcome(outcome: Outcome) -> None:
             command.is_submitted = False
             if outcome.type != "ok":
-                self._answer(command, None, outcome.leader)
+                self._respond(command, None, outcome.leader)
             elif outcome.result[0] not in ("blocked", "begun"):
-                self._answer(command, outcome.result)
+                self._respond(command, outcome.result)
 
         self._group.submit(f, value, on_outcome)
 
-    def _answer(self, command: Command, result: Result | None, leader: str | None = None) -> None:
+    def _respond(self, command: Command, result: Result | None, leader: str | None = None) -> None:
         del self._pending[command.sender, command.message["ask"]]
-        answer = _answer(command.message, result)
-        self._send(command.sender, answer if result is not None else {**answer, "leader": leader})
+        response = _response(command.message, result)
+        self._send(command.sender, response if result is not None else {**response, "leader": leader})
 
 
-def _answer(message: Message, result: Result | None) -> Message:
+def _response(message: Message, result: Result | None) -> Message:
     return {"type": "answer", "to": message["type"], "ask": message["ask"], "result": result}

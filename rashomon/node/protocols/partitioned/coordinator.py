@@ -24,9 +24,9 @@ from rashomon.node.protocols.partitioned.group_state import Result
 class TransactionCoordinator:
     """Runs two-phase commit for one transaction. Lives on the leader of the transaction's home group."""
 
-    def __init__(self, home: Group, asks: CommandSender, transaction: str, vote_seconds: float) -> None:
+    def __init__(self, home: Group, command_sender: CommandSender, transaction: str, vote_seconds: float) -> None:
         self.home = home
-        self.sender = asks
+        self.sender = command_sender
         self.transaction = transaction
         self.vote_seconds = vote_seconds
         begun = home.state.begun[transaction]
@@ -130,14 +130,14 @@ class TransactionCoordinators:
     def __init__(
         self,
         home: Group,
-        asks: CommandSender,
+        command_sender: CommandSender,
         vote_seconds: float,
-        course: type[TransactionCoordinator] = TransactionCoordinator,
+        coordinator_class: type[TransactionCoordinator] = TransactionCoordinator,
     ) -> None:
         self.home = home
-        self.sender = asks
+        self.sender = command_sender
         self.vote_seconds = vote_seconds
-        self.coordinator_class = course
+        self.coordinator_class = coordinator_class
         self.coordinators: dict[str, TransactionCoordinator] = {}
 
     def update(self) -> None:
@@ -156,9 +156,9 @@ class TransactionCoordinators:
 class RangeMover:
     """Moves a range of keys from one group to another. Runs on the leader of the `map` group."""
 
-    def __init__(self, map: Group, asks: CommandSender) -> None:
+    def __init__(self, map: Group, command_sender: CommandSender) -> None:
         self.map = map
-        self.sender = asks
+        self.sender = command_sender
         self.number = 0
         """The number of the range move in progress, or 0 if there is none."""
         self.pending_command = 0

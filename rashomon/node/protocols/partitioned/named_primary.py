@@ -90,7 +90,7 @@ class NamedPrimaryOptions(ProtocolOptions):
 
 ENTRIES_PER_MESSAGE = 256
 
-AskMap = Callable[..., int]
+MapRequester = Callable[..., int]
 
 
 class NamedPrimary(Protocol):
@@ -109,7 +109,7 @@ class NamedPrimary(Protocol):
     }
 
     options: NamedPrimaryOptions
-    ask_map: AskMap
+    request_from_map: MapRequester
     """Sends a command to the `map` group. The `Partitioned` protocol that hosts this group sets this attribute."""
 
     def __init__(self, io: Io, machine: Machine, options: NamedPrimaryOptions) -> None:
@@ -127,7 +127,7 @@ class NamedPrimary(Protocol):
         """The time of each peer's latest message that showed that the link works in both directions."""
         self.received_at: dict[str, float] = {}
         """The time at which the latest message of any kind arrived from each peer."""
-        self.map_answered_at = -math.inf
+        self.map_responded_at = -math.inf
         self.lease_until = -math.inf
         self.written = 0
         """The number of entries written since the last snapshot on disk."""
@@ -142,7 +142,7 @@ class NamedPrimary(Protocol):
         """
         self.joining: str | None = None
         """A replica that has caught up and is included in the next view that this primary has requested."""
-        self.asked_for = 0
+        self.view_being_replaced = 0
         """The number of the view that this primary has asked the map to replace, or 0 if no such request is pending."""
         self.waiting: dict[int, Request] = {}
         """The requests that are waiting for their log entries to be committed, by log index."""
@@ -173,15 +173,15 @@ class NamedPrimary(Protocol):
     def on_timer(self, name: str) -> None:
         self.io.set_timer("tick", self.options.retry_seconds)
         now, limit = self.io.now(), self.io.now() - self.options.failure_timeout_seconds
-        hears_map = self.map_answered_at > limit
+        hears_map = self.map_responded_at > limit
         value = {"replica": self.io.id, "hears": hears_map}
-        asked_at = now if hears_map else -math.inf
+        requested_at = now if hears_map else -math.inf
 
         def on_result(result: Any) -> None:
-            self.map_answered_at = self.io.now() if result else self.map_answered_at
-            self._on_view(result, asked_at)
+            self.map_responded_at = self.io.now() if result else self.map_responded_at
+            self._on_view(result, requested_at)
 
-        self.ask_map("view", value, on_result, self.options.lease_seconds)
+        self.request_from_map("view", value, on_result, self.options.lease_seconds)
         hears = [peer for peer in self.io.peers if self.received_at.get(peer, -math.inf) > limit]
         for peer in self.io.peers:
             self.io.send(peer, {"type": "hello", "view": self.number, "hears": hears})
@@ -202,7 +202,7 @@ class NamedPrimary(Protocol):
 
     # ---- views
 
-    def _on_view(self, result: Any, asked_at: float) -> None:
+    def _on_view(self, result: Any, requested_at: float) -> None:
         if result is None or result[1]["number"] < self.view["number"]:
             return
         self.view = result[1]
@@ -213,25 +213,25 @@ class NamedPrimary(Protocol):
             return
         if number > self.number:
             self._begin_view(number)
-        elif not self.led and self.asked_for < number:
+        elif not self.led and self.view_being_replaced < number:
             # This replica led this view before it restarted. Start a new view, so that backups cannot confuse the
             # messages of the two incarnations.
             self._request_view(self.view["members"])
         if self.led == number:
             lease_seconds = self.options.lease_seconds * (1 - self.options.max_drift)
-            self.lease_until = max(self.lease_until, asked_at + lease_seconds)
-            self._answer_reads()
+            self.lease_until = max(self.lease_until, requested_at + lease_seconds)
+            self._serve_reads()
 
     def _request_view(self, members: Sequence[str]) -> None:
         """Request the next view from the map, with these members and this replica as the primary."""
-        self.asked_for = self.view["number"]
+        self.view_being_replaced = self.view["number"]
         value = {"number": self.view["number"], "primary": self.io.id, "members": list(members)}
 
         def on_result(result: Any) -> None:
-            self.asked_for = 0
+            self.view_being_replaced = 0
             self._on_view(result, -math.inf)
 
-        self.ask_map("name", value, on_result, self.options.lease_seconds)
+        self.request_from_map("name", value, on_result, self.options.lease_seconds)
 
     def _begin_view(self, number: int) -> None:
         """Start a view as its primary, from the log on this replica's disk. Like every member, it has all acknowledged
@@ -254,7 +254,7 @@ class NamedPrimary(Protocol):
 
     def _change_members(self) -> None:
         """Request a new view that removes a silent member or adds a replica that has caught up."""
-        if self.asked_for or self.map_answered_at < self.io.now() - self.options.failure_timeout_seconds / 2:
+        if self.view_being_replaced or self.map_responded_at < self.io.now() - self.options.failure_timeout_seconds / 2:
             return  # if the map is silent too, this replica is probably the one that is cut off
         members, limit = self.view["members"], self.io.now() - self.options.failure_timeout_seconds
         needed = {*members, *([self.joining] if self.joining else [])} - {self.io.id}
@@ -276,7 +276,7 @@ class NamedPrimary(Protocol):
             self.io.reply(request, Outcome.fail("not the primary", leader=self.view["primary"]))
         elif self.machine.is_query(request.operation):
             self.reads.append(request)
-            self._answer_reads()
+            self._serve_reads()
         else:
             self.index += 1
             self.waiting[self.index] = request
@@ -287,7 +287,7 @@ class NamedPrimary(Protocol):
                     self._send_entries(peer)
             self._commit()
 
-    def _answer_reads(self) -> None:
+    def _serve_reads(self) -> None:
         if self.leading and self.io.now() < self.lease_until:
             for request in self.reads:
                 self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))

@@ -166,7 +166,7 @@ class Partitioned(GroupHost):
     message_templates = _templates()
 
     group_state: ClassVar[type[GroupState]] = GroupState
-    course: ClassVar[type[TransactionCoordinator]] = TransactionCoordinator
+    coordinator_class: ClassVar[type[TransactionCoordinator]] = TransactionCoordinator
     map_commands: ClassVar[type[MapCommands]] = MapCommands
 
     options: PartitionedOptions
@@ -178,8 +178,8 @@ class Partitioned(GroupHost):
         if options.coordinator == "single":
             self.cluster = {**self.cluster, COORDINATOR: self.cluster[MAP][:1]}
         self.groups = {name: self._make_group(name) for name, members in self.cluster.items() if io.id in members}
-        self.asks = CommandSender(io, self.cluster, options.retry_seconds, self.deliver)
-        self.requests = ClientRequests(io, self.asks, self.cluster, options.answer_seconds, self.deliver)
+        self.command_sender = CommandSender(io, self.cluster, options.retry_seconds, self.deliver)
+        self.requests = ClientRequests(io, self.command_sender, self.cluster, options.answer_seconds, self.deliver)
         self.commands = {
             name: (self.map_commands if name == MAP else Commands)(io, group, options.lock_seconds, self.deliver)
             for name, group in self.groups.items()
@@ -187,12 +187,12 @@ class Partitioned(GroupHost):
         lease = options.for_group("")
         if isinstance(lease, NamedPrimaryOptions) and isinstance(commands := self.commands.get(MAP), MapCommands):
             commands.lease = lease
-        self.courses = {
-            name: TransactionCoordinators(group, self.asks, options.vote_seconds, self.course)
+        self.coordinators = {
+            name: TransactionCoordinators(group, self.command_sender, options.vote_seconds, self.coordinator_class)
             for name, group in self.groups.items()
             if name != MAP
         }
-        self.move = RangeMover(self.groups[MAP], self.asks) if MAP in self.groups else None
+        self.move = RangeMover(self.groups[MAP], self.command_sender) if MAP in self.groups else None
         self.seen: dict[str, int] = {}
         """The value of each group's change counter when `_notice_changes` last examined that group."""
         self.led: set[str] = set()
@@ -216,7 +216,7 @@ class Partitioned(GroupHost):
         state = self.state_class(name, type(self.machine), self.owners, self.cluster)
         group = Group(self, name, self.cluster[name], protocol, state(), options)
         if isinstance(group.protocol, NamedPrimary):
-            group.protocol.ask_map = lambda f, value, on_result, seconds: self.asks.send_command(
+            group.protocol.request_from_map = lambda f, value, on_result, seconds: self.command_sender.send_command(
                 MAP, f, {**value, "group": name}, on_result, seconds
             )
         return group
@@ -225,7 +225,7 @@ class Partitioned(GroupHost):
 
     def recover(self, records: Sequence[Record]) -> None:
         self.read_journal(records)
-        self.asks.last_number = self.starts << 32
+        self.command_sender.last_number = self.starts << 32
         for name, group in self.groups.items():
             group.recover(list(self.journals.setdefault(name, [])), self.starts)
         self.io.set_timer("tick", TICK_SECONDS)
@@ -242,7 +242,7 @@ class Partitioned(GroupHost):
             self._begin_move()
         else:
             self.io.set_timer("tick", TICK_SECONDS)
-            self.asks.tick()
+            self.command_sender.tick()
             self.requests.tick()
             if isinstance(commands := self.commands.get(MAP), MapCommands):
                 commands.name_primaries()
@@ -279,7 +279,7 @@ class Partitioned(GroupHost):
             case "map":
                 self.requests.on_map(message)
             case "answer":
-                self.asks.on_response(sender, message)
+                self.command_sender.on_response(sender, message)
             case _:
                 self.commands[message["for"]].add(sender, message)
 
@@ -300,7 +300,7 @@ class Partitioned(GroupHost):
                 self.led.discard(name)
             self.commands[name].update()
             if name != MAP:
-                self.courses[name].update()
+                self.coordinators[name].update()
             elif self.move:
                 self.move.update()
         return noticed

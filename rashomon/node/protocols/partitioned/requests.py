@@ -32,14 +32,14 @@ class ClientRequests:
     def __init__(
         self,
         io: Io,
-        asks: CommandSender,
+        command_sender: CommandSender,
         groups: Groups,
         answer_seconds: float,
         send: Callable[[str, Message], None],
     ) -> None:
         """`send` must be able to deliver messages to this replica itself as well as to peers."""
         self._io = io
-        self._sender = asks
+        self._sender = command_sender
         self._order = [group for group in groups if group != MAP]
         self._map_members = groups[MAP]
         self._single = COORDINATOR in groups

@@ -22,12 +22,12 @@ class MapCommands(Commands):
         self._heard_at: dict[tuple[str, str], float] = {}
         """The time of this leader's last response to each `(group, replica)` that reported that it receives the responses."""
 
-    def _answer(self, command: Command, result: Result | None, leader: str | None = None) -> None:
+    def _respond(self, command: Command, result: Result | None, leader: str | None = None) -> None:
         if command.message["type"] == "view" and result is not None and self._group.is_leader:
             value = command.message["value"]
             if value["hears"]:
                 self._heard_at[value["group"], value["replica"]] = self._io.now()
-        super()._answer(command, result, leader)
+        super()._respond(command, result, leader)
 
     def name_primaries(self) -> None:
         """On the map's leader, appoint a new primary for each group whose primary has let its lease expire."""

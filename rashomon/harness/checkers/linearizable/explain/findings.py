@@ -71,13 +71,13 @@ def explain_violations(
     job = Job(_explain_in_process, (partitions, model.model, limits.time_seconds, limits.memory_mb, seconds_left))
     deadline = time.monotonic() + _with_extra_time(seconds_left, limits)
 
-    def check_cancelled() -> None:
+    def check_canceled() -> None:
         if limits.cancelled():
             raise Stopped("cancelled", "", "")
 
     try:
         with ProcessPool(1) as pool:
-            (done,) = pool.run([job], limits, deadline, check_cancelled)
+            (done,) = pool.run([job], limits, deadline, check_canceled)
             findings: list[Finding] | None = done.value
     except Stopped:
         findings = None

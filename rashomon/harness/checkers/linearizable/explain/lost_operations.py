@@ -37,7 +37,7 @@ class LostOperations(NamedTuple):
 
 def keys_with_lost_operations(history: Sequence[Event], model: Model) -> set[str]:
     """Return the keys that have lost acknowledged operations, according to the final reads recorded so far."""
-    begin = final_reads_begin(history) if traits_of(model).gone_rule is not None else None
+    begin = final_reads_begin(history) if traits_of(model).lost_operations_rule is not None else None
     if begin is None:
         return set()
     by_key: dict[str, list[HistoryOperation]] = {event["key"]: [] for event in history[begin:] if "key" in event}
@@ -54,7 +54,7 @@ def find_lost_operations(
     `operations` contains the key's `ok` and `info` operations. Reads that were called after the position `final_reads`
     count as final reads.
     """
-    path = traits_of(model).gone_rule
+    path = traits_of(model).lost_operations_rule
     if path is None:
         return None
     changes = [operation for operation in operations if operation.f in _CHANGES and operation.result is not False]

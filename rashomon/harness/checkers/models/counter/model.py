@@ -25,7 +25,7 @@ class Counter(Model):
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.counter.algorithms:CounterAlgorithms",
         explainer="rashomon.harness.checkers.models.counter.explain:CounterExplainer",
-        gone_rule="rashomon.harness.checkers.models.counter.lost:count_lost",
+        lost_operations_rule="rashomon.harness.checkers.models.counter.lost:count_lost",
     )
 
     def initial(self) -> State:

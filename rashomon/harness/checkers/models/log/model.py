@@ -25,7 +25,7 @@ class Log(Model):
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.log.algorithms:LogAlgorithms",
         explainer="rashomon.harness.checkers.models.log.explain:LogExplainer",
-        gone_rule="rashomon.harness.checkers.models.log.lost:count_lost",
+        lost_operations_rule="rashomon.harness.checkers.models.log.lost:count_lost",
         is_faster_with_unique_values=True,
     )
 

@@ -22,6 +22,6 @@ class Queue(QueueOrStack):
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.queue.algorithms:QueueAlgorithms",
         explainer="rashomon.harness.checkers.models.queue.explain:QueueExplainer",
-        gone_rule="rashomon.harness.checkers.models.queue.lost:count_lost",
+        lost_operations_rule="rashomon.harness.checkers.models.queue.lost:count_lost",
         is_faster_with_unique_values=True,
     )

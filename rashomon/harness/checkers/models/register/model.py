@@ -49,7 +49,7 @@ class Register(OneValue):
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.register.algorithms:RegisterAlgorithms",
         explainer="rashomon.harness.checkers.models.register.explain:RegisterExplainer",
-        gone_rule="rashomon.harness.checkers.models.register.lost:count_lost",
+        lost_operations_rule="rashomon.harness.checkers.models.register.lost:count_lost",
         is_preferred_guess=True,
         has_initial_value=True,
         supports_causal_check=True,

@@ -27,7 +27,7 @@ class Set(Model):
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.set.algorithms:SetAlgorithms",
         explainer="rashomon.harness.checkers.models.set.explain:SetExplainer",
-        gone_rule="rashomon.harness.checkers.models.set.lost:count_lost",
+        lost_operations_rule="rashomon.harness.checkers.models.set.lost:count_lost",
         is_faster_with_unique_values=True,
     )
 

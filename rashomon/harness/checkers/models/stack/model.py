@@ -22,6 +22,6 @@ class Stack(QueueOrStack):
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.stack.algorithms:StackAlgorithms",
         explainer="rashomon.harness.checkers.models.stack.explain:StackExplainer",
-        gone_rule="rashomon.harness.checkers.models.queue.lost:count_lost",
+        lost_operations_rule="rashomon.harness.checkers.models.queue.lost:count_lost",
         is_faster_with_unique_values=True,
     )

@@ -24,7 +24,7 @@ class WriteOnce(Model):
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.write_once.algorithms:WriteOnceAlgorithms",
         explainer="rashomon.harness.checkers.models.write_once.explain:WriteOnceExplainer",
-        gone_rule="rashomon.harness.checkers.models.register.lost:count_lost",
+        lost_operations_rule="rashomon.harness.checkers.models.register.lost:count_lost",
         write_may_be_rejected=True,
     )
 
