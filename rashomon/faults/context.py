@@ -196,7 +196,7 @@ class ReplicaController:
         in_parallel(update, list(replicas))
 
     def _update(self, replica: str, claims: ReplicaClaim) -> None:
-        state = self._cluster.state(replica)  # measured, because the replica may have exited by itself
+        state = self._cluster.state(replica)  # measured, because the replica may have exited unexpectedly
         if ReplicaClaim.DOWN in claims:
             self._cluster.kill(replica)
             return

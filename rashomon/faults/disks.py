@@ -1,8 +1,8 @@
 """Disk faults: a slow disk (`disk-slow`), a full disk (`disk-full`), and failing syncs (`sync-fails`).
 
 A replica that cannot write its journal exits before it sends anything that depends on the record. It cannot be
-restarted until the disk is healed. The last two faults therefore act like a kill in the middle of a write, and lose
-unsynced data.
+restarted until the disk is healed. `disk-full` and `sync-fails` therefore act like a kill in the middle of a write,
+and lose unsynced data.
 
 Real replicas use the host's disk, so these faults need a simulated cluster.
 """

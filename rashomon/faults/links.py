@@ -1,9 +1,9 @@
 """Faults that degrade links by adding delay (`latency`), limiting bandwidth (`slow`) or resetting connections
 (`reset`).
 
-Each fault affects the links of a target: its links with other replicas, its links with clients, or both. Links are
-directed, and each message between replicas is a request on one link. So a message to the target is delayed once, and
-the target's reply, which is another message, is also delayed once.
+`latency`, `slow` and `reset` affect the links of a target: its links with other replicas, its links with clients, or
+both. Links are directed, and each message between replicas is a request on one link. So a message to the target is
+delayed once, and the target's reply, which is another message, is also delayed once.
 """
 
 from __future__ import annotations

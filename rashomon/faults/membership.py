@@ -8,8 +8,9 @@ A spare replica, or a replica that has left, keeps running but does not count to
 
 With `replace: {by: spare}`, n4 joins after n2 has left, and the two swap back when the fault is healed.
 
-The cluster must agree to each change, which takes time and requires a majority. So these faults retry a change until it
-is confirmed, for at most ten seconds. They do not remove a member unless a majority of the remaining members is up.
+The cluster must agree to each change, which takes time and requires a majority. So `join`, `leave` and `replace` retry
+a change until it is confirmed, for at most ten seconds. They do not remove a member unless a majority of the remaining
+members is up.
 """
 
 from __future__ import annotations

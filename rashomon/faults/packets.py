@@ -1,8 +1,9 @@
 """Faults that affect individual packets: loss (`packet-loss`), duplication (`packet-duplicate`) and delay
 (`packet-reorder`).
 
-They need a local cluster whose replicas run in network namespaces. TCP retransmits a lost packet, so the message is not
-lost. It arrives late, and delays all later messages on the same connection. UDP datagrams are lost permanently.
+Packet faults need a local cluster whose replicas run in network namespaces. TCP retransmits a lost packet, so the
+message is not lost. It arrives late, and delays all later messages on the same connection. UDP datagrams are lost
+permanently.
 """
 
 from __future__ import annotations

@@ -5,8 +5,8 @@
     expect: {violation: [lost write, stale read]}             at least one of these, and no other anomaly
     expect: {violation: lost write, tolerate: stale read}     a lost write, possibly with stale reads
 
-A broken invariant is always tolerated. It is the cause of an anomaly rather than a second anomaly, and only some
-clusters can detect it. To require one, a case expects `broken invariant`.
+A violated invariant is always tolerated. It is the cause of an anomaly rather than a second anomaly, and only some
+clusters can detect it. To require it, a case expects `broken invariant`.
 
 `lists differ` is tolerated whenever a lost write is expected. A list that loses an append necessarily contradicts
 earlier reads as soon as it grows again.

@@ -1,7 +1,6 @@
 """The `availability` checker, which measures how many operations succeeded and how long clients waited for a success.
 
-This checker never reports a violation. The verdict is `valid` if there was something to measure, and `unknown`
-otherwise. Its statistics look like this::
+The statistics look like this::
 
     {"operations": 1200, "succeeded": 1130, "success_fraction": 0.942,
      "longest_unavailable_seconds": 2.31, "longest_unavailable_window": [12.02, 14.33],

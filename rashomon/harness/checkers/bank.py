@@ -7,8 +7,6 @@ the transfer:
     A transaction saw only one half of a transfer.
     p3 saw a total of 5 in a0, a1, a2, but the total must be 0.
     It saw the 5 of p1's transfer in a1, but not the -5 in a0.
-
-Levels below `parallel-snapshot-isolation` can let a transaction see a wrong total, so there it is an allowed anomaly.
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ patterns (Bouajjani, Enea, Guerraoui and Hamza, "On verifying causal consistency
 **Convergence** also requires that all clients agree on the order of concurrent writes. If a read returns one value
 while another write of the key is in its causal past, that other write must be ordered first. If these constraints and
 the causal order form a cycle, the **replicas disagree**, even after all writes stop. In a run, convergence also
-requires that no acknowledged write is lost (see `causal_durability`).
+requires that no acknowledged write is lost.
 
 Each process is one session, even if it moves to another replica. Each final read is a separate session, because the
 final reads deliberately query all replicas.

@@ -76,7 +76,7 @@ class Limits:
 
     This example prints the progress, and cancels the check when `enough` becomes true:
 
-        def progress(status: Status) -> bool:
+        def progress(status):
             print(status.keys_done, "of", status.keys, "keys")
             return not enough       # False cancels the check; keys that are already decided keep their verdicts
 
@@ -113,6 +113,7 @@ class CheckOptions:
     """The options that a run passes to all of its checkers. Each checker reads only the options that it needs."""
 
     limits: Limits = field(default_factory=Limits)
+    """The time, memory and processes that each check may use."""
     model: Model | None = None
     """The sequential specification of the service, used by the `linearizable` checker."""
     staleness_limit_ms: float | None = None
@@ -147,6 +148,7 @@ class Checker(ABC):
     """The base class of checkers. A checker verifies one property of a history. Each instance is used for a single check."""
 
     name: ClassVar[str]
+    """The name of the checker in campaigns and reports."""
     question: ClassVar[str]
     """The question that the checker answers about a history, in one sentence. `rashomon list checkers` prints it."""
     Options: ClassVar[type[CheckerOptions] | None] = None

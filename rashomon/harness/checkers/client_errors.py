@@ -4,32 +4,35 @@ An operation that ends with an error either has an unknown outcome or had no eff
 client that raises IndexError whenever a key is missing would therefore hide the loss of all keys. The verdict is
 `unknown` if:
 
-- the client raises an exception that indicates a bug (see `rashomon.harness.systems.programs.clients`) while no fault
-  is active. The message names the line to fix.
+- the client raises an exception that indicates a bug while no fault is active. The message names the line to fix.
 - no read of a key that has not been written yet ever succeeds, because a lost write would look the same.
 - an operation was called and succeeded while no replica was reachable, so the client produced the result itself.
 
 Such exceptions count as unknown outcomes, so a violation that other operations prove remains a violation. However, a
 client that leaves a response unread, or returns False from a write, may report operations as successful that had no
-effect. Its history then proves nothing. In this case the checker sets `statistics["doubt"]`, and
-`rashomon.harness.campaign.checks.run_checkers` changes a violation to `unknown`.
+effect. Its history then proves nothing. In this case the checker sets the statistic `doubt`, and a violation
+that another checker reports becomes `unknown`.
 
 The anomaly `no progress` is based on the absence of responses, but an operation that failed in the client's own code
 may have received a correct response. If such an operation was sent while the run waited for recovery, the checker sets
-`statistics["stall_doubt"]`, and `run_checkers` withdraws that finding.
+the statistic `stall_doubt`, and that finding is withdrawn.
 
-The following observations do not affect the verdict. They are reported in `statistics["note"]`, sometimes with a hint
-in `statistics["question"]`:
+The following observations do not affect the verdict. They are reported in the statistic `note`, sometimes with a hint
+in the statistic `question`:
 
 - Operations succeeded although their replica was unreachable or received too few requests. Another replica must have
   responded, which is normal for clients that follow the leader.
 - Operations ran long past `timeout`, until the harness abandoned them.
-- Instances of the client class share state that stores data from operations (see `systems.programs.shared_state`).
+- Instances of the client class share state that stores data from operations.
 - Operations are also sent to other replicas, reads are retried until they find a value, or a value written through one
-  replica is never visible through another (see `rashomon.harness.runs.client_probes`).
-
-`error_counts` groups the errors, and `client_advice` has hints for reviewing a client after a violation.
+  replica is never visible through another.
 """
+
+# Related modules:
+# - `harness.systems.programs.clients` decides which exceptions indicate a bug.
+# - `harness.systems.programs.shared_state` and `harness.runs.client_probes` make the observations.
+# - `harness.campaign.checks.run_checkers` applies `doubt` and `stall_doubt` to the results of the other checkers.
+# - `error_counts` groups the errors, and `client_advice` has hints for reviewing a client after a violation.
 
 from __future__ import annotations
 

@@ -1,11 +1,12 @@
 """The `consistency` checker, which finds the strongest consistency model that a history of single operations satisfies.
 
+The models are, from the strongest to the weakest:
+
     linearizable    a single order of all operations that respects real-time order
     sequential      a single order of all operations that respects the order of each process
     causal          each read is consistent with its causal past; processes may disagree on the order of other writes
 
-It runs the checkers with these names in this order, until one returns `valid`. The verdict refers to the model
-`at_least`.
+This checker runs the checkers with these names in this order, until a checker returns `valid`.
 
 The statistic `strongest` is a list that contains the strongest model proved to hold, and is empty if there is none.
 `models` gives the verdict for each model that was checked.

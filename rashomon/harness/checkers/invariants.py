@@ -1,15 +1,13 @@
 """The `invariants` checker, which reports the invariant violations that were recorded during a run.
 
-The simulator checks the protocol's invariants after every step of a replica (see
-`rashomon.harness.invariants.observations`). It often detects a bug long before a client sees the consequences. The
-results are recorded in the history::
+The simulator checks the protocol's invariants after every step of a replica, and records the results in the history::
 
     {"type": "info", "process": "harness", "f": "broken", "value": "<what went wrong, followed by detail lines>",
      "invariant": "a slot holds one decree", "replicas": ["n1", "n3"]}
     {"type": "info", "process": "harness", "f": "invariants", "value": "<a summary, if all invariants held>"}
 
 In a cluster of local processes, each replica logs its actions if the campaign enables this checker, and the logs are
-checked after the run. In containers, the verdict is `unknown`.
+checked after the run.
 """
 
 from __future__ import annotations

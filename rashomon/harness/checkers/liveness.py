@@ -47,7 +47,7 @@ _AFTER_WIPE = "a replica had lost its data earlier, which few systems promise to
 
 
 class Liveness(Checker):
-    """Checks that no replica crashed on its own, and that the cluster served requests again after the faults were
+    """Checks that no replica exited unexpectedly, and that the cluster served requests again after the faults were
     healed.
 
     If a crash or a stall may have an outside cause, such as an overloaded machine or an earlier wipe of a replica's

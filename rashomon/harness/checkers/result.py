@@ -26,6 +26,7 @@ class Finding:
     """One violation that a checker found, with an explanation and the operations that prove it."""
 
     checker: str
+    """The name of the checker that found the violation."""
     anomaly: str
     """The name of the anomaly, such as `stale read` or `lost write`. `rashomon.harness.checkers.anomalies` lists the
     names.
@@ -37,6 +38,7 @@ class Finding:
     Times are in seconds since the start of the run.
     """
     key: str | None = None
+    """The key on which the violation occurred, or None if the finding is not tied to a key."""
     operations: list[dict[str, Any]] = field(default_factory=list)
     """The operations that prove the violation, in order of invocation.
 
@@ -108,10 +110,13 @@ class CheckResult:
     """The result of running one checker on one history: a verdict, findings and statistics."""
 
     checker: str
+    """The name of the checker."""
     verdict: Verdict
+    """The verdict on the history: `valid`, `violation` or `unknown`."""
     sentence: str
     """A one-line summary of the check. For the verdict `unknown`, it gives the reason and says what to change."""
     findings: list[Finding] = field(default_factory=list)
+    """The violations that the checker found."""
     statistics: dict[str, Any] = field(default_factory=dict)
     """The checker's statistics, as a mapping from names to JSON values."""
     linearization: dict[str, list[HistoryOperation]] | None = None

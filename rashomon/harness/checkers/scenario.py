@@ -1,8 +1,6 @@
 """The `scenario` checker, which verifies that the operations of a scenario had their expected outcomes.
 
-A scenario can specify the `outcome` and the acceptable `results` of each operation. If an operation differs, the result
-describes the first difference. The verdict is then `unknown` and not `violation`, because on real replicas a step of
-the scenario can happen too early or too late.
+If several operations differ from the scenario, the result describes the first difference.
 """
 
 from __future__ import annotations
@@ -21,8 +19,8 @@ class ScenarioChecker(Checker):
     """Checks that each operation of a scripted scenario had the `outcome` and one of the `results` that the scenario
     expects.
 
-    A difference makes the verdict `unknown` and not `violation`, because timing on real replicas can change the course
-    of a run.
+    A difference makes the verdict `unknown` and not `violation`, because timing on real replicas can make a step
+    happen too early or too late.
     """
 
     name = "scenario"

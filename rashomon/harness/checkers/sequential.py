@@ -12,7 +12,7 @@ multiprocessor computer that correctly executes multiprocess programs", 1979).
     p2  |write y=1|  |read x: nothing|
 
 As the second example shows, keys cannot be checked separately. The problem is NP-complete, so the checker uses a
-search, and returns `unknown` if it exceeds `MAX_OPERATIONS` or `MAX_STEPS`.
+search, and returns `unknown` if the history is too long or the search takes too many steps.
 
 An operation with an unknown outcome may take effect at any point after the earlier operations of its process, or never.
 Each final read of a run counts as a separate process, because the final reads deliberately query all replicas.

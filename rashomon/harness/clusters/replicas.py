@@ -1,4 +1,4 @@
-"""The replicas of a real cluster: starts, kills and pauses them, and notices when they die unexpectedly."""
+"""The replicas of a real cluster: starts, kills and pauses them, and notices when they exit unexpectedly."""
 
 from __future__ import annotations
 

@@ -27,8 +27,8 @@ The completion's `applied` field is the time at which the fault took effect, bef
 `ok` if the evidence proves the effect, and `info` if it does not. It is `fail`, with an `error`, if the fault could not be
 injected or healed.
 
-All other events are notes by the harness, such as `{"process": "harness", "f": "note", "value": "n2 died on its own"}`. A note
-can name the `replica` that it concerns. Notes also mark the end of the workload and the start of the final reads.
+All other events are notes by the harness, such as `{"process": "harness", "f": "note", "value": "n2 crashed: exit code 5"}`.
+A note can name the `replica` that it concerns. Notes also mark the end of the workload and the start of the final reads.
 """
 
 from __future__ import annotations

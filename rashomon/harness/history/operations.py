@@ -37,10 +37,11 @@ TXN = "txn"
 class HistoryOperation(Struct, eq=False, gc=False):
     """One client operation in a history, made from its invocation and its completion.
 
-    An operation compares equal only to itself, and must not be modified after the history has been read. It is a
-    `msgspec.Struct`, because that is created three times faster than a dataclass. The garbage collector does not track
-    it, which is safe because its values never refer to an operation.
+    An operation compares equal only to itself, and must not be modified after the history has been read.
     """
+
+    # A `msgspec.Struct` is created three times faster than a dataclass. The garbage collector does not track it, which
+    # is safe because its values never refer to an operation.
 
     process: int | str
     """The client that invoked the operation."""

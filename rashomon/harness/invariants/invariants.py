@@ -34,6 +34,7 @@ class Invariants:
             if first != peer:
                 self.violated("a replica votes once in a term", f"{replica} voted for {first} and {peer}.", replica)
 
+
     class Election(Protocol):
         invariants_class = ElectionInvariants
     ```

@@ -246,7 +246,7 @@ class SimulatedReplica:
         self._end_turn()
 
     def kill(self, why: str | None = None, written: Written | None = None) -> None:
-        """Stop the replica immediately. `why` is the reason if the replica exits by itself, and None if a fault kills
+        """Stop the replica immediately. `why` is the reason if the replica exits unexpectedly, and None if a fault kills
         it.
 
         If a sync is in progress, `written` says how many of its records reach the disk. By default, the seed decides.

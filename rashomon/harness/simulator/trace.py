@@ -18,7 +18,7 @@
 - `append`, `compact`, `sync`: `record` is appended to the journal, the journal is replaced, or the journal becomes
   durable.
 - `log`: the replica logs the line `text`.
-- `start`, `kill`, `die`: the replica's `incarnation` starts, is killed, or exits by itself for the reason `why`.
+- `start`, `kill`, `die`: the replica's `incarnation` starts, is killed, or exits unexpectedly for the reason `why`.
 - `pause`, `resume`, `clock`, `disk`, `wipe`: a fault changes the replica's state.
 - `broken`: the protocol's `invariant` is violated, as `text` describes.
 """

@@ -52,6 +52,7 @@ class RequestId(NamedTuple):
     """Identifies one operation. All retries of the operation carry the same ID, so that a system can detect duplicates."""
 
     client: str
+    """The name of the client that sends the operation."""
     sequence: int
     """The client's sequence number, which increases by one with each of its operations."""
 

@@ -1,4 +1,6 @@
-"""The `bank` workload. Its transactions look like this:
+"""The `bank` workload.
+
+Its transactions look like this:
 
 [["append", "a2_0", -30000171], ["append", "a5_0", 30000171]]       a transfer
 [["r", "a0_0", null], ["r", "a1_0", null], ...]                     a read of all accounts

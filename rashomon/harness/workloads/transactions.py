@@ -1,5 +1,7 @@
 """The `list-append` and `rw-register` workloads, which send short transactions on shared keys.
 
+Their transactions look like this:
+
     [["r", "x0_3", null], ["append", "x4_0", 30000171], ["r", "x4_0", null]]        list-append
     [["r", "x0_3", null], ["w", "x0_3", 30000171]]                                  rw-register
 

@@ -1,4 +1,6 @@
-"""The machine `queue`. Each key is a first-in, first-out queue that starts empty::
+"""The machine `queue`. Each key is a first-in, first-out queue that starts empty.
+
+For example::
 
     {"f": "enqueue", "key": "q", "value": 1}     -> null
     {"f": "enqueue", "key": "q", "value": 2}     -> null

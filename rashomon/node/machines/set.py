@@ -1,6 +1,6 @@
 """The machine `set`. Each key is a set of JSON values, empty at first.
 
-::
+For example::
 
     {"f": "add", "key": "s", "value": 3}          -> true, it is new
     {"f": "add", "key": "s", "value": 3}          -> false, it was there
@@ -8,8 +8,8 @@
     {"f": "read", "key": "s", "value": null}      -> [3]
     {"f": "remove", "key": "s", "value": 3}       -> true, it was there
 
-Elements are compared as JSON values (see `rashomon.node.machines.kv.json_equal`). `read` returns them in the order in which
-they were added.
+Elements are compared as JSON values, so 1 equals 1.0, but true does not equal 1. `read` returns them in
+the order in which they were added.
 """
 
 from __future__ import annotations

@@ -1,5 +1,7 @@
 """The machine `write-once`. Each key is a register that starts as null, and keeps the first value written to it
-forever::
+forever.
+
+For example::
 
     {"f": "read", "key": "x", "value": null}    -> null
     {"f": "write", "key": "x", "value": 5}      -> true

@@ -21,7 +21,7 @@ Every message from the primary requests a renewal of the lease, and every respon
 Each replica measures an interval on its own clock:
 
 - The primary holds the lease for `lease_seconds`, counted from when it *sent* a round of heartbeats that a majority
-  answered.
+  acknowledged.
 - A backup votes for no other replica for (1 + d) / (1 - d) times as long, counted from when it *responded*. Here d is
   `max_drift`.
 
@@ -32,7 +32,7 @@ backup       responded |--------- votes for no other replica ---------|
 
 A response follows its request, so the primary's interval starts first. It also ends first in real time, provided that
 no clock drifts by more than the fraction d. Every majority that could elect another primary includes a replica that
-granted the lease. A restarted replica does not remember its grants, so it votes for nobody during one full interval. A
+granted the lease. A restarted replica does not remember its grants, so it does not vote during one full interval. A
 primary resigns if its lease expires before a majority has responded.
 
 ## Messages, log, snapshots and clients

@@ -638,7 +638,7 @@ class MultiPaxos(Protocol):
             self.io.send(peer, {"type": "commit", "ballot": self.ballot, "commit": self.applied})
 
     def _retry(self) -> None:
-        """Retransmit the requests that have not been answered, because the network may have lost them."""
+        """Retransmit the requests that have no response yet, because the network may have lost them."""
         self._request_disk_number()
         long_ago = self.io.now() - self.options.retry_seconds
         if self.candidacy and self.candidacy.sent_at <= long_ago:

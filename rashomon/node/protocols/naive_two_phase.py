@@ -3,7 +3,7 @@ unsafe.
 
 ## The idea
 
-This is the protocol that one might design without knowing Paxos. Operations are ordered in numbered slots. One replica,
+This is the obvious design for someone who does not know Paxos. Operations are ordered in numbered slots. One replica,
 the coordinator, takes a client's operation and proposes it to all replicas for the next slot. Each replica writes the
 proposal to disk and acknowledges it. When a majority has acknowledged it, the operation is committed. The coordinator
 executes it, replies to the client, and sends `commit` to all replicas, which execute the proposal that they stored. The
@@ -25,7 +25,7 @@ and tries the next slot. Without failures, an operation takes three messages per
 
 ## How it fails
 
-The proposals of two coordinators cannot be told apart, and a new coordinator never asks what may already be committed.
+The proposals of two coordinators are indistinguishable, and a new coordinator never checks for earlier commits.
 This causes two failures.
 
 **Two coordinators.** The link between n1 and n2 is cut, so n2 suspects n1, but both can reach n3. For slot 5, n1

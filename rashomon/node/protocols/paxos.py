@@ -8,7 +8,7 @@ proposer first queries a majority, so it finds a replica that accepted the value
 replica is a proposer, an acceptor and a learner. There is no leader, and any replica serves any client.
 
 Each key is a separate Paxos instance. The protocol is meant for the state machine `write-once`, in which the first
-write to a key wins. Later requests are answered from that decision. A request that would change the key a second time,
+write to a key wins. Later requests are served from that decision. A request that would change the key a second time,
 which other state machines allow, fails.
 
 ## State for each key
@@ -424,7 +424,7 @@ class Paxos(RecordCountingProtocol):
     # ---- learner
 
     def _learn(self, key: str, value: Command | None) -> None:
-        """Apply the chosen value, and answer the requests that wait for its key."""
+        """Apply the chosen value, and reply to the requests that wait for its key."""
         if key in self.decided or value is None:
             return
         agreement = self.agreements.get(key)

@@ -281,7 +281,7 @@ class Quorum(RecordCountingProtocol):
             self._forward(id, self.forwarded[id])
 
     def _numbered_by(self, id: RequestId) -> str:
-        """Return the replica that assigns this write's version. Every replica computes the same answer for every retry."""
+        """Return the replica that assigns this write's version. Every replica computes the same result for every retry."""
         replicas = self.io.replicas
         return replicas[zlib.crc32(f"{id[0]}/{id[1]}".encode("utf-8", "surrogatepass")) % len(replicas)]
 

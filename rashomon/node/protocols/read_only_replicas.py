@@ -257,7 +257,7 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         self.fetching: dict[int, str] = {}
         """The JSON-encoded read operation of each pending `fetch` message, by message id."""
         self.tasks: dict[int, ForwardedRequest] = {}
-        """The client requests that this replica has forwarded and not yet answered, by message id."""
+        """The client requests that this replica has forwarded and not yet replied to, by message id."""
         self.addresses: dict[str, Address] = {}
         """The copy that is assigned to each client when the balancer is `dns`."""
         self.round_trips: dict[str, float] = {io.id: 0.0}

@@ -21,15 +21,10 @@ class _AuctionHouse(NamedTuple):
 class Auction(Model):
     """An auction house in which people register, open auctions, bid on them and close them.
 
-    | function | result |
-    |---|---|
-    | `register` | true, or false if the person is already registered |
-    | `open`, `bid` | true, or the reason for the rejection |
-    | `close` | `[winner, amount]` (null and 0 if there was no bid), or the reason for the rejection |
-    | `look` | `[open or closed, highest bidder, amount]`, or null if there is no such auction |
+    If there was no bid, `close` returns `[null, 0]`.
 
-    The reasons are `not registered`, `there is one already`, `no such auction`, `closed`, `too low` and `not yours`. A
-    rejected operation changes nothing, but it must return the correct reason.
+    The reasons for a rejection are `not registered`, `there is one already`, `no such auction`, `closed`, `too low` and
+    `not yours`. A rejected operation changes nothing, but it must return the correct reason.
     """
 
     name = "auction"

@@ -53,6 +53,7 @@ class Model(ABC):
     """
 
     name: ClassVar[str]
+    """The name of the model in messages, such as `register`."""
     functions: ClassVar[dict[str, str]]
     """The functions that clients can call. Maps each name to a short description of its value, result and effect."""
 

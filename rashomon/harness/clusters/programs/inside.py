@@ -146,7 +146,9 @@ def isolate(hosts: str, directory_on_mnt: str | None, temporary: str) -> None:
     if name := _name_of_member(hosts):
         socket.sethostname(name)
     if directory_on_mnt is not None:
-        _check(_libc.mount(directory_on_mnt.encode(), b"/mnt", None, _MS_BIND, None), "cannot mount the folder on /mnt")
+        _check(
+            _libc.mount(directory_on_mnt.encode(), b"/mnt", None, _MS_BIND, None), "cannot mount the directory on /mnt"
+        )
     if temporary:
         _check(_libc.mount(b"tmpfs", b"/dev/shm", b"tmpfs", 0, b"mode=1777"), "cannot mount /dev/shm")
         _mount_on_tmp(Path(temporary))

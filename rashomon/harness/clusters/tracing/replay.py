@@ -432,7 +432,7 @@ class Replay:
 
     def _asynchronous_io(self, call: SystemCall, thread: Thread) -> _Steps:
         yield
-        if call.succeeded:  # strace is told to make these calls fail
+        if call.succeeded:  # strace is configured to make these calls fail
             raise ClusterError(
                 f"it calls {call.name}, and strace cannot see the syncs of asynchronous I/O: configure it to use ordinary I/O"
             )

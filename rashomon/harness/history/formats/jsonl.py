@@ -302,7 +302,7 @@ def _lines(
             raise ValueError("it may be nested too deeply")
         events = decode(block)
         if len(events) != len(numbers):
-            raise ValueError("an event doesn't have a line of its own")
+            raise ValueError("an event is not on a separate line")
         line_numbers.fromlist(numbers)
         yield events
         count += len(events)

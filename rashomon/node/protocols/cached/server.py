@@ -304,7 +304,7 @@ class CacheServer:
                 return
 
     def _conflicts(self, waiting: WaitingRequest) -> Iterator[tuple[Holder, str]]:
-        """Yield each cache and key for which a callback must be answered before this request can proceed."""
+        """Yield each cache and key for which a callback must be acknowledged before this request can proceed."""
         for holder in self.holders.values():
             for key, mode in waiting.needs.items():
                 if holder is waiting.holder:

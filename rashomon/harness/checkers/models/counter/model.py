@@ -14,7 +14,7 @@ from rashomon.harness.history.values import describe_unexpected_value, show
 class Counter(Model):
     """An integer counter that starts at 0.
 
-    `add` adds its value, which may be negative, and returns either null or the new sum. `read` returns the sum.
+    The value of an `add` may be negative. An `add` returns either null or the new sum.
     """
 
     name = "counter"

@@ -22,10 +22,7 @@ class _LockState(NamedTuple):
 class Lock(Model):
     """A mutual-exclusion lock with increasing fencing tokens. The holder cannot acquire it a second time.
 
-    | function | result |
-    |---|---|
-    | `acquire` | true or null on success, or a number, which is the fencing token; false if the lock was held |
-    | `release` | true or null if the lock was released; false if there was nothing to release |
+    An `acquire` that succeeds returns true, null or a number. A number is a fencing token.
 
     Each fencing token must be greater than all earlier tokens. The value of either function may name the owner. If both
     the acquire and the release name an owner, the two must match. If either value is null, any client can release the

@@ -32,12 +32,8 @@ class OneValue(Model):
 class Register(OneValue):
     """A register that holds a single value, initially null.
 
-    `read` returns the value, and `write` replaces it. `cas` (compare-and-set) takes the value `[from, to]`. If the
-    register holds `from`, the `cas` replaces it with `to` and returns true. Otherwise it changes nothing and returns
-    false.
-
-    A `cas` that returns false is therefore an observation, like a read: at some point during the operation, the
-    register did not hold `from`.
+    A `cas` (compare-and-set) that returns false changes nothing. It is an observation, like a read: at some point during
+    the operation, the register did not hold `from`.
     """
 
     name = "register"
