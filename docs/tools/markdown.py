@@ -59,6 +59,7 @@ def from_docstring(docstring: str | None) -> str:
     """Convert a docstring to Markdown.
 
     Indented text becomes a code block. The exception is prose that is indented below a title, as in the protocols' modules.
+    Fenced code blocks are kept as they are.
     """
     return "\n\n".join(_blocks(inspect.cleandoc(docstring or "").splitlines()))
 
@@ -67,6 +68,13 @@ def _blocks(lines: list[str]) -> Iterator[str]:
     position = 0
     while position < len(lines):
         if not lines[position].strip():
+            position += 1
+        elif lines[position].startswith("```"):
+            end = lines.index("```", position + 1)
+            yield code_block(lines[position + 1 : end], lines[position].removeprefix("```") or "text")
+            position = end + 1
+        elif lines[position].startswith("## "):
+            yield f"#{lines[position]}"  # one level below the heading of the section that contains the docstring
             position += 1
         elif lines[position].startswith(" "):
             indented = _indented_lines(lines[position:])

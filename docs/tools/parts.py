@@ -21,10 +21,11 @@ def overview(registry: Registry, heading: str, summary_attribute: str) -> str:
     return table((heading, "Summary"), rows)
 
 
-def sections(registry: Registry, facts: Callable[[Any], Iterable[str]]) -> str:
+def sections(registry: Registry, facts: Callable[[Any], Iterable[str]] = lambda kind: ()) -> str:
     """Format a section for each built-in part, with its facts, its options and its docstrings.
 
-    A module that defines several parts is described in the section of the first.
+    A module that defines several parts is described in the section of the first. The first paragraph of a module's docstring
+    is omitted, because it repeats the docstring of the class.
     """
     blocks: list[str] = []
     first_part_by_module: dict[str, str] = {}
@@ -34,9 +35,10 @@ def sections(registry: Registry, facts: Callable[[Any], Iterable[str]]) -> str:
         if options := getattr(kind, "Options", None):
             blocks.append(options_table(options))
         first = first_part_by_module.setdefault(kind.__module__, name)
+        notes = from_docstring(sys.modules[kind.__module__].__doc__).partition("\n\n")[2]
         if first == name:
-            blocks.append(from_docstring(sys.modules[kind.__module__].__doc__))
-        else:
+            blocks.append(notes)
+        elif notes:
             blocks.append(f"The notes under [`{first}`](#{first}) also apply.")
     return "\n\n".join(filter(None, blocks))
 
@@ -61,16 +63,7 @@ def system_sections() -> str:
     return "\n\n".join(blocks)
 
 
-def fault_facts(fault: Any) -> Iterator[str]:
-    yield sentence(fault.summary)
-
-
-def checker_facts(checker: Any) -> Iterator[str]:
-    yield sentence(checker.question)
-
-
 def workload_facts(workload: Any) -> Iterator[str]:
-    yield sentence(workload.summary)
     machine = f"State machine: `{workload.machine}`. " if workload.machine else ""
     yield f"{machine}Checkers: {', '.join(f'[`{name}`](checkers.md#{name})' for name in workload.checkers)}."
 
