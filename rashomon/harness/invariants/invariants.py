@@ -20,7 +20,7 @@ class Invariants:
     """Checks the invariants of a protocol against what its replicas write to disk, send to peers and reply to clients.
 
     A correctness proof depends on invariants such as "a replica votes once in a term". Checking them finds a bug when
-    it happens, long before a client sees a wrong result. A protocol names its subclass in `invariants_class`:
+    it happens, long before a client sees a wrong result. For example:
 
     ```python
     class ElectionInvariants(Invariants):
@@ -33,8 +33,11 @@ class Invariants:
             first = self.votes.setdefault((replica, message["term"]), peer)
             if first != peer:
                 self.violated("a replica votes once in a term", f"{replica} voted for {first} and {peer}.", replica)
+    ```
 
+    A protocol names its subclass in `invariants_class`:
 
+    ```python
     class Election(Protocol):
         invariants_class = ElectionInvariants
     ```
