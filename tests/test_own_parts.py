@@ -17,7 +17,7 @@ from rashomon.harness.clusters.cluster import RealCluster, replica_names
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.networks.network import ClusterNetwork
 from rashomon.harness.clusters.process_ids import is_stopped
-from rashomon.harness.fault_catalogue import make_fault
+from rashomon.harness.fault_catalog import make_fault
 from rashomon.harness.systems.system import Place
 from tests.support.dictionary import Dictionary
 from tests.support.ports import free_port

@@ -24,7 +24,7 @@ from pydantic import (
 from pydantic_core import PydanticCustomError
 
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS, ClusterKind
-from rashomon.harness.fault_catalogue import FAULTS, trigger_problem
+from rashomon.harness.fault_catalog import FAULTS, trigger_problem
 from rashomon.harness.files import write_atomically
 from rashomon.harness.sources import short_name, source_of
 from rashomon.node.protocol import SERVER, SPARE

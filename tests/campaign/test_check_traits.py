@@ -15,7 +15,7 @@ from rashomon.harness.campaign.check_traits import find_problems, traits_problem
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.cli.main import main
 from rashomon.harness.errors import BadInput
-from rashomon.harness.fault_catalogue import FAULTS
+from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.register import Register
 from rashomon.node.protocols import PROTOCOLS

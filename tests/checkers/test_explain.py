@@ -32,7 +32,7 @@ from rashomon.harness.checkers.models.set import Set
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, set_positions_by_time
 from tests.support.brute import linearizable, operation
-from tests.support.histories import MAKERS, history_with_one_error, linearizable_history
+from tests.support.histories import MAKERS, history_with_single_anomaly, linearizable_history
 from tests.support.snapshots import wording
 from tests.support.soundness import history_count, report
 
@@ -599,7 +599,7 @@ def test_the_search_for_cores_agrees_with_brute_force(name: str) -> None:
     chance, model = random.Random(seed), MAKERS[name].model
     wanted = history_count(20)
     for number in range(wanted):
-        history = history_with_one_error(name, chance, chance.randint(2, 7))
+        history = history_with_single_anomaly(name, chance, chance.randint(2, 7))
         budget = Budget(Limits())
         proof = [operation for operation in history if operation.type == "ok"]
         where = f"{name}, seed {seed}, history {number}"
@@ -654,7 +654,7 @@ def test_a_proof_has_no_linearization_regardless_of_other_operations(
     for number in range(wanted):
         size = chance.randint(2, 7)
         if number % 2:
-            history = history_with_one_error(name, chance, size)
+            history = history_with_single_anomaly(name, chance, size)
         else:  # several violations, some of which depend on others
             history = linearizable_history(name, chance, size, copies=2)
         budget = Budget(Limits())
@@ -700,7 +700,7 @@ def test_findings_are_small(name: str) -> None:
     sizes: list[int] = []
     unverified = 0
     while len(sizes) < wanted:
-        history = history_with_one_error(name, chance, 100)
+        history = history_with_single_anomaly(name, chance, 100)
         # A long limit: a busy machine takes longer than the usual minute, and would leave the finding unverified.
         for finding in run_check(model, history, Limits(time_seconds=250)).findings[:1]:
             sizes.append(len(finding.operations))

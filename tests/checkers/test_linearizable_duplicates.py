@@ -21,7 +21,7 @@ from rashomon.harness.checkers.models.shared import duplicates
 from rashomon.harness.checkers.models.shared.duplicates import match_duplicates
 from rashomon.harness.history.operations import HistoryOperation, set_positions_by_time
 from tests.support.brute import linearizable, operation
-from tests.support.histories import history_with_one_error, linearizable_history
+from tests.support.histories import history_with_single_anomaly, linearizable_history
 from tests.support.soundness import history_count, report
 
 MODELS: dict[str, Model] = {"queue": Queue(), "stack": Stack()}
@@ -91,7 +91,9 @@ def compare_with_brute_force(name: str, seed: int, wanted: int) -> None:
         if number % 3 == 0:
             history = history_of_few_values(name, rng, operations)
         elif number % 3 == 1:
-            history = with_few_values(name, history_with_one_error(name, rng, operations), rng, rng.choice([1, 2, 3]))
+            history = with_few_values(
+                name, history_with_single_anomaly(name, rng, operations), rng, rng.choice([1, 2, 3])
+            )
         else:
             history = with_crashed_takers(name, rng, operations + 2)
         where = f"{name}, seed {seed}, history {number}:\n" + "\n".join(map(str, history))
@@ -175,7 +177,9 @@ def test_longer_histories_agree_with_the_search(name: str) -> None:
     rng, model = random.Random(seed), MODELS[name]
     verdicts: Counter[bool] = Counter()
     for number in range(60):
-        history = with_few_values(name, history_with_one_error(name, rng, rng.randint(10, 25)), rng, rng.randint(2, 8))
+        history = with_few_values(
+            name, history_with_single_anomaly(name, rng, rng.randint(10, 25)), rng, rng.randint(2, 8)
+        )
         truth = take_turns(search_any(history, model, budget())).linearizable
         actual = verdict(history, model)
         assert actual in (truth, None), f"{name}, seed {seed}, history {number}"

@@ -103,7 +103,7 @@ def test_etcd_is_checked_as_it_is_without_containers(trial: Trial, serializable:
     results = results_of(trial, campaign)
     assert results["verdict"] == verdict, results["reason"]
     assert results["faults"]["verified"] == results["faults"]["injected"] == 3
-    lines = read_log_lines(trial.run_folder(), []).lines
+    lines = read_log_lines(trial.run_directory(), []).lines
     assert {line.replica for line in lines} == {"n1", "n2", "n3"}
     assert min(line.time for line in lines if "leader" in line.text) < 8e9  # the partition, and the kill
     assert list(mine.parent.iterdir()) == [mine]  # the replica had a copy of the directory

@@ -187,10 +187,10 @@ def test_the_store_of_the_manual_is_broken_by_its_campaign(trial: Trial) -> None
     results = results_of(trial, with_short_recovery(campaign))
     assert results["verdict"] == "violation"
     assert results["faults"]["verified"] == results["faults"]["injected"] == 2
-    saved = trial.run_folder() / "system"
+    saved = trial.run_directory() / "system"
     assert (saved / "store.yaml").read_text("utf-8") == description
     assert (saved / "store.py").read_text("utf-8") == program
-    lines = read_log_lines(trial.run_folder(), []).lines
+    lines = read_log_lines(trial.run_directory(), []).lines
     assert {line.replica for line in lines} == {"n1", "n2", "n3"}, "Flask writes a line for each request"
 
 
@@ -579,7 +579,9 @@ ATTEMPTS = 1
         f"client: client.py:Client\nrun: env; exec python3 {SERVER} 0.0.0.0 8000\n"
     )
     results_of(trial, dictionary(1, "none"), codes=[0, 2])  # unknown once enough compare-and-sets have failed
-    files = {path.relative_to(trial.run_folder()): path.read_text("utf-8") for path in trial.run_folder().rglob("*.*")}
+    files = {
+        path.relative_to(trial.run_directory()): path.read_text("utf-8") for path in trial.run_directory().rglob("*.*")
+    }
     assert "STORE_PASSWORD=***" in files[Path("logs/n1.log")]
     assert "refused: ***" in files[Path("history.jsonl")]
     for word in ("correct horse", "battery-7", "staple"):
@@ -897,4 +899,4 @@ def test_a_bug_in_the_client_is_not_reported_as_a_stall(trial: Trial) -> None:
     results = results_of(trial, campaign, codes=[2])
     assert results["verdict"] == "unknown" and results["findings_total"] == 0
     assert "IndexError (client.py:" in results["reason"] and snapshot("Fix the client") in wording(results["reason"])
-    assert trial.run("check", str(trial.run_folder()))[0] == 2
+    assert trial.run("check", str(trial.run_directory()))[0] == 2

@@ -95,7 +95,7 @@ def check_history(trial: Trial, may_violate: bool = False) -> int:
     history = trial.results / "latest" / "history.jsonl"
     events = [json.loads(line) for line in history.read_text().splitlines()] if history.exists() else []
     has_client_events = any(isinstance(event["process"], int) for event in events)
-    code, output = trial.run(*(["check", str(trial.run_folder())] if has_client_events else ["list", "checkers"]))
+    code, output = trial.run(*(["check", str(trial.run_directory())] if has_client_events else ["list", "checkers"]))
     allowed = {EXIT_AS_EXPECTED, EXIT_UNKNOWN} if has_client_events else {EXIT_AS_EXPECTED}
     if may_violate and has_client_events:
         allowed.add(EXIT_VIOLATION)

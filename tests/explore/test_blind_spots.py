@@ -23,7 +23,14 @@ from rashomon.node.protocol import Message, Outcome, ProtocolOptions, Request
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.raft import Raft, RaftOptions
 from tests.explore.test_false_alarms import with_workload
-from tests.support.own_protocols import ForgetsRequests, KeptCopies, LosesTheEnd, NumbersAnew, Registers, TakesAnyAnswer
+from tests.support.own_protocols import (
+    AcceptsAnyResponse,
+    ForgetsRequests,
+    KeptCopies,
+    LosesTheEnd,
+    Registers,
+    ReusesTaskNumbers,
+)
 from tests.support.snapshots import wording
 
 
@@ -186,13 +193,13 @@ def test_a_request_is_executed_once_whatever_the_protocol() -> None:
 
 @pytest.mark.slow
 def test_a_read_returns_only_state_learned_after_it_arrived() -> None:
-    found = kinds(registers(TakesAnyAnswer), 5)
+    found = kinds(registers(AcceptsAnyResponse), 5)
     assert found == {"invariants: a read is answered only from what was learned after it came"}
 
 
 @pytest.mark.slow
 def test_a_stale_response_arrives_while_a_pending_request_has_its_number() -> None:
-    assert first_finding(registers(NumbersAnew), 60)
+    assert first_finding(registers(ReusesTaskNumbers), 60)
 
 
 def test_sizes_of_a_built_in_protocol_are_generated() -> None:

@@ -17,7 +17,7 @@ from rashomon.faults.fault import Evidence, Injection, RunContext
 from rashomon.faults.links import links_of
 from rashomon.faults.messages import MAX_TEST_MESSAGES, messages_to_distinguish
 from rashomon.faults.probing import MAX_PINGED_LINKS
-from rashomon.harness.fault_catalogue import FAULTS, fault_problem, make_fault
+from rashomon.harness.fault_catalog import FAULTS, fault_problem, make_fault
 from rashomon.harness.history.faults import find_injections
 from rashomon.node.clock import SkewableClock
 from rashomon.node.registry import UnknownName

@@ -11,7 +11,7 @@ from inline_snapshot import snapshot
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Fault, Injection
-from rashomon.harness.fault_catalogue import make_fault
+from rashomon.harness.fault_catalog import make_fault
 from tests.support.fake_cluster import FakeCluster
 from tests.support.snapshots import message_contains, wording
 

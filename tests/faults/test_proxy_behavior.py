@@ -75,13 +75,13 @@ class TestClientsAndHealing:
     def test_disabling_closes_open_connections_and_refuses_new_connections(
         self, lab: ProxyLab, upstream: CountingUpstream
     ) -> None:
-        upstream.hold_answers()
+        upstream.hold_responses()
         in_flight = lab.in_background(lab.client().ask)
         upstream.wait_executed(1)
         lab.disable()
         assert in_flight.result() == "closed"
         assert lab.ask() == "refused"
-        upstream.release_answers()
+        upstream.release_responses()
         lab.enable()
         assert lab.ask() == "ok"
         assert upstream.executed == 2

@@ -158,7 +158,7 @@ def test_an_overloaded_replica_fails_definitely(running: ReplicaApps, monkeypatc
 
 
 def test_a_missing_response_is_info(apps: ReplicaApps) -> None:
-    apps.provision(protocol="tests.support.replica_protocols:NeverAnswers")
+    apps.provision(protocol="tests.support.replica_protocols:NeverReplies")
     response = apps.op(timeout_seconds=0.05)
     assert (response.status_code, response.get_json()["type"]) == (200, "info")
 

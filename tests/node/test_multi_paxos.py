@@ -14,7 +14,7 @@ from rashomon.node.protocols.multi_paxos import AcceptedDecree, Ballot, Decree, 
 from tests.support.fake_clients import Clients
 from tests.support.fake_network import Answer, FakeNetwork
 from tests.support.paxos_invariants import PaxosInvariants
-from tests.support.steps import assert_progress, isolate, on_first_message, value_at, wait_for_answer, wait_until_equal
+from tests.support.steps import assert_progress, isolate, on_first_message, value_at, wait_for_reply, wait_until_equal
 from tests.support.stress import ProtocolViolation, runs_until_found, stress
 from tests.support.tiers import first_is_fast
 
@@ -102,7 +102,7 @@ def test_concurrent_requests_share_decrees() -> None:
     net = network(5)
     net.sent.clear()
     responses = [net.ask("n1", f"c{number}", 1, "write", f"k{number}", number) for number in range(200)]
-    assert all(wait_for_answer(net, response).type == "ok" for response in responses)
+    assert all(wait_for_reply(net, response).type == "ok" for response in responses)
     assert net["n1"].applied < 60
     assert net.sent["accept"] < 240, "four messages per decree, not per request"
 
@@ -162,7 +162,7 @@ def test_a_client_retries_on_the_next_leader_to_learn_the_outcome() -> None:
     net.heal()
     assert net.run_until(lambda: net["n2"].leading, 5.0)
     twice = [net.ask(name, "lost", 1, "cas", "x", [None, "lost"]) for name in ("n2", "n2", "n2")]
-    assert [wait_for_answer(net, retry).result for retry in twice] == [True] * 3, (
+    assert [wait_for_reply(net, retry).result for retry in twice] == [True] * 3, (
         "the request had not been executed, and is now executed once"
     )
     assert lost.outcome is None
@@ -242,7 +242,7 @@ def test_of_two_proposers_only_the_higher_ballot_proceeds() -> None:
     assert net.call("n2", "d", 1, "write", "x", "new").type == "ok"
     net["n1"].detector.failure_timeout_seconds = 0.75
     net.heal()
-    assert wait_for_answer(net, lost).type == "fail", "another decree took its slot, so the failure is now certain"
+    assert wait_for_reply(net, lost).type == "fail", "another decree took its slot, so the failure is now certain"
     wait_for_leader(net, "n1")
     assert net.call("n1", "d", 2, "read", "x").result == "new"
 
@@ -260,7 +260,7 @@ def test_an_old_leader_serves_no_read_from_its_local_state() -> None:
     net.run(0.3)
     assert read.outcome is None or read.outcome.type == "fail"
     net.heal()
-    assert wait_for_answer(net, net.ask("n2", "c", 2, "read", "x")).result in ("new", None)
+    assert wait_for_reply(net, net.ask("n2", "c", 2, "read", "x")).result in ("new", None)
     wait_for_leader(net, "n1")
     assert net.call("n1", "e", 1, "read", "x").result == "new"
 
@@ -348,7 +348,7 @@ def test_a_request_that_is_sent_again_elsewhere_is_executed_once() -> None:
 def test_duplicates_that_arrive_before_the_decision_share_one_response() -> None:
     net = network()
     copies = [net.ask("n1", "c", 1, "cas", "x", [None, 1]) for _ in range(3)]
-    assert [wait_for_answer(net, copy).result for copy in copies] == [True] * 3
+    assert [wait_for_reply(net, copy).result for copy in copies] == [True] * 3
     assert net["n1"].applied == 1
 
 
@@ -368,7 +368,7 @@ def test_a_leader_without_a_majority_resigns_and_then_fails_definitely() -> None
     net.run(0.1)
     assert net.call("n1", "d", 1, "write", "x", "refused").type == "fail"
     assert proposed.outcome is None, "the outcome cannot be known yet"
-    assert wait_for_answer(net, proposed).type == "info", "the client must eventually get an unknown outcome"
+    assert wait_for_reply(net, proposed).type == "info", "the client must eventually get an unknown outcome"
     wait_for_leader(net, "n3")
     net.heal()
     wait_for_leader(net, "n1")
@@ -383,7 +383,7 @@ def test_a_deposed_leader_learns_the_outcome_of_its_proposal() -> None:
     wait_for_leader(net, "n2")
     assert proposed.outcome is None
     net.heal()
-    assert wait_for_answer(net, proposed).type == "ok"
+    assert wait_for_reply(net, proposed).type == "ok"
     assert value_at(net, "n2") == snapshot("finished by another")
 
 

@@ -11,7 +11,7 @@ from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.naive_two_phase import ONE_VALUE, NaiveTwoPhase
 from tests.support.fake_clients import Clients
 from tests.support.fake_network import FakeNetwork, PacketFaults
-from tests.support.steps import wait_for_answer
+from tests.support.steps import wait_for_reply
 from tests.support.stress import ProtocolViolation, RandomFaults, runs_until_found, stress
 
 FAST = {"heartbeat_seconds": 0.05, "failure_timeout_seconds": 0.3, "answer_seconds": 2.0, "compact_every": 40}
@@ -68,7 +68,7 @@ def test_a_participant_names_the_coordinator() -> None:
 def test_a_retried_request_gets_its_result_and_is_not_executed_again() -> None:
     net = network()
     copies = [net.ask("n1", "c", 1, "cas", "x", [None, 1]) for _ in range(3)]
-    assert [wait_for_answer(net, copy).result for copy in copies] == [True] * 3
+    assert [wait_for_reply(net, copy).result for copy in copies] == [True] * 3
     assert net.call("n1", "c", 1, "cas", "x", [None, 1]).result is True
     assert net.call("n1", "c", 0, "write", "x", 7).type == "info"
 
@@ -77,7 +77,7 @@ def test_lost_messages_are_resent_and_a_lagging_replica_gets_a_state_transfer() 
     net = network(5)
     net.packet_faults = PacketFaults(loss=0.1)
     for number in range(30):
-        assert wait_for_answer(net, net.ask("n1", "c", number, "write", "x", number)).type == "ok"
+        assert wait_for_reply(net, net.ask("n1", "c", number, "write", "x", number)).type == "ok"
     net.packet_faults = PacketFaults()
     assert net.run_until(lambda: len({net[name].applied for name in net.replicas}) == 1, 3.0)
     assert not net.invariants.violations
@@ -95,7 +95,7 @@ def test_a_restarted_backup_gets_a_state_transfer() -> None:
 def test_without_a_majority_the_outcome_is_reported_as_unknown() -> None:
     net = network(answer_seconds=0.5)
     net.kill("n2", "n3")
-    assert wait_for_answer(net, net.ask("n1", "c", 1, "write", "x", 5)).type == "info"
+    assert wait_for_reply(net, net.ask("n1", "c", 1, "write", "x", 5)).type == "info"
 
 
 def test_the_journal_is_compacted_and_no_data_is_lost() -> None:
@@ -120,7 +120,7 @@ def test_two_coordinators_fill_one_slot_with_two_values() -> None:
     # n3 acknowledges the value of n1 and then the value of n2, before it hears of either commit. Both operations
     # replace null with a value.
     both = [net.ask(name, f"client of {name}", 1, "cas", "x", [None, f"of {name}"]) for name in ("n1", "n2")]
-    assert [wait_for_answer(net, response, invariants_hold=False).result for response in both] == [True, True]
+    assert [wait_for_reply(net, response, invariants_hold=False).result for response in both] == [True, True]
     net.run(0.1)
     assert net.invariants.violations[0].invariant == ONE_VALUE
 
@@ -148,7 +148,7 @@ def test_a_coordinator_that_was_paused_and_is_behind_gets_a_state_transfer() -> 
     assert net.run_until(lambda: "n2" in net.leaders(), 3.0)
     assert net.call("n2", "d", 1, "write", "x", "new").type == "ok"
     net.resume("n1")
-    late_outcome = wait_for_answer(net, net.ask("n1", "c", 2, "cas", "x", ["old", "older"]))
+    late_outcome = wait_for_reply(net, net.ask("n1", "c", 2, "cas", "x", ["old", "older"]))
     assert late_outcome.result is not True, "the coordinator receives the state before it gets a majority"
 
 

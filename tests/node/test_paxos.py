@@ -14,7 +14,7 @@ from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.paxos import ONE_VALUE, Paxos
 from tests.support.fake_clients import Clients
 from tests.support.fake_network import FakeNetwork, PacketFaults
-from tests.support.steps import on_first_message, read, wait_for_answer
+from tests.support.steps import on_first_message, read, wait_for_reply
 from tests.support.stress import RandomFaults, assert_bug_is_found, stress
 from tests.support.tiers import first_is_fast
 
@@ -126,7 +126,7 @@ def test_the_example_of_the_lectures() -> None:
     assert net.run_until(lambda: bool(net.sent["accept-ok"]), 1.0)
     assert all(n_h == (1, 1) for _, n_h, n_a, _ in known if n_a == (0, 0))
     assert _known(net, "n1") == ((1, 1), (1, 1), "val1")
-    assert wait_for_answer(net, response).result is True
+    assert wait_for_reply(net, response).result is True
 
 
 def _known(net: FakeNetwork, replica: str, key: str = "x") -> tuple[Any, ...]:
@@ -215,7 +215,7 @@ def test_an_acceptor_dies_after_it_accepted() -> None:
 def test_one_of_many_concurrent_proposers_wins_and_all_agree(seed: int) -> None:
     net = network(5, seed)
     responses = [net.ask(name, name, 1, "write", "x", name) for name in net.replicas]
-    results = [wait_for_answer(net, response).result for response in responses]
+    results = [wait_for_reply(net, response).result for response in responses]
     assert sorted(results) == [False] * 4 + [True]
     winner = net.replicas[results.index(True)]
     assert [read(net, name) for name in net.replicas] == [winner] * 5
@@ -289,17 +289,17 @@ def test_five_replicas_decide_with_two_down_and_wait_with_three_down() -> None:
     assert net.call("n3", "c", 1, "write", "x", 5).result is True
     net.kill("n3")
     stuck, known = net.ask("n4", "d", 1, "write", "y", 6), net.ask("n4", "e", 1, "read", "x")
-    assert wait_for_answer(net, known).result == 5, "a decided value is known forever"
+    assert wait_for_reply(net, known).result == 5, "a decided value is known forever"
     net.run(2.0)
     assert stuck.outcome is None
     net.restart("n1")
-    assert wait_for_answer(net, stuck).result is True
+    assert wait_for_reply(net, stuck).result is True
 
 
 def test_after_a_timeout_the_outcome_is_unknown() -> None:
     net = network(3, answer_seconds=1.0)
     net.kill("n2", "n3")
-    assert wait_for_answer(net, net.ask("n1", "c", 1, "write", "x", 5)).type == "info"
+    assert wait_for_reply(net, net.ask("n1", "c", 1, "write", "x", 5)).type == "info"
 
 
 def test_the_journal_size_is_bounded_by_the_decided_values() -> None:

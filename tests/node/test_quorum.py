@@ -14,7 +14,7 @@ from rashomon.node.protocols.quorum import Quorum
 from tests.support.fake_clients import Clients
 from tests.support.fake_network import FakeNetwork
 from tests.support.snapshots import wording
-from tests.support.steps import read, wait_for_answer
+from tests.support.steps import read, wait_for_reply
 from tests.support.stress import ProtocolViolation, RandomFaults, assert_bug_is_found, stress
 from tests.support.tiers import first_is_fast
 
@@ -97,7 +97,7 @@ def test_tolerates_losing_a_minority_and_stops_without_a_majority() -> None:
     net.run(1.0)
     assert stuck.outcome is None
     net.restart("n1")
-    assert wait_for_answer(net, stuck).result == 6
+    assert wait_for_reply(net, stuck).result == 6
 
 
 def two_reads(protocol: type[Protocol]) -> tuple[Any, Any, list[str]]:
@@ -141,7 +141,7 @@ def test_a_write_that_is_sent_again_elsewhere_is_executed_once() -> None:
     net = network()
     client = client_of(net, "n2")
     copies = [net.ask(name, client, 1, "write", "x", "a") for name in ("n1", "n2", "n3", "n1")]
-    assert [wait_for_answer(net, copy).type for copy in copies] == ["ok"] * 4
+    assert [wait_for_reply(net, copy).type for copy in copies] == ["ok"] * 4
     net.call("n3", "d", 1, "write", "x", "b")
     assert net.call("n1", client, 1, "write", "x", "a").type == "ok"
     assert read(net, "n3") == "b"
@@ -155,11 +155,11 @@ def test_a_write_waits_for_the_replica_that_numbers_it_and_its_client_is_informe
     net = network(3, answer_seconds=1.0)
     client = client_of(net, "n2")
     net.kill("n2")
-    outcome = wait_for_answer(net, net.ask("n1", client, 1, "write", "x", "a"))
+    outcome = wait_for_reply(net, net.ask("n1", client, 1, "write", "x", "a"))
     assert outcome.type == "info" and "n2" in str(outcome.error)
     again = net.ask("n1", client, 1, "write", "x", "a")
     net.restart("n2")
-    assert wait_for_answer(net, again).type == "ok"
+    assert wait_for_reply(net, again).type == "ok"
 
 
 def test_small_quorums_cause_stale_reads() -> None:

@@ -18,7 +18,7 @@ from tests.support.fake_clients import Clients
 from tests.support.fake_network import FakeNetwork, PacketFaults
 from tests.support.raft_invariants import RaftInvariants
 from tests.support.snapshots import message_contains, wording
-from tests.support.steps import assert_progress, collect_messages, isolate, value_at, wait_for_answer, wait_until_equal
+from tests.support.steps import assert_progress, collect_messages, isolate, value_at, wait_for_reply, wait_until_equal
 from tests.support.stress import ProtocolViolation, RandomFaults, runs_until_found, stress
 from tests.support.tiers import first_is_fast
 
@@ -146,7 +146,7 @@ def test_concurrent_requests_share_messages() -> None:
     net = network(5)
     net.sent.clear()
     responses = [net.ask("n1", f"c{number}", 1, "write", f"k{number}", number) for number in range(200)]
-    assert all(wait_for_answer(net, response).type == "ok" for response in responses)
+    assert all(wait_for_reply(net, response).type == "ok" for response in responses)
     assert net.sent["append"] < 300, "not four messages per request"
 
 
@@ -156,7 +156,7 @@ def test_concurrent_reads_share_a_round_and_write_nothing() -> None:
     last = net["n1"].log.last_index
     net.sent.clear()
     responses = [net.ask("n1", f"c{number}", 1, "read", "x") for number in range(100)]
-    assert all(wait_for_answer(net, response).result == 5 for response in responses)
+    assert all(wait_for_reply(net, response).result == 5 for response in responses)
     assert net.sent["heartbeat"] < 60 and net["n1"].log.last_index == last
 
 
@@ -270,7 +270,7 @@ def test_uncommitted_entries_are_overwritten_and_the_old_leader_reports_it() -> 
     assert lost.outcome is None, "the outcome cannot be known yet"
     assert net.call(leader, "d", 1, "write", "x", "new").type == "ok"
     net.heal()
-    outcome = wait_for_answer(net, lost)
+    outcome = wait_for_reply(net, lost)
     assert (outcome.type, outcome.leader) == ("fail", leader), (
         "another entry took its index, so the failure is now certain"
     )
@@ -287,7 +287,7 @@ def test_a_deposed_leader_replies_ok_if_the_next_leader_committed_its_entry() ->
     new_leader(net)
     assert proposed.outcome is None
     net.heal()
-    assert wait_for_answer(net, proposed).type == "ok"
+    assert wait_for_reply(net, proposed).type == "ok"
 
 
 def test_a_client_eventually_learns_that_the_outcome_is_unknown() -> None:
@@ -296,8 +296,8 @@ def test_a_client_eventually_learns_that_the_outcome_is_unknown() -> None:
     proposed = net.ask("n1", "c", 1, "write", "x", "stuck")
     read = net.ask("n1", "d", 1, "read", "x")
     assert net.run_until(lambda: net["n1"].role != "leader", 2.0)
-    assert wait_for_answer(net, read).type == "fail", "a read leaves no trace"
-    assert wait_for_answer(net, proposed).type == "info"
+    assert wait_for_reply(net, read).type == "fail", "a read leaves no trace"
+    assert wait_for_reply(net, proposed).type == "info"
 
 
 @pytest.mark.parametrize("bugs", [[], ["cuts-what-matches"]])
@@ -392,7 +392,7 @@ def test_a_log_discards_its_prefix_and_remembers_its_terms() -> None:
 def test_a_request_that_is_sent_again_elsewhere_is_executed_once() -> None:
     net = network()
     copies = [net.ask("n1", "c", 1, "cas", "x", [None, 1]) for _ in range(3)]
-    assert [wait_for_answer(net, copy).result for copy in copies] == [True] * 3
+    assert [wait_for_reply(net, copy).result for copy in copies] == [True] * 3
     wait_until_equal(net)
     assert net.call("n3", "c", 1, "cas", "x", [None, 1]).result is True, (
         "a follower that has applied the request also knows its result"

@@ -18,7 +18,7 @@ from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.read_only_replicas import ReadOnlyReplicas
 from tests.support.fake_network import FakeNetwork, PacketFaults
 from tests.support.simulations import simulated_spec
-from tests.support.steps import wait_for_answer
+from tests.support.steps import wait_for_reply
 
 LIMITS = Limits(20.0, 512)
 
@@ -30,11 +30,11 @@ def network(replicas: int = 3, protocol: type[Protocol] = ReadOnlyReplicas, **op
 
 
 def write(net: FakeNetwork, value: Any, at: str = "n1", key: str = "x") -> None:
-    assert wait_for_answer(net, net.ask(at, f"writer at {net.now}", 1, "write", key, value)).type == "ok"
+    assert wait_for_reply(net, net.ask(at, f"writer at {net.now}", 1, "write", key, value)).type == "ok"
 
 
 def read(net: FakeNetwork, replica: str, client: str = "reader", key: str = "x") -> Any:
-    outcome = wait_for_answer(net, net.ask(replica, client, net.unique(), "read", key))
+    outcome = wait_for_reply(net, net.ask(replica, client, net.unique(), "read", key))
     assert outcome.type == "ok", outcome
     return outcome.result
 
@@ -61,11 +61,11 @@ def test_a_write_on_any_replica_goes_through_the_origin_and_reaches_all(replicas
 def test_a_change_that_is_sent_again_elsewhere_is_executed_once() -> None:
     net = network()
     copies = [net.ask(name, "c", 1, "cas", "x", [None, 1]) for name in ("n1", "n2", "n3", "n2")]
-    assert [wait_for_answer(net, copy).result for copy in copies] == [True] * 4
-    assert wait_for_answer(net, net.ask("n3", "c", 0, "write", "x", 7)).type == "info"
+    assert [wait_for_reply(net, copy).result for copy in copies] == [True] * 4
+    assert wait_for_reply(net, net.ask("n3", "c", 0, "write", "x", 7)).type == "info"
     net.kill("n1")
     net.restart("n1")
-    assert wait_for_answer(net, net.ask("n2", "c", 1, "cas", "x", [None, 1])).result is True
+    assert wait_for_reply(net, net.ask("n2", "c", 1, "cas", "x", [None, 1])).result is True
 
 
 def test_while_the_origin_is_down_nothing_changes_and_copies_can_be_read() -> None:
@@ -73,7 +73,7 @@ def test_while_the_origin_is_down_nothing_changes_and_copies_can_be_read() -> No
     write(net, 5)
     net.run(0.5)
     net.kill("n1")
-    assert wait_for_answer(net, net.ask("n2", "c", 1, "write", "x", 6)).type == "info"
+    assert wait_for_reply(net, net.ask("n2", "c", 1, "write", "x", 6)).type == "info"
     assert read(net, "n2") == read(net, "n3") == 5
     net.restart("n1")
     write(net, 7, at="n2")
@@ -152,7 +152,7 @@ def test_concurrent_reads_share_one_fetch() -> None:
     write(net, 1)
     net.sent.clear()
     responses = [net.ask("n2", f"c{number}", 1, "read", "x") for number in range(5)]
-    assert [wait_for_answer(net, response).result for response in responses] == [1] * 5
+    assert [wait_for_reply(net, response).result for response in responses] == [1] * 5
     assert net.sent["fetch"] == 1
 
 
@@ -163,7 +163,7 @@ def test_a_copy_that_cannot_reach_the_origin_rejects_reads_or_serves_stale_data(
     assert read(net, "n2") == 1
     net.kill("n1")
     net.run(0.5)
-    late = wait_for_answer(net, net.ask("n2", "c", 1, "read", "x"))
+    late = wait_for_reply(net, net.ask("n2", "c", 1, "read", "x"))
     assert (late.type, late.result) == (("ok", 1) if serve_stale else ("fail", None))
 
 
@@ -202,7 +202,7 @@ def test_a_dns_client_stays_with_its_copy_until_the_address_expires() -> None:
     net.run(2.0)
     assert waiting.outcome is None and home not in net["n1"].detector.alive()
     assert read(net, "n1", "newcomer") == 1
-    assert wait_for_answer(net, waiting).result == 1
+    assert wait_for_reply(net, waiting).result == 1
     assert net["n1"].addresses["c"].replica != home
 
 
@@ -312,7 +312,7 @@ def test_a_read_waits_for_a_newer_fetch_if_the_response_was_long_in_flight() -> 
     net.packet_faults = PacketFaults()
     write(net, "new")
     late = net.ask("n2", "late", 1, "read", "x")
-    assert (wait_for_answer(net, early).result, wait_for_answer(net, late).result) == ("old", "new")
+    assert (wait_for_reply(net, early).result, wait_for_reply(net, late).result) == ("old", "new")
 
 
 # ---- seeded bugs

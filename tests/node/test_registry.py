@@ -9,7 +9,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.fault_catalogue import FAULTS, make_fault
+from rashomon.harness.fault_catalog import FAULTS, make_fault
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocols import PROTOCOLS

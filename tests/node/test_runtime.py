@@ -22,7 +22,7 @@ from rashomon.node.runtime import (
     Busy,
     rng_for_incarnation,
 )
-from tests.support.replica_protocols import DurableReplica, NeverAnswers, RuntimeFixture, read, write
+from tests.support.replica_protocols import DurableReplica, NeverReplies, RuntimeFixture, read, write
 from tests.support.waiting import wait_for
 
 
@@ -254,7 +254,7 @@ def test_sending_to_self_or_to_an_unknown_replica_is_an_error(tmp_path: Path, pe
 
 
 def test_recovery_that_raises_ends_the_replica(tmp_path: Path) -> None:
-    class Hopeless(NeverAnswers):
+    class Hopeless(NeverReplies):
         def recover(self, records: Any) -> None:
             raise LookupError("nothing makes sense")
 
@@ -285,7 +285,7 @@ def test_compaction_replaces_the_journal_before_anything_leaves(tmp_path: Path) 
 
 
 def test_a_request_without_a_reply_becomes_info(tmp_path: Path) -> None:
-    with RuntimeFixture(tmp_path, NeverAnswers) as fixture:
+    with RuntimeFixture(tmp_path, NeverReplies) as fixture:
         assert perform(fixture, timeout_seconds=0.05) == {
             "type": "info",
             "error": snapshot("no answer within 0.05 s"),

@@ -20,7 +20,7 @@ from tests.support.fake_clients import Clients
 from tests.support.fake_network import FakeNetwork, PacketFaults
 from tests.support.simulations import simulated_spec
 from tests.support.snapshots import message_contains, wording
-from tests.support.steps import wait_for_answer
+from tests.support.steps import wait_for_reply
 from tests.support.stress import RandomFaults, assert_bug_is_found, stress
 
 LIMITS = Limits(20.0, 512)
@@ -87,10 +87,10 @@ def test_one_dead_replica_causes_an_abort_and_reads_continue() -> None:
     net = network()
     assert net.call("n1", "c", 1, "write", "x", "old").type == "ok"
     net.kill("n3")
-    outcome = wait_for_answer(net, net.ask("n1", "c", 2, "write", "x", "new"))
+    outcome = wait_for_reply(net, net.ask("n1", "c", 2, "write", "x", "new"))
     assert outcome.type == "fail" and snapshot("no vote of n3") in wording(str(outcome.error))
     assert [read(net, name).result for name in ("n1", "n2")] == ["old", "old"]
-    again = wait_for_answer(net, net.ask("n1", "c", 2, "write", "x", "new"))
+    again = wait_for_reply(net, net.ask("n1", "c", 2, "write", "x", "new"))
     assert again.type == "fail" and "aborted" in str(again.error), "an aborted request stays aborted"
     net.restart("n3")
     net.run(0.2)
@@ -102,11 +102,11 @@ def test_requests_queued_behind_an_aborted_operation_are_rejected_too() -> None:
     net = network()
     net.kill("n3")
     responses = [net.ask("n1", f"c{number}", 1, "write", "x", number) for number in range(5)]
-    assert [wait_for_answer(net, response).type for response in responses] == ["fail"] * 5
+    assert [wait_for_reply(net, response).type for response in responses] == ["fail"] * 5
     net.kill("n1")
     net.restart("n1", "n3")
     net.run(0.2)
-    again = [wait_for_answer(net, net.ask("n1", f"c{number}", 1, "write", "x", number)).type for number in range(5)]
+    again = [wait_for_reply(net, net.ask("n1", f"c{number}", 1, "write", "x", number)).type for number in range(5)]
     assert again == ["fail"] * 5, "the rejection is on the leader's disk"
     assert read(net, "n3").result is None
 
@@ -115,7 +115,7 @@ def test_the_last_of_several_aborted_requests_of_a_client_stays_aborted() -> Non
     net = network()
     net.kill("n3")
     both = [net.ask("n1", "c", number, "write", "x", number) for number in (1, 2)]
-    assert [wait_for_answer(net, response).type for response in both] == ["fail", "fail"]
+    assert [wait_for_reply(net, response).type for response in both] == ["fail", "fail"]
     net.restart("n3")
     net.run(0.5)
     again = net.call("n1", "c", 2, "write", "x", 2)
@@ -133,8 +133,8 @@ def test_a_request_overtaken_by_a_later_request_is_not_executed() -> None:
     later = net.ask("n1", "c", 2, "add", "x", 1)
     net.run(0.0001)
     overtaken = net.ask("n1", "c", 1, "add", "x", 10)
-    assert [wait_for_answer(net, response).result for response in (first, later)] == [100, 101]
-    assert wait_for_answer(net, overtaken).type == "info"
+    assert [wait_for_reply(net, response).result for response in (first, later)] == [100, 101]
+    assert wait_for_reply(net, overtaken).type == "info"
     assert net.call("n1", "c", 2, "add", "x", 1).result == 101
     assert net.call("n1", "reader", 1, "read", "x").result == 101
 
@@ -142,14 +142,14 @@ def test_a_request_overtaken_by_a_later_request_is_not_executed() -> None:
 def test_a_lost_message_is_sent_again_and_aborts_nothing() -> None:
     net = network()
     net.packet_faults = PacketFaults(loss=0.3)
-    outcomes = [wait_for_answer(net, net.ask("n1", "c", number, "write", "x", number)).type for number in range(20)]
+    outcomes = [wait_for_reply(net, net.ask("n1", "c", number, "write", "x", number)).type for number in range(20)]
     assert outcomes.count("ok") >= 15
 
 
 def test_a_retried_request_gets_its_result_and_is_not_executed_again() -> None:
     net = network()
     copies = [net.ask("n1", "c", 1, "cas", "x", [None, 1]) for _ in range(3)]
-    assert [wait_for_answer(net, copy).result for copy in copies] == [True] * 3
+    assert [wait_for_reply(net, copy).result for copy in copies] == [True] * 3
     net.call("n1", "d", 1, "write", "x", None)
     assert net.call("n1", "c", 1, "cas", "x", [None, 1]).result is True
     assert read(net, "n2").result is None
@@ -195,7 +195,7 @@ def test_a_replica_that_missed_the_decision_delays_reads_until_it_learns_it() ->
     assert read(net, "n2").result == "new"
     net.message_observers.clear()
     net.heal()
-    assert wait_for_answer(net, waiting).result == "new"
+    assert wait_for_reply(net, waiting).result == "new"
 
 
 def test_a_prepared_operation_survives_the_death_of_all_but_its_leader() -> None:

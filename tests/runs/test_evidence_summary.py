@@ -7,7 +7,7 @@ from typing import Any
 
 from inline_snapshot import snapshot
 
-from rashomon.harness.fault_catalogue import FAULTS, fault_traits
+from rashomon.harness.fault_catalog import FAULTS, fault_traits
 from rashomon.harness.history.events import Event
 from rashomon.harness.runs.evidence_summary import (
     CRASH,

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from rashomon.harness.fault_catalogue import FAULTS
+from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.validate import validate
 from rashomon.harness.simulator.run import simulate

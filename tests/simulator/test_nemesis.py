@@ -13,7 +13,7 @@ from rashomon.faults.fault import RunContext
 from rashomon.faults.parallel import sequentially
 from rashomon.faults.schedule import plan_injections
 from rashomon.harness.engine.nemesis import MAX_HEALING_PROOF_SECONDS, Nemesis
-from rashomon.harness.fault_catalogue import FAULTS
+from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.validate import validate
 from rashomon.harness.simulator.event_loop import SECOND, EventLoop

@@ -12,7 +12,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.explore.selftest.cases import promised_cases
-from rashomon.harness.fault_catalogue import FAULTS
+from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import RunSpec
 from rashomon.node.protocol import Protocol

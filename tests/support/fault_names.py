@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rashomon.harness.fault_catalogue import builtin_faults
+from rashomon.harness.fault_catalog import builtin_faults
 
 MEMBERSHIP_FAULTS = builtin_faults("membership")
 PACKET_FAULTS = builtin_faults("packet")

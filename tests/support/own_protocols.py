@@ -187,7 +187,7 @@ class Registers(Protocol):
         }
 
 
-class TakesAnyAnswer(Registers):
+class AcceptsAnyResponse(Registers):
     """Bug: a response counts for every task that is waiting for a response of the same kind and key."""
 
     def find_task(self, message: Message) -> dict[str, Any] | None:
@@ -195,7 +195,7 @@ class TakesAnyAnswer(Registers):
         return next((task for task in tasks if message["type"] == f"{task['phase']}-done"), None)
 
 
-class NumbersAnew(Registers):
+class ReusesTaskNumbers(Registers):
     """Bug: task numbers start at 1 again after a restart, so a response to an earlier task can match a new task."""
 
     def recover(self, records: Sequence[Record]) -> None:

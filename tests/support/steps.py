@@ -10,7 +10,7 @@ from tests.support.fake_clients import Clients
 from tests.support.fake_network import Answer, FakeNetwork
 
 
-def wait_for_answer(net: FakeNetwork, response: Answer, limit: float = 5.0, invariants_hold: bool = True) -> Outcome:
+def wait_for_reply(net: FakeNetwork, response: Answer, limit: float = 5.0, invariants_hold: bool = True) -> Outcome:
     """Wait for the reply. No invariant may be violated by then, unless the scenario tests a violation."""
     assert net.run_until(lambda: response.outcome is not None, limit), net.log()
     assert response.outcome is not None

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.fault_catalogue import FAULTS
+from rashomon.harness.fault_catalog import FAULTS
 from rashomon.node.protocols import PROTOCOLS
 from tests.support import ROOT
 
@@ -26,7 +26,7 @@ FAULT_NAME_ATTRIBUTES = {f"{path.partition(':')[2]}.name" for path in FAULTS.pat
 PROTOCOL_NAMES = set(PROTOCOLS.paths) - {"causal"}
 # Fault names are looked for in the packages that treat all faults alike. Elsewhere, "kill" or "reset" may be another word.
 FAULT_USERS = tuple(
-    f"harness/{name}" for name in ("campaign", "checkers", "engine", "explore", "fault_catalogue", "runs", "spec")
+    f"harness/{name}" for name in ("campaign", "checkers", "engine", "explore", "fault_catalog", "runs", "spec")
 )
 
 

@@ -93,11 +93,11 @@ class Trial:
         """Every process that descends from a command of this trial, on record or not. Empty where there is no /proc."""
         return find_marked(f"RASHOMON_TRIAL={self.folder}")
 
-    def run_folder(self) -> Path:
+    def run_directory(self) -> Path:
         return (self.results / "latest").resolve()
 
     def outcome(self) -> dict[str, Any]:
-        results: dict[str, Any] = json.loads((self.run_folder() / "results.json").read_text())
+        results: dict[str, Any] = json.loads((self.run_directory() / "results.json").read_text())
         return results
 
     def notes(self) -> str:
@@ -105,7 +105,7 @@ class Trial:
 
     def has_happened(self, *words: str) -> bool:
         """Whether a line of the history holds all of these."""
-        history = self.run_folder() / "history.jsonl"
+        history = self.run_directory() / "history.jsonl"
         return history.exists() and any(
             all(word in line for word in words) for line in history.read_text().splitlines()
         )

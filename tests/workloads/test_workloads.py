@@ -18,7 +18,7 @@ from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.errors import BadInput
-from rashomon.harness.fault_catalogue import FAULTS
+from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.workload import Memory, Workload

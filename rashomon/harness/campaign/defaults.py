@@ -12,7 +12,7 @@ from pydantic import BaseModel, ValidationError
 
 from rashomon.harness.campaign.checks import checker_names, default_checkers
 from rashomon.harness.checkers import CHECKERS
-from rashomon.harness.fault_catalogue import FAULTS
+from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.spec import ChecksSpec, ClientsSpec, FaultChoice, Named, RunSpec
 from rashomon.harness.systems.system import System

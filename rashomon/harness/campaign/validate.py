@@ -21,7 +21,7 @@ from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker
 from rashomon.harness.checkers.options import CheckerOptions
 from rashomon.harness.clusters.capabilities import uses_network_namespaces
-from rashomon.harness.fault_catalogue import FAULTS, trigger_problem
+from rashomon.harness.fault_catalog import FAULTS, trigger_problem
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.values import show
 from rashomon.harness.sources import is_description_path, short_name, source_of

@@ -55,7 +55,7 @@ from rashomon.harness.checkers.liveness import PROGRESS, STALLED
 from rashomon.harness.checkers.models import traits_by_name
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.fault_catalogue import recorded_fault_traits
+from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import HARNESS, NEMESIS, WORK_OVER, Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operation_errors import OperationError, is_connect_failure

@@ -31,7 +31,7 @@ from typing import Any
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.checkers.result import CheckResult, Finding
-from rashomon.harness.fault_catalogue import recorded_fault_traits
+from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 
 DIED = "died"

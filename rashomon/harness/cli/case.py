@@ -24,7 +24,7 @@ from rashomon.harness.errors import (
     EXIT_VIOLATION,
     RashomonError,
 )
-from rashomon.harness.fault_catalogue import builtin_faults
+from rashomon.harness.fault_catalog import builtin_faults
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.run import run

@@ -18,7 +18,7 @@ from rashomon.harness.checkers.isolation.models import describe_models
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.cli.terminal import console, plain_table
 from rashomon.harness.errors import BadInput
-from rashomon.harness.fault_catalogue import FAULTS
+from rashomon.harness.fault_catalog import FAULTS
 from rashomon.node.bugs import all_bugs
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocol import Protocol

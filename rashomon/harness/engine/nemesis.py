@@ -32,7 +32,7 @@ from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
 from rashomon.faults.schedule import PlannedInjection, max_concurrent
 from rashomon.harness.engine.ordering import StepOrder
 from rashomon.harness.engine.runtime import History, Tasks
-from rashomon.harness.fault_catalogue import fault_problem, make_fault
+from rashomon.harness.fault_catalog import fault_problem, make_fault
 from rashomon.harness.history.events import NEMESIS
 from rashomon.harness.spec import FaultStream, NemesisSpec
 from rashomon.harness.workloads.client_process import Sleep, Task, Wait

@@ -45,7 +45,7 @@ from rashomon.harness.explore.option_values import (
     run_rng,
 )
 from rashomon.harness.explore.targeted_faults import add_targeted_faults, is_long_isolation
-from rashomon.harness.fault_catalogue import FAULTS, fault_problem, fault_traits
+from rashomon.harness.fault_catalog import FAULTS, fault_problem, fault_traits
 from rashomon.harness.spec import (
     ClientsSpec,
     ExploreSpec,

@@ -26,7 +26,7 @@ from rashomon.harness.explore.option_values import (
     randomize_options,
     run_rng,
 )
-from rashomon.harness.fault_catalogue import FAULTS, ISOLATE_LEADER, fault_traits
+from rashomon.harness.fault_catalog import FAULTS, ISOLATE_LEADER, fault_traits
 from rashomon.harness.spec import FaultChoice, FaultStream, Named, Trigger, TriggerEvent
 from rashomon.node.protocols import protocol_traits
 

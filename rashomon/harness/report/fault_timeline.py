@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any
 
-from rashomon.harness.fault_catalogue import recorded_fault_traits
+from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import FINAL_READS, HARNESS, Event
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.text import as_integer, plain_text

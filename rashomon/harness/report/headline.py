@@ -17,7 +17,7 @@ from typing import Any
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.traits import FaultTraits
 from rashomon.harness.checkers.finding_lines import is_invariant
-from rashomon.harness.fault_catalogue import recorded_fault_traits
+from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report.fault_timeline import RoleInterval, read_roles
 from rashomon.harness.report.finding_picture import FindingView, read_findings

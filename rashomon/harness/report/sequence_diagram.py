@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.fault_catalogue import recorded_fault_traits
+from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.narration.narrator import CLIENT, REPLICA_PHRASES, Narrator
 from rashomon.harness.report.narration.relevance import is_background, is_replica_event

@@ -29,7 +29,7 @@ from rashomon.harness.engine.monitor import (
 from rashomon.harness.engine.ordering import step_order
 from rashomon.harness.engine.phases import Phases, ProgressDisplay, show_phase
 from rashomon.harness.engine.runtime import ThreadRuntime
-from rashomon.harness.fault_catalogue import fault_traits
+from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.events import HARNESS, HistoryWriter
 from rashomon.harness.invariants.recorded_actions import check_recorded_actions
 from rashomon.harness.report.log_summary import describe_stall_from_logs

@@ -25,7 +25,7 @@ from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.watches import DirectoryWatch, LogWatch
 from rashomon.harness.engine.nemesis import Cause, Nemesis
 from rashomon.harness.engine.runtime import History
-from rashomon.harness.fault_catalogue import fault_traits
+from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.report.log_lines import line_pattern, readable
 from rashomon.harness.spec import FaultStream, RunSpec
 from rashomon.harness.systems.death import ANSI_COLOR

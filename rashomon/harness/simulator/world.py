@@ -13,7 +13,7 @@ from typing import Any, NoReturn
 from rashomon.faults.randomness import random_share_for
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.errors import RashomonError
-from rashomon.harness.fault_catalogue import recorded_fault_traits
+from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.invariants.monitor import InvariantMonitor, RecordedAction
 from rashomon.harness.invariants.observations import InvariantChecker, InvariantViolation, Silence
 from rashomon.harness.invariants.service import model_of

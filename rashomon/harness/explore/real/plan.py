@@ -18,7 +18,7 @@ import yaml
 
 from rashomon.faults.randomness import rng_for
 from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, why_impossible
-from rashomon.harness.fault_catalogue import fault_traits
+from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.workloads import WORKLOADS
 
 _LIGHT_CLIENTS = {"concurrency": 10, "rate_per_second": 200}

@@ -14,7 +14,7 @@ import yaml
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.generate_run import without_seed
-from rashomon.harness.fault_catalogue import builtin_faults
+from rashomon.harness.fault_catalog import builtin_faults
 from rashomon.harness.spec import ExploreSpec, FaultChoice, NemesisSpec, RunSpec
 from rashomon.node.bugs import Bug, bugs_of
 from rashomon.node.protocols import PROTOCOLS, protocol_traits

@@ -39,7 +39,7 @@ from rashomon.harness.explore.shrink.variations import (
     with_option,
 )
 from rashomon.harness.explore.simulate_and_check import RunFinding, findings_of
-from rashomon.harness.fault_catalogue import fault_traits
+from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import ClientsSpec, RunSpec, ScenarioFault, ScenarioSpec, SimulationSpec
 from rashomon.node.protocols import PROTOCOLS, protocol_traits

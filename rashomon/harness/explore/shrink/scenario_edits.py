@@ -17,7 +17,7 @@ from itertools import pairwise
 from typing import Any
 
 from rashomon.harness.explore.shrink.ddmin import Item, minimize
-from rashomon.harness.fault_catalogue import recorded_fault_traits
+from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.spec import RunSpec, ScenarioFault, ScenarioOperation, ScenarioSpec
 
 # Faults

@@ -16,7 +16,7 @@ from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckerTraits
 from rashomon.harness.checkers.final_reads import LAST_ROUND, final_reads_begin, harness_events
 from rashomon.harness.explore.simulate_and_check import FindingKind
-from rashomon.harness.fault_catalogue import FAULTS, fault_traits
+from rashomon.harness.fault_catalog import FAULTS, fault_traits
 from rashomon.harness.history.events import FINAL_READS, Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.simulator.run import SimulationResult

@@ -19,7 +19,7 @@ from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplai
 from rashomon.harness.checkers.linearizable.explain.sentences.failed_operation import find_explaining
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.models.shared.wording import fact, finding_lines, timeline
+from rashomon.harness.checkers.models.shared.wording import fact, format_finding, timeline
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import show
 
@@ -76,7 +76,7 @@ def _with_repeated_adds(violation: Violation, explanation: Explanation) -> Expla
         return explanation
     hints = [f"{what(add)} began at {called(add)} and may have been applied twice." for add in repeated]
     also_named = (*explanation.also_named, *repeated)
-    return Explanation(explanation.anomaly, finding_lines(explanation.sentence, *hints), also_named)
+    return Explanation(explanation.anomaly, format_finding(explanation.sentence, *hints), also_named)
 
 
 def _have_one_sign(adds: Sequence[HistoryOperation]) -> bool:
@@ -95,7 +95,7 @@ def _not_a_multiple(observers: Sequence[HistoryOperation], adds: Sequence[Histor
             added = f"Only multiples of {divisor} had been added by then."
             if len(amounts) == 1:
                 added = f"Every add until then had the amount {show(invoked_adds[0].value)}."
-            return Explanation("no such sum", finding_lines(_NO_SUCH_SUM, fact(observer, _did), added))
+            return Explanation("no such sum", format_finding(_NO_SUCH_SUM, fact(observer, _did), added))
     return None
 
 
@@ -115,7 +115,7 @@ def _out_of_bounds(
             before = [] if early is None else [fact(early, _did)]
             if late.result < bounds.lowest:
                 applied = bounds.applied
-                sentence = finding_lines(
+                sentence = format_finding(
                     "The counter returned a sum that was too low.",
                     *([*before, *_listed(applied)] or ["No negative amount can have been added."]),
                     fact(late, _did),
@@ -123,7 +123,7 @@ def _out_of_bounds(
                 )
                 return Explanation("counter too low", sentence, tuple(applied[:_MAX_LISTED]))
             if late.result > bounds.highest:
-                sentence = finding_lines(
+                sentence = format_finding(
                     "The counter returned a sum that was too high.",
                     *before,
                     fact(late, _did),
@@ -191,7 +191,7 @@ def _same_sum_twice(observers: Sequence[HistoryOperation], adds: Sequence[Histor
     """Explain two adds that returned the same sum, which is impossible if all amounts have the same sign."""
     for first, second in combinations(observers if _have_one_sign(adds) else [], 2):
         if first.f == second.f == "add" and first.value and second.value and first.result == second.result:
-            sentence = finding_lines("Two different adds returned the same sum.", *timeline([first, second], _did))
+            sentence = format_finding("Two different adds returned the same sum.", *timeline([first, second], _did))
             return Explanation("counter too low", sentence)
     return None
 
@@ -210,7 +210,7 @@ def _no_adds_fit(violation: Violation) -> Explanation:
     ]
     concurrent_adds = [add for add in adds if not precedes(add, late)][:_MAX_ADDS_NAMED] if not violation.others else []
     others = [*violation.others, *concurrent_adds]
-    sentence = finding_lines(_NO_SUCH_SUM, *_listed(others), fact(late, _did))
+    sentence = format_finding(_NO_SUCH_SUM, *_listed(others), fact(late, _did))
     return Explanation("no such sum", sentence, tuple(concurrent_adds))
 
 

@@ -6,7 +6,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from itertools import accumulate
 
-from rashomon.harness.checkers.models.shared.wording import action, finding_lines
+from rashomon.harness.checkers.models.shared.wording import action, format_finding
 from rashomon.harness.checkers.single_pass.base import MAX_FINDINGS, KeyHistory, SinglePassChecker
 from rashomon.harness.history.operations import HistoryOperation, precedes
 
@@ -71,7 +71,7 @@ class CounterChecker(SinglePassChecker):
         if len(self.findings) >= MAX_FINDINGS:
             return
         verb = "read" if read.f == "read" else f"added {own_amount} and got the sum"
-        sentence = finding_lines(
+        sentence = format_finding(
             f"The counter returned a sum that was too {'low' if low else 'high'}.",
             action(read, f"{verb} {read.result}"),
             f"The sum must have been at least {lower_bound} by then."

@@ -27,7 +27,14 @@ from rashomon.harness.checkers.models.kv.model import KeyValue
 from rashomon.harness.checkers.models.register import sentences as register_sentences
 from rashomon.harness.checkers.models.register.model import Register
 from rashomon.harness.checkers.models.shared.one_value import OneValueExplainer
-from rashomon.harness.checkers.models.shared.wording import acknowledged, during, fact, finding_lines, invoked, timeline
+from rashomon.harness.checkers.models.shared.wording import (
+    acknowledged,
+    during,
+    fact,
+    format_finding,
+    invoked,
+    timeline,
+)
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 
@@ -135,7 +142,7 @@ def _missing(
     """Explain a read (`late`) that lacks the value of an append (`early`) that returned before the read was invoked."""
     if early.f != "append" or not precedes(early, late):
         return None
-    sentence = finding_lines("A read missed an acknowledged append.", acknowledged(early), _read_without(late, early))
+    sentence = format_finding("A read missed an acknowledged append.", acknowledged(early), _read_without(late, early))
     return Explanation(_lost_or_stale(history, early, late, final_reads, found_newer=False), sentence)
 
 
@@ -155,7 +162,7 @@ def _skipped(
     if not later_appends:
         return None
     (later, *_) = later_appends
-    sentence = finding_lines(
+    sentence = format_finding(
         "A read missed an acknowledged write, but contained a later append.",
         acknowledged(early),
         invoked(later),
@@ -210,7 +217,7 @@ def _appended_twice(violation: Violation) -> Explanation | None:
     occurrences = [(read, *part) for read in reads for part in _all_parts(read, violation.known)]
     for (read, append, start), (other, other_append, other_start) in combinations(occurrences, 2):
         if append is other_append and not _are_equal(read.result[:start], other.result[:other_start]):
-            sentence = finding_lines(
+            sentence = format_finding(
                 "A value that was written once was read at two different positions.",
                 *timeline([read, other]),
                 f"The value {show(append.value)} was written only once.",
@@ -264,13 +271,13 @@ def _from_nowhere(violation: Violation, late: HistoryOperation) -> Explanation |
         return None
 
     def from_nowhere(headline: str, detail: str = "", *also_named: HistoryOperation) -> Explanation:
-        return Explanation("value from nowhere", finding_lines(headline, fact(late), detail), also_named)
+        return Explanation("value from nowhere", format_finding(headline, fact(late), detail), also_named)
 
     if isinstance(late.result, str | list):
         parts, unmatched_end = _split_result(late, violation.history)
         too_late = next((write for write, _ in parts if precedes(late, write)), None)
         if too_late is not None and unmatched_end == 0:
-            sentence = finding_lines("A read returned a value before it was written.", fact(late), invoked(too_late))
+            sentence = format_finding("A read returned a value before it was written.", fact(late), invoked(too_late))
             return Explanation("value from the future", sentence, (too_late,))
         put = next((write for write, start in parts if write.f == "put" and start), None)
         if put is not None and unmatched_end is not None:
@@ -301,7 +308,7 @@ def _stale(violation: Violation, late: HistoryOperation) -> Explanation | None:
     (early,) = violation.others
     if not precedes(early, late):
         return None
-    sentence = finding_lines(
+    sentence = format_finding(
         "A read returned a stale value.",
         fact(early) if early.f == "get" else acknowledged(early),
         fact(late),
@@ -311,7 +318,7 @@ def _stale(violation: Violation, late: HistoryOperation) -> Explanation | None:
 
 
 def _no_order_gives(violation: Violation, late: HistoryOperation) -> Explanation:
-    return Explanation("no order", finding_lines(_NO_ORDER, *timeline(violation.others), fact(late)))
+    return Explanation("no order", format_finding(_NO_ORDER, *timeline(violation.others), fact(late)))
 
 
 def _read_without(read: HistoryOperation, write: HistoryOperation) -> str:

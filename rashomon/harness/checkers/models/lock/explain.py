@@ -21,7 +21,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.models.lock.model import holder_of
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.models.shared.wording import finding_lines, timeline
+from rashomon.harness.checkers.models.shared.wording import format_finding, timeline
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
@@ -147,7 +147,7 @@ def _compare_tokens(
     early: HistoryOperation, late: HistoryOperation, release: HistoryOperation | None
 ) -> Explanation | None:
     if early.result == late.result:
-        sentence = finding_lines("The same fencing token was issued twice.", *timeline([early, late], _did))
+        sentence = format_finding("The same fencing token was issued twice.", *timeline([early, late], _did))
         return Explanation("fencing token given twice", sentence, (early, late))
     proof: tuple[HistoryOperation, ...]
     if precedes(early, late):
@@ -156,7 +156,7 @@ def _compare_tokens(
         proof = (early, release, late)
     else:
         return None
-    sentence = finding_lines("A later acquire received a smaller fencing token.", *timeline(proof, _did))
+    sentence = format_finding("A later acquire received a smaller fencing token.", *timeline(proof, _did))
     return Explanation("fencing token went back", sentence, proof)
 
 
@@ -227,7 +227,7 @@ def _wrong_rejection(violation: Violation) -> Explanation | None:
     if pending:
         more = f" and {len(pending) - 1} more" if len(pending) > 1 else ""
         regardless = f"That is true whatever the outcome of {what(pending[0])} at {called(pending[0])}{more}."
-    sentence = finding_lines(
+    sentence = format_finding(
         "An acquire was rejected although the lock was free.",
         *timeline([*others, rejected], _did),
         "No client can have held the lock during the rejected acquire.",
@@ -258,7 +258,7 @@ def _wrong_release(violation: Violation) -> Explanation | None:
     if release.result is False:
         holder = "the lock was held" if release.value is None else "its owner held the lock"
         return Explanation(
-            "release refused wrongly", finding_lines(f"A release was rejected although {holder}.", *facts)
+            "release refused wrongly", format_finding(f"A release was rejected although {holder}.", *facts)
         )
     if _two_holders(violation) is not None:
         return None
@@ -266,7 +266,7 @@ def _wrong_release(violation: Violation) -> Explanation | None:
         headline = "A release succeeded although the lock was free."
     else:
         headline = "A client released a lock that it did not hold."
-    return Explanation("released without holding", finding_lines(headline, *facts))
+    return Explanation("released without holding", format_finding(headline, *facts))
 
 
 def _owner(operation: HistoryOperation) -> str:
@@ -314,5 +314,5 @@ def _two_holders(violation: Violation) -> Explanation | None:
         else:
             continue
         hint = f"Hint: {REENTRANT_LOCK}" if is_same else ""
-        return Explanation(anomaly, finding_lines(headline, *timeline([early, late], _did), *reason, hint))
+        return Explanation(anomaly, format_finding(headline, *timeline([early, late], _did), *reason, hint))
     return None

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.describe import REENTRANT_LOCK, called, returned, via, who
 from rashomon.harness.checkers.models.lock.model import holder_of
-from rashomon.harness.checkers.models.shared.wording import action, finding_lines
+from rashomon.harness.checkers.models.shared.wording import action, format_finding
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical
@@ -99,7 +99,7 @@ class LockChecker(SinglePassChecker):
         is_same = holder_of(first.acquire) == holder_of(second.acquire)
         self.count("acquired_twice" if is_same else "two_holders")
         holder = who(first.acquire)
-        sentence = finding_lines(
+        sentence = format_finding(
             "A client acquired a lock that it already held."
             if is_same
             else "Two clients held the lock at the same time.",
@@ -127,7 +127,7 @@ class LockChecker(SinglePassChecker):
             if greatest is not None and acquire.result <= greatest.result:
                 self.count("tokens_back")
                 twice = acquire.result == greatest.result
-                sentence = finding_lines(
+                sentence = format_finding(
                     "The same fencing token was issued twice."
                     if twice
                     else "A later acquire received a smaller fencing token.",

@@ -20,7 +20,7 @@ from rashomon.harness.checkers.models.shared.wording import (
     acknowledged,
     action,
     fact,
-    finding_lines,
+    format_finding,
     in_order,
     invoked,
     timeline,
@@ -121,7 +121,7 @@ def _read_twice(violation: Violation, reads: Sequence[HistoryOperation]) -> Expl
         if value is not None:
             positions = " and ".join(str(position) for position, other in enumerate(values) if other == value)
             often = "once" if appended[value] == 1 else f"{appended[value]} times"
-            sentence = finding_lines(
+            sentence = format_finding(
                 "A value occurs in the log more often than it was appended.",
                 action(read, f"read {show(read.result[values.index(value)])} at positions {positions}"),
                 f"The value was appended only {often}.",
@@ -136,18 +136,18 @@ def _conflicting_positions(entries: Sequence[_LogPosition], reads: Sequence[Hist
     for entry, other in product(reported, entries):
         if entry.append is other.append and entry.position != other.position:
             headline = "A read found a value at a different position than its append had returned."
-            return Explanation("logs differ", finding_lines(headline, *_describe(entry, other)))
+            return Explanation("logs differ", format_finding(headline, *_describe(entry, other)))
     for entry, other in combinations(reported, 2):
         if entry.position == other.position:
             headline = "Two appends returned the same position in the log."
-            return Explanation("log position taken twice", finding_lines(headline, *_describe(entry, other)))
+            return Explanation("log position taken twice", format_finding(headline, *_describe(entry, other)))
     for entry, read in product(reported, reads):
         if 0 <= entry.position < len(read.result) and canonical(read.result[entry.position]) != canonical(
             entry.append.value
         ):
             headline = "A read found a different value at the position that an append had returned."
             facts = in_order((entry.append, str(entry)), _read_at(read, entry.position))
-            return Explanation("log position taken twice", finding_lines(headline, *facts))
+            return Explanation("log position taken twice", format_finding(headline, *facts))
     return None
 
 
@@ -158,7 +158,7 @@ def _reads_differ(reads: Sequence[HistoryOperation]) -> Explanation | None:
         position = next((position for position, (a, b) in enumerate(pairs) if canonical(a) != canonical(b)), None)
         if position is not None:
             facts = in_order(_read_at(early, position), _read_at(late, position))
-            sentence = finding_lines("Two reads found different values at the same position in the log.", *facts)
+            sentence = format_finding("Two reads found different values at the same position in the log.", *facts)
             return Explanation("logs differ", sentence)
     return None
 
@@ -178,7 +178,7 @@ def _missing_entry(violation: Violation, reads: Sequence[HistoryOperation]) -> E
                 earlier = action(operation, f"read the log with {show(value)}")
             else:
                 continue
-            sentence = finding_lines(headline, earlier, action(read, f"read the log without {show(value)}"))
+            sentence = format_finding(headline, earlier, action(read, f"read the log without {show(value)}"))
             return Explanation(_lost_or_stale(violation, operation, read, [value]), sentence)
     return None
 
@@ -212,7 +212,7 @@ def _out_of_order(entries: Sequence[_LogPosition]) -> Explanation | None:
     """Explain an append that is positioned before another append, although that other append had returned before it began."""
     for late, early in permutations(entries, 2):
         if precedes(early.append, late.append) and early.position > late.position:
-            sentence = finding_lines(
+            sentence = format_finding(
                 "Two appends are in the log in the opposite of their real-time order.",
                 acknowledged(early.append) if early.read else str(early),
                 invoked(late.append) if late.read else str(late),
@@ -231,7 +231,7 @@ def _impossible_position(violation: Violation, entries: Sequence[_LogPosition]) 
 
         def impossible(reason: str, entry: _LogPosition = entry) -> Explanation:
             headline = "An append returned an impossible position in the log."
-            return Explanation("no such place", finding_lines(headline, str(entry), reason))
+            return Explanation("no such place", format_finding(headline, str(entry), reason))
 
         if entry.position < 0:
             return impossible("Positions start at 0.")
@@ -267,7 +267,7 @@ def _no_room(violation: Violation, entries: Sequence[_LogPosition]) -> Explanati
             if len(earlier) > length:
                 named = earlier[:_MAX_LISTED]
                 more = len(earlier) - len(named)
-                sentence = finding_lines(
+                sentence = format_finding(
                     "The log was too short to contain all previously acknowledged appends.",
                     *map(acknowledged, named),
                     f"Earlier appends that are not listed: {more}." if more else "",
@@ -294,7 +294,7 @@ def _no_order_of_appends(violation: Violation) -> Explanation | None:
     ]
     if not 0 < len(appends) <= _MAX_LISTED:
         return None
-    sentence = finding_lines(
+    sentence = format_finding(
         "A read returned a log that no order of the appends produces.", *timeline([*appends, read])
     )
     return Explanation("no order", sentence, tuple(appends))

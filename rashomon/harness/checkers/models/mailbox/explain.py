@@ -16,7 +16,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value im
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.linearizable.explain.values import values_read
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.models.shared.wording import acknowledged, action, finding_lines, in_order, invoked
+from rashomon.harness.checkers.models.shared.wording import acknowledged, action, format_finding, in_order, invoked
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 
@@ -82,7 +82,7 @@ def _missing(violation: Violation, late: HistoryOperation, others: Sequence[Hist
         for message in messages:
             if not precedes(operation, late) or _finds(late, message) is not False:
                 continue
-            sentence = finding_lines(
+            sentence = format_finding(
                 "A message was missing from the mailbox.",
                 acknowledged(operation) if operation.f == "send" else f"{_seen(operation, message)}.",
                 action(late, f"did not find {show(message)}"),
@@ -104,7 +104,7 @@ def _skipped(violation: Violation, late: HistoryOperation) -> Explanation | None
             ]
             if sends and all(precedes(operation, other) for other in sends):
                 later = min(sends, key=lambda other: other.began)
-                sentence = finding_lines(
+                sentence = format_finding(
                     "A listing lacked a message, but contained one that was sent later.",
                     acknowledged(operation),
                     invoked(later),
@@ -145,6 +145,8 @@ def _two_orders(violation: Violation, late: HistoryOperation) -> Explanation | N
                 (operation, action(operation, f"listed {show(others[index])} as message {index + 1}")),
                 (late, action(late, f"listed {show(messages[index])} as message {index + 1}")),
             )
-            sentence = finding_lines("Two listings of the mailbox had different messages at the same position.", *facts)
+            sentence = format_finding(
+                "Two listings of the mailbox had different messages at the same position.", *facts
+            )
             return Explanation("order reversed", sentence)
     return None

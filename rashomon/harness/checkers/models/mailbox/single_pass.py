@@ -6,7 +6,7 @@ from collections.abc import Hashable, Sequence
 from statistics import median
 from typing import NamedTuple
 
-from rashomon.harness.checkers.models.shared.wording import acknowledged, action, finding_lines
+from rashomon.harness.checkers.models.shared.wording import acknowledged, action, format_finding
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
@@ -83,7 +83,7 @@ class MailboxChecker(SinglePassChecker):
                 message in messages and (listing.ended or 0) > missing.began for listing, messages in listings
             )
             self.count("late_mail" if shown_later else "lost_mail")
-            sentence = finding_lines(
+            sentence = format_finding(
                 "A message was missing from the mailbox.",
                 acknowledged(send),
                 action(missing, f"did not find {show(send.value)}"),
@@ -104,7 +104,7 @@ class MailboxChecker(SinglePassChecker):
                 if too_early and name not in reported:
                     reported.add(name)
                     self.count("from_nowhere")
-                    sentence = finding_lines(
+                    sentence = format_finding(
                         "A message appeared as read before any client had marked it.",
                         action(listing, f"saw {show(message)} marked as read"),
                     )

@@ -21,7 +21,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.violation import (
 )
 from rashomon.harness.checkers.linearizable.explain.values import project, values_of
 from rashomon.harness.checkers.models.shared.queue_or_stack import QueueOrStack
-from rashomon.harness.checkers.models.shared.wording import action, fact, finding_lines, timeline
+from rashomon.harness.checkers.models.shared.wording import action, fact, format_finding, timeline
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
@@ -92,7 +92,7 @@ def _taken_twice(violation: Violation, takes: Sequence[HistoryOperation], put: s
         if times > len(in_time):
             by_then = " by then" if len(in_time) < len(puts) else ""
             often = "once" if len(in_time) == 1 else f"{len(in_time)} times"
-            sentence = finding_lines(
+            sentence = format_finding(
                 f"A value was {_TAKEN[put]} more often than it was {_PUT[put]}.",
                 *timeline(takers[:4]),
                 f"The value was {_PUT[put]} only {often}{by_then}.",
@@ -109,7 +109,7 @@ def _found_empty(violation: Violation, empties: Sequence[HistoryOperation], put:
     for empty in empties:
         lost = [put for put in puts if precedes(put, empty) and not _takers(violation, put)]
         if len(lost) > _count_indeterminate_takes(violation, empty) or (lost and len(violation.core) == 2):
-            sentence = finding_lines(
+            sentence = format_finding(
                 headline,
                 fact(lost[0]),
                 action(empty, f"found the {container} empty"),
@@ -124,7 +124,7 @@ def _found_empty(violation: Violation, empties: Sequence[HistoryOperation], put:
             for operation in inside
             if not any(precedes(taker, empty) for taker in _takers(violation, operation))
         ] or puts
-        sentence = finding_lines(
+        sentence = format_finding(
             headline,
             *timeline(inside[:3]),
             action(empty, f"found the {container} empty"),
@@ -183,14 +183,14 @@ def _skipped_value(violation: Violation, takes: Sequence[HistoryOperation], put:
             if not takers:
                 lost = [first, *(put for put in puts if put is not first and not _takers(violation, put))]
                 facts += [_never_removed(violation, first), _too_few_indeterminate(violation, lost, take)]
-                return Explanation(_lost_or(violation, lost, put, "out of order"), finding_lines(headline, *facts))
+                return Explanation(_lost_or(violation, lost, put, "out of order"), format_finding(headline, *facts))
             if all(precedes(take, taker) for taker in takers):
                 (next_taker, *_) = sorted(takers, key=lambda operation: operation.began)
                 if next_taker in violation.core:
                     facts.append(f"{did(next_taker)} only after {called(next_taker)}.")
                 else:
                     facts.append(f"No client can have removed {skipped} by then.")
-                return Explanation("out of order", finding_lines(headline, *facts))
+                return Explanation("out of order", format_finding(headline, *facts))
     return None
 
 
@@ -249,4 +249,4 @@ def _should_come_first(
 def _wrong_order(violation: Violation, order: str) -> Explanation:
     """List the operations of the proof. This is the fallback when no more specific explanation applies."""
     headline = f"The {violation.model.name} did not return its values in {order} order."
-    return Explanation("out of order", finding_lines(headline, *timeline(violation.shown[:6])))
+    return Explanation("out of order", format_finding(headline, *timeline(violation.shown[:6])))

@@ -11,7 +11,7 @@ from rashomon.harness.checkers.models.shared.wording import (
     action,
     fact,
     failed_write_seen,
-    finding_lines,
+    format_finding,
     timeline,
 )
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
@@ -90,7 +90,7 @@ class QueueChecker(SinglePassChecker):
                 earlier[value].append(dequeue)
             else:
                 self.count("repeated")
-                sentence = finding_lines(
+                sentence = format_finding(
                     "A value was dequeued more often than it was enqueued.",
                     fact(earlier[value][0])
                     if len(possible) == 1
@@ -109,7 +109,7 @@ class QueueChecker(SinglePassChecker):
                 )
                 self.add_finding("failed write seen", sentence, history, [dequeue, failed])
                 return
-        sentence = finding_lines("A dequeue returned a value that was never enqueued.", fact(dequeue))
+        sentence = format_finding("A dequeue returned a value that was never enqueued.", fact(dequeue))
         self.add_finding("value from nowhere", sentence, history, [dequeue])
 
     def _find_lost(self, history: KeyHistory, dequeues: list[HistoryOperation]) -> None:
@@ -139,7 +139,7 @@ class QueueChecker(SinglePassChecker):
         self.count("unaccounted", len(missing) - lost)
         if not lost:
             return
-        sentence = finding_lines(
+        sentence = format_finding(
             "An acknowledged value was lost from the queue.",
             acknowledged(missed[0]),
             action(last, "found the queue empty"),
@@ -185,7 +185,7 @@ class QueueChecker(SinglePassChecker):
             if precedes(earlier_dequeue, dequeue):
                 self.count("reordered")
                 proof = [enqueue, later_enqueue, earlier_dequeue, dequeue]
-                sentence = finding_lines("A dequeue skipped a value that was enqueued earlier.", *timeline(proof))
+                sentence = format_finding("A dequeue skipped a value that was enqueued earlier.", *timeline(proof))
                 self.add_finding("out of order", sentence, history, proof)
 
 

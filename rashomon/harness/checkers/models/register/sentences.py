@@ -30,7 +30,7 @@ from rashomon.harness.checkers.models.shared.wording import (
     during,
     fact,
     failed_write_seen,
-    finding_lines,
+    format_finding,
     invoked,
     timeline,
 )
@@ -197,7 +197,7 @@ class _Explainer:
             if is_failed_cas(operation) and written_value(operation) == value and not precedes(observer, operation)
         ]
         shown = show(_seen_json(observer))
-        sentence = finding_lines(f"{self._kind(observer)} a value that was never written.", *self._facts(observer))
+        sentence = format_finding(f"{self._kind(observer)} a value that was never written.", *self._facts(observer))
         if not attempts:
             writes = ((self.original(write), _written_json(write)) for write in self.history if is_writer(write))
             if explanation := explain_other_type(observer, _seen_json(observer), writes, sentence):
@@ -210,11 +210,11 @@ class _Explainer:
             ]
             if observer.f == "cas" and self.original(observer).f == "cas":
                 hints = [f"Possible cause: {IGNORED_ON_MISSING_KEY}.", hints[0]]
-            return Explanation("value from nowhere", finding_lines(sentence, *hints), suggests_initial_value=True)
+            return Explanation("value from nowhere", format_finding(sentence, *hints), suggests_initial_value=True)
         (first, *others) = map(self.original, attempts)
         rejected = f"{what(first)} would have written {shown}, but was rejected {during(first)}."
         more = f"Other rejected attempts to write {shown}: {len(others)}." if others else ""
-        return Explanation("value from nowhere", finding_lines(sentence, rejected, more), (first,))
+        return Explanation("value from nowhere", format_finding(sentence, rejected, more), (first,))
 
     def from_the_future(self) -> Explanation | None:
         """Explain a value that was seen before its write was invoked."""
@@ -230,7 +230,7 @@ class _Explainer:
                 if reader is not None:
                     return self._appended_too_early(observer, witness, first, reader)
                 hint = self._default_value_hint(observer)
-                sentence = finding_lines(
+                sentence = format_finding(
                     f"{self._kind(observer)} a value before it was written.",
                     *self._facts(observer),
                     self._invoked_only(first),
@@ -256,9 +256,9 @@ class _Explainer:
         """
         if precedes(reader, writer):
             headline = "A read returned a value before it was written."
-            sentence = finding_lines(headline, fact(reader), self._invoked_only(writer))
+            sentence = format_finding(headline, fact(reader), self._invoked_only(writer))
             return Explanation("value from the future", sentence, (writer, reader))
-        sentence = finding_lines(
+        sentence = format_finding(
             "A read returned two writes in the opposite of their real-time order.",
             self._acknowledged(append) if witness is append else self._fact(witness),
             self._invoked_only(writer),
@@ -284,7 +284,7 @@ class _Explainer:
             if operation is not late and operation.began < (late.ended or 0)
         ]
         past = [source for source in sources if precedes(source, early)]
-        sentence = finding_lines(
+        sentence = format_finding(
             self._stale_headline(late),
             self._acknowledged(max(past, key=end_of)) if past else "",
             self._acknowledged(early) if is_writer(early) else self._fact(early),
@@ -301,7 +301,7 @@ class _Explainer:
         (expected,) = observed_values(rejected)
         writer = self.proof_writer_by_value.get(expected)
         shown = show(rejected.value[0])
-        sentence = finding_lines(
+        sentence = format_finding(
             "A compare-and-set was rejected although the expected value was present.",
             f"The initial value was {shown}." if writer is None else self._fact(writer),
             f"{self._what(rejected)} was rejected {during(rejected)}.",
@@ -319,7 +319,7 @@ class _Explainer:
             other = first_from.setdefault(value, operation)
             if other is not operation:
                 is_append = self.original(operation).f == "append"
-                sentence = finding_lines(
+                sentence = format_finding(
                     "Two appends both directly followed the same value."
                     if is_append
                     else "Two compare-and-sets both replaced the same value.",
@@ -348,7 +348,7 @@ class _Explainer:
     def _explain_cycle(self, cycle: Sequence[HistoryOperation]) -> Explanation:
         # An indeterminate cas in the cycle took effect too, because the next cas replaced its value.
         known = None if any(operation.type == "ok" for operation in cycle) else self._witness_of(cycle[0])
-        sentence = finding_lines(
+        sentence = format_finding(
             "Compare-and-sets replaced each other's values in a cycle.",
             *timeline(cycle, self._did),
             "" if known is None else f"These operations took effect, because {self._fact(known)}",
@@ -473,7 +473,7 @@ class _Explainer:
             headline = (
                 "An acknowledged write was lost." if writer.type == "ok" else "A write that had taken effect was lost."
             )
-        return Explanation(anomaly, finding_lines(headline, *before, *self._facts(late), *after, reason))
+        return Explanation(anomaly, format_finding(headline, *before, *self._facts(late), *after, reason))
 
     def _replaced(self, older_writer: HistoryOperation, writer: HistoryOperation) -> bool:
         return writer.f == "cas" and observed_values(writer)[0] == written_value(older_writer)
@@ -581,7 +581,7 @@ class _Explainer:
         derived = ""
         if old not in (*observed_values(first), *([written_value(first)] if is_writer(first) else [])):
             derived = f"The value {value} was derived from an earlier value by compare-and-set or append."
-        sentence = finding_lines(
+        sentence = format_finding(
             "Clients observed two values in contradictory orders.",
             *timeline([early, late, first, second], self._did),
             derived,
@@ -593,7 +593,7 @@ class _Explainer:
         """List the operations of the proof. This is the fallback when no more specific explanation applies."""
         more = f"Operations that are not listed: {len(self.proof) - 6}." if len(self.proof) > 6 else ""
         headline = "No order of these operations explains their results."
-        return Explanation("no order", finding_lines(headline, *timeline(self.proof[:6], self._did), more))
+        return Explanation("no order", format_finding(headline, *timeline(self.proof[:6], self._did), more))
 
 
 def _sees(operation: HistoryOperation, value: Hashable) -> bool:

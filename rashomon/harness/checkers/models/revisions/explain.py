@@ -19,7 +19,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.violation import E
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.revisions.fast import claim, written
 from rashomon.harness.checkers.models.revisions.model import Revisions, is_change, revision_of
-from rashomon.harness.checkers.models.shared.wording import during, fact, finding_lines, in_order, timeline
+from rashomon.harness.checkers.models.shared.wording import during, fact, format_finding, in_order, timeline
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show, single_line
 
@@ -65,7 +65,7 @@ def _too_low(violation: Violation) -> Explanation | None:
     model, operation = violation.model, violation.last
     if not isinstance(model, Revisions) or revision_of(operation) >= model.first_revision + is_change(operation):
         return None
-    sentence = finding_lines(
+    sentence = format_finding(
         "The store returned a revision that was too low, given its initial revision.",
         f"The store was at revision {model.first_revision} when the history began.",
         fact(operation, _describe),
@@ -99,7 +99,7 @@ def _missing_revision(violation: Violation) -> Explanation | None:
         ]
     if model.first_revision + 1 not in created:
         reasons.append(f"This assumes that the store started at revision {model.first_revision}.")
-    return Explanation("revision missing", finding_lines(_REVISION_SKIPPED, fact(operation, _describe), *reasons))
+    return Explanation("revision missing", format_finding(_REVISION_SKIPPED, fact(operation, _describe), *reasons))
 
 
 def _went_back(violation: Violation) -> Explanation | None:
@@ -107,7 +107,7 @@ def _went_back(violation: Violation) -> Explanation | None:
     for early, late in permutations(violation.core, 2):
         if precedes(early, late) and revision_of(early) > revision_of(late) - is_change(late):
             headline = "The store returned a revision that was too low, given an earlier response."
-            sentence = finding_lines(headline, *timeline([early, late], _describe))
+            sentence = format_finding(headline, *timeline([early, late], _describe))
             return Explanation("revision went back", sentence)
     return None
 
@@ -115,7 +115,7 @@ def _went_back(violation: Violation) -> Explanation | None:
 def _given_twice(violation: Violation) -> Explanation | None:
     for first, second in permutations(violation.core, 2):
         if is_change(first) and is_change(second) and revision_of(first) == revision_of(second):
-            sentence = finding_lines("Two changes received the same revision.", *timeline([first, second], _describe))
+            sentence = format_finding("Two changes received the same revision.", *timeline([first, second], _describe))
             return Explanation("revision given twice", sentence)
     return None
 
@@ -130,18 +130,18 @@ def _unwritten_value(violation: Violation) -> Explanation | None:
         seen = f"{_describe(operation, key)} {during(operation)}."
         if not writers:
             return Explanation(
-                "value from nowhere", finding_lines("A read returned a value that was never written.", seen)
+                "value from nowhere", format_finding("A read returned a value that was never written.", seen)
             )
         first = min(writers, key=lambda other: other.began)
         if precedes(operation, first):
             began = f"{who(first)} did not begin to put {single_line(key)} = {show(value)}{via(first)} until {called(first)}."
-            sentence = finding_lines("A read returned a value before it was written.", seen, began)
+            sentence = format_finding("A read returned a value before it was written.", seen, began)
             return Explanation("value from the future", sentence, (first,))
         if len(writers) == 1 and first.type == "ok" and revision_of(first) != modified:
             headline = "A read returned a value with a different revision than its write had received."
             return Explanation(
                 "no order",
-                finding_lines(headline, *in_order((first, fact(first, _describe)), (operation, seen))),
+                format_finding(headline, *in_order((first, fact(first, _describe)), (operation, seen))),
                 (first,),
             )
     return None
@@ -168,7 +168,7 @@ def _disagreement(violation: Violation) -> Explanation | None:
             (operation, f"{_describe(operation, key if operation in pair else None)} {during(operation)}.")
             for operation in violation.core
         ]
-        return Explanation(anomaly, finding_lines(headline, *in_order(*facts)))
+        return Explanation(anomaly, format_finding(headline, *in_order(*facts)))
     return None
 
 
@@ -228,13 +228,13 @@ def _too_few_changes(violation: Violation) -> Explanation | None:
     )
     reason = f"Given these responses, no operation can have created {which}."
     return Explanation(
-        "revision missing", finding_lines(_REVISION_SKIPPED, *timeline(violation.core, _describe), reason)
+        "revision missing", format_finding(_REVISION_SKIPPED, *timeline(violation.core, _describe), reason)
     )
 
 
 def _no_order(violation: Violation) -> Explanation:
     headline = "No order of these operations explains their results."
-    return Explanation("no order", finding_lines(headline, *timeline(violation.core, _describe)))
+    return Explanation("no order", format_finding(headline, *timeline(violation.core, _describe)))
 
 
 def _may_put(operation: HistoryOperation, key: str) -> bool:

@@ -26,7 +26,7 @@ from rashomon.harness.checkers.models.shared.wording import (
     action,
     during,
     fact,
-    finding_lines,
+    format_finding,
     in_order,
     invoked,
     timeline,
@@ -153,7 +153,7 @@ def _explain_two(violation: Violation, early: HistoryOperation, late: HistoryOpe
     value = _value([early, late], element)
     if not _found(late, element):
         was_added = early.f == "add" and early.result is not False
-        sentence = finding_lines(
+        sentence = format_finding(
             _ELEMENT_MISSING,
             fact(early) if was_added else f"{_describe_present(early, value)} {during(early)}.",
             f"{_describe_absent(late, value)} {during(late)}.",
@@ -162,10 +162,10 @@ def _explain_two(violation: Violation, early: HistoryOperation, late: HistoryOpe
         return Explanation(_stale_or_lost(violation, late, element), sentence)
     after = f"{_describe_present(late, value)} {during(late)}.", "No operation can have added it in between."
     if early.f == "remove" and early.result is not False:
-        sentence = finding_lines("An element reappeared in the set after it was removed.", fact(early), *after)
+        sentence = format_finding("An element reappeared in the set after it was removed.", fact(early), *after)
         return Explanation("resurrected element", sentence)
     absent = f"{_describe_absent(early, value)} {during(early)}."
-    return Explanation("phantom element", finding_lines(_PHANTOM_ELEMENT, absent, *after))
+    return Explanation("phantom element", format_finding(_PHANTOM_ELEMENT, absent, *after))
 
 
 def _one_element(violation: Violation, latest_first: Sequence[HistoryOperation]) -> Explanation | None:
@@ -183,9 +183,9 @@ def _one_element(violation: Violation, latest_first: Sequence[HistoryOperation])
             return None
         value, others = _value(violation.core, element), timeline(concerned)
         if _found(late, element):
-            sentence = finding_lines(_PHANTOM_ELEMENT, *others, f"{_describe_present(late, value)} {during(late)}.")
+            sentence = format_finding(_PHANTOM_ELEMENT, *others, f"{_describe_present(late, value)} {during(late)}.")
             return Explanation("phantom element", sentence)
-        sentence = finding_lines(_ELEMENT_MISSING, *others, f"{_describe_absent(late, value)} {during(late)}.")
+        sentence = format_finding(_ELEMENT_MISSING, *others, f"{_describe_absent(late, value)} {during(late)}.")
         return Explanation(_stale_or_lost(violation, late, element), sentence)
     return None
 
@@ -205,7 +205,7 @@ def _skipped(violation: Violation, latest_first: Sequence[HistoryOperation]) -> 
                     and _found(read, canonical(late.value))
                     and not _found(read, canonical(early.value))
                 ):
-                    sentence = finding_lines(
+                    sentence = format_finding(
                         "A read of the set lacked an element, but contained one that was added later.",
                         acknowledged(early),
                         invoked(late),
@@ -229,7 +229,7 @@ def _two_reads(violation: Violation, latest_first: Sequence[HistoryOperation]) -
         (early, action(early, f"found {show(only_in_early)} but not {show(only_in_late)}")),
         (late, action(late, f"found {show(only_in_late)} but not {show(only_in_early)}")),
     )
-    sentence = finding_lines("Two reads of the set each contained an element that the other lacked.", *facts)
+    sentence = format_finding("Two reads of the set each contained an element that the other lacked.", *facts)
     return Explanation("order reversed", sentence)
 
 

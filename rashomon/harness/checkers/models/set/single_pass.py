@@ -6,7 +6,7 @@ from collections.abc import Hashable
 from dataclasses import dataclass, field
 from statistics import median
 
-from rashomon.harness.checkers.models.shared.wording import acknowledged, action, fact, finding_lines
+from rashomon.harness.checkers.models.shared.wording import acknowledged, action, fact, format_finding
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
@@ -88,7 +88,7 @@ class SetChecker(SinglePassChecker):
             return
         self.count("from_nowhere")
         read = element.found_by[0]
-        sentence = finding_lines("A read found an element that was never added.", fact(read))
+        sentence = format_finding("A read found an element that was never added.", fact(read))
         self.add_finding("value from nowhere", sentence, history, [read])
 
     def _check_present(self, history: KeyHistory, element: _ElementHistory, add: HistoryOperation) -> None:
@@ -104,7 +104,7 @@ class SetChecker(SinglePassChecker):
             return
         self.count("lost")
         seen_before = [read for read in element.found_by if precedes(read, last)][-1:]
-        sentence = finding_lines(
+        sentence = format_finding(
             "An acknowledged element was lost from the set.",
             acknowledged(add),
             *(action(read, f"found {show(add.value)}") for read in seen_before),
@@ -121,7 +121,7 @@ class SetChecker(SinglePassChecker):
             read = next((read for read in element.found_by if precedes(remove, read)), None)
             if read is not None:
                 self.count("resurrected")
-                sentence = finding_lines(
+                sentence = format_finding(
                     "An element reappeared in the set after it was removed.",
                     acknowledged(remove),
                     action(read, f"found {show(remove.value)}"),

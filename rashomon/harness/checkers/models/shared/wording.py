@@ -8,7 +8,7 @@ from rashomon.harness.checkers.describe import called, did, doubt_failures, retu
 from rashomon.harness.history.operations import HistoryOperation
 
 
-def finding_lines(headline: str, *facts: str) -> str:
+def format_finding(headline: str, *facts: str) -> str:
     """Join the headline and the facts into the text of a finding. Empty facts are skipped."""
     return "\n".join([headline, *filter(None, facts)])
 
@@ -53,4 +53,4 @@ def invoked(operation: HistoryOperation) -> str:
 def failed_write_seen(headline: str, failed: HistoryOperation, *observations: str) -> str:
     """Return the text of a finding about a write that failed, but whose value was seen as `observations` describe."""
     failure = f"{what(failed)} began at {called(failed)} and failed, so it must not take effect."
-    return finding_lines(headline, failure, *observations, doubt_failures([failed]))
+    return format_finding(headline, failure, *observations, doubt_failures([failed]))

@@ -9,7 +9,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value im
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_by
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.one_value import OneValueExplainer
-from rashomon.harness.checkers.models.shared.wording import acknowledged, action, fact, finding_lines
+from rashomon.harness.checkers.models.shared.wording import acknowledged, action, fact, format_finding
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical
 
@@ -38,7 +38,7 @@ def _written_twice(violation: Violation) -> Explanation | None:
     ]
     if len(writes) < 2:
         return None
-    sentence = finding_lines("Two writes to a write-once register both succeeded.", *map(acknowledged, writes[:2]))
+    sentence = format_finding("Two writes to a write-once register both succeeded.", *map(acknowledged, writes[:2]))
     return Explanation("written twice", sentence)
 
 
@@ -53,12 +53,12 @@ def _never_written(violation: Violation) -> Explanation | None:
             writes = [other for other in violation.history if other.f == "write" and other.result is not False]
             first = min(writes, key=lambda other: other.began, default=None)
             if first is None:
-                sentence = finding_lines(_WRONGLY_REJECTED, _rejected(operation), "No other write can have succeeded.")
+                sentence = format_finding(_WRONGLY_REJECTED, _rejected(operation), "No other write can have succeeded.")
                 return Explanation("write refused wrongly", sentence)
             if precedes(operation, first):
                 began = f"The first other write, {what(first)}, did not begin until {called(first)}."
                 return Explanation(
-                    "write refused wrongly", finding_lines(_WRONGLY_REJECTED, _rejected(operation), began), (first,)
+                    "write refused wrongly", format_finding(_WRONGLY_REJECTED, _rejected(operation), began), (first,)
                 )
     return None
 
@@ -74,10 +74,10 @@ def _found_too_early(violation: Violation) -> Explanation | None:
                 continue
             if operation.result is False:
                 return Explanation(
-                    "write refused wrongly", finding_lines(_WRONGLY_REJECTED, _rejected(operation), began)
+                    "write refused wrongly", format_finding(_WRONGLY_REJECTED, _rejected(operation), began)
                 )
             if canonical(operation.result) == canonical(write.value):
-                sentence = finding_lines("A read returned a value before it was written.", fact(operation), began)
+                sentence = format_finding("A read returned a value before it was written.", fact(operation), began)
                 return Explanation("value from the future", sentence)
     return None
 
@@ -93,7 +93,7 @@ def _changed(violation: Violation) -> Explanation | None:
     if len(seen) < 2:
         return None
     return Explanation(
-        "value changed", finding_lines("A write-once register held two different values.", *seen.values())
+        "value changed", format_finding("A write-once register held two different values.", *seen.values())
     )
 
 
@@ -106,7 +106,7 @@ def _forgotten(violation: Violation) -> Explanation | None:
         if earlier:
             first = min(earlier, key=end_of)
             anomaly = lost_or_stale(violation.history, first, late, _finds, "lost write", False, violation.final_reads)
-            sentence = finding_lines(
+            sentence = format_finding(
                 "A read found the register empty after it had been written.",
                 _evidence_of_write(first),
                 action(late, "found the register empty"),

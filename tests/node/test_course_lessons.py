@@ -15,20 +15,22 @@ from tests.node.test_partitioned import X, Y, leader_of, network, transact
 from tests.support import ROOT
 
 PAGE = "".join((ROOT / "docs" / "course" / name).read_text("utf-8") for name in ("transactions.md", "caches.md"))
-STORIES = re.findall(r"^```text\n(\w+): (.*?)\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)
+TRACES = re.findall(r"^```text\n(\w+): (.*?)\n(.*?)^```", PAGE, re.DOTALL | re.MULTILINE)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("campaign", "name", "story"), STORIES, ids=[name for _, name, _ in STORIES])
-def test_the_simulator_plays_the_story(campaign: str, name: str, story: str, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(("campaign", "name", "trace_excerpt"), TRACES, ids=[name for _, name, _ in TRACES])
+def test_the_simulator_produces_the_trace(
+    campaign: str, name: str, trace_excerpt: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(details, "MAX_LINES", 10_000)
     (case,) = [
-        one for one in load_campaign(builtin_campaigns()[campaign]) if one.scenario and one.scenario.name == name
+        spec for spec in load_campaign(builtin_campaigns()[campaign]) if spec.scenario and spec.scenario.name == name
     ]
     result = simulate(case, trace=True)
     lines = details.narrate_details(result.trace or [], result.events, PROTOCOLS[campaign])
     played = [re.sub(r" \[\d+ times\]$", "", str(line).strip()) for line in lines]
-    assert [line for line in story.splitlines() if line not in played] == []
+    assert [line for line in trace_excerpt.splitlines() if line not in played] == []
 
 
 @pytest.mark.parametrize(
