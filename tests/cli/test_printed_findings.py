@@ -28,3 +28,12 @@ def test_a_crash_is_not_hidden_by_the_findings_of_another_checker(
         "    replica crashed: n1 crashed.",
         "    and 3 more in the report",
     ]
+
+
+def test_a_finding_that_two_checkers_report_is_printed_once(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    checks = [
+        CheckResult(checker, "violation", "a summary", [Finding(checker, "lost mail", "Message 7 was missing.")])
+        for checker in ("linearizable", "mailbox")
+    ]
+    print_verdict(console(), RunRecord(spec_of(), tmp_path, datetime.now(UTC), checks=checks).results())
+    assert capsys.readouterr().out.count("lost mail: Message 7 was missing.") == 1

@@ -79,8 +79,13 @@ def print_verdict(out: Console, result: RunResult) -> None:
 def _findings_to_print(findings: list[Finding]) -> list[Finding]:
     """Return the first findings, and the first finding of each checker that has none among them.
 
-    A later checker's finding, such as a crash, often explains the other findings, so it must not be hidden.
+    A later checker's finding, such as a crash, often explains the other findings, so it must not be hidden. Two checkers can
+    report the same violation in the same words; it is returned once.
     """
+    first_by_sentence: dict[str, Finding] = {}
+    for finding in findings:
+        first_by_sentence.setdefault(finding.sentence, finding)
+    findings = list(first_by_sentence.values())
     shown = findings[:_MAX_FIRST_FINDINGS]
     for finding in findings[_MAX_FIRST_FINDINGS:]:
         if all(finding.checker != other.checker for other in shown):
