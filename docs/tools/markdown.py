@@ -143,7 +143,9 @@ def type_name(annotation: Any) -> str:
         return " or ".join(dict.fromkeys(map(type_name, arguments)))
     if origin in (list, tuple, set, frozenset):
         return "list"
-    return _TYPE_NAMES.get(origin, "any" if origin is Any else "mapping")
+    if origin is dict or (isinstance(origin, type) and issubclass(origin, BaseModel)):
+        return "mapping"
+    return _TYPE_NAMES.get(origin, "see description")
 
 
 def _bounds(field: FieldInfo) -> str:

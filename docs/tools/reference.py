@@ -37,7 +37,8 @@ def pages() -> dict[Path, str]:
     texts = {}
     for name in environment.list_templates(["md"]):
         text = re.sub(r"\n{3,}", "\n\n", environment.get_template(name).render()).strip()
-        texts[REFERENCE / name] = f"{_NOTICE.format(name=name)}\n\n{text}\n"
+        title, _, body = text.partition("\n")  # MkDocs finds the title only in the first line
+        texts[REFERENCE / name] = f"{title}\n\n{_NOTICE.format(name=name)}\n{body}\n"
     return texts
 
 

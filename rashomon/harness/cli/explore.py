@@ -92,7 +92,7 @@ def explore_command(
 
     CAMPAIGN is a campaign file, the name of a built-in campaign, or a system description.
 
-    Protocols are simulated, at thousands of runs per minute. The seed of each run determines which of the case's faults
+    Protocols are simulated, at hundreds of runs per minute. The seed of each run determines which of the case's faults
     occur, their targets and rates, the network delays, the cluster size, and more. A case stops at its first run with a
     finding. For each kind of finding, the first run is saved with a report, and the command that repeats it is printed.
 

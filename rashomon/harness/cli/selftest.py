@@ -104,7 +104,7 @@ def selftest_command(
     Examples:
 
     \b
-    # Test everything, which takes about twenty minutes on two cores.
+    # Test everything, which takes about 45 minutes on two cores.
     rashomon selftest
     # Test one protocol, and shrink each finding.
     rashomon selftest --system raft --shrink
