@@ -278,7 +278,7 @@ def run_rashomon(history: Sequence[HistoryOperation], model: str, seconds: int, 
 
     row = in_new_process(work)
     if "verdict" not in row:
-        return None, f"> {seconds}"
+        return None, f"> {seconds}" if row["signaled"] else "failed"
     if row["verdict"] == "unknown":
         return None, "memory"
     return row["verdict"] == "valid", row["seconds"]
