@@ -63,7 +63,7 @@ class _DurationWithUnit(click.types.FloatParamType):
 
 
 def _format_time(seconds: float) -> str:
-    """Format a duration in the largest unit that gives a whole number: `30 d`, `90 min`, `60 s`."""
+    """Format a duration in the largest unit that gives a whole number, such as `30 d` or `90 min`. One minute is `60 s`."""
     for unit, length in _UNITS.items():
         if seconds >= length and seconds % length == 0 and (unit != "min" or seconds > 60):
             return f"{seconds / length:.0f} {unit}"
@@ -185,8 +185,10 @@ def _describe_unwritable(picture: Path, reason: str | None) -> str:
 def _simulate(
     out: Console, call: Callable[[AvailabilityVariant], T], variants: Sequence[AvailabilityVariant], jobs: int | None
 ) -> tuple[list[T], Mapping[str, str]]:
-    """Run `call` for each variant in worker processes. Return the results, and the error of each failed variant by its
-    title.
+    """Run `call` for each variant in worker processes.
+
+    Returns the results of the successful calls, and a mapping from the title of each failed variant to its error
+    message.
     """
     with LocalExecutor(min(jobs or usable_cores(), len(variants)), _TIME_LIMIT_SECONDS, estimate) as executor:
         futures = {variant.title: executor.submit(call, variant) for variant in variants}

@@ -34,8 +34,10 @@ from rashomon.harness.systems.by_name import make_system
 def run_campaign(
     cases: Sequence[RunSpec], results: Path, interrupt: threading.Event, executor: RemoteExecutor | None = None
 ) -> int:
-    """Run every case, even after one has failed, and return the exit code. Simulated cases run on `executor` if it is
-    given.
+    """Run the cases of a campaign in order, and return the exit code. A failed case does not stop the campaign.
+
+    If a case sets `until_violation`, its remaining seeds are skipped once one seed has produced the violation that the
+    case looks for. Simulated cases run on `executor` if it is given.
     """
     out = console()
     simulate = simulate_here if executor is None else SimulateAhead(executor, cases)

@@ -134,8 +134,10 @@ class RunProgress:
         self._display.__exit__(*error)
 
     def phase(self, name: str) -> None:
-        """Record that a phase of the run begins. Outside a terminal, print it only to explain a wait after an
-        interruption.
+        """Record that a phase of the run begins.
+
+        If the output is not a terminal, the phase is printed only after an interruption, to explain what the run is
+        waiting for.
         """
         self._phase = name
         if not self._out.is_terminal and self._awaited():

@@ -289,7 +289,7 @@ def _print_result(out: Console, result: CheckResult, explain: bool) -> None:
     if result.gone:
         print_indented(out, f"  [red]{escape(result.gone)}[/]", "    ")
     for finding in result.findings:
-        if finding in result.allowed:  # a valid result lists an allowed anomaly in both fields
+        if finding in result.allowed:  # an allowed anomaly can be in both `findings` and `allowed`; print it once
             continue
         lines = split_finding(result.checker, finding.anomaly, finding.sentence)
         print_finding(out, f"[red]{escape(lines.label)}[/]", lines, "  ", after=summary)
@@ -309,8 +309,8 @@ def _print_operations(out: Console, finding: Finding, explain: bool) -> None:
 def _describe_operation(operation: Mapping[str, Any]) -> str:
     """Format an operation as one line: `12.410 - 12.431 s  process 3  read k0.1 -> 17  (ok, n2)`.
 
-    If the operation has a position in the file, as transactions do, that replaces the times, because findings refer to
-    it.
+    Findings identify a transaction by its position in the history file. If the operation has such a position, the line
+    shows the position instead of the times.
     """
     replica = f", {operation['replica']}" if operation.get("replica") else ""
     process = _process(operation["process"])

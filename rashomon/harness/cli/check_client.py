@@ -170,7 +170,11 @@ def _has_timed_out(result: RunResult) -> bool:
 
 
 def _hint(result: RunResult, case: RunSpec) -> str | None:
-    """If some type of operation never succeeded, return advice based on its most frequent error. Otherwise return None."""
+    """Return advice for a type of operation that never succeeded, based on the most frequent error of such operations.
+
+    Returns None if there is no such operation, or if the client's own code raised the error or ended the client's
+    process.
+    """
     if not _has_failing_function(result):
         return None
     functions = result.operations.by_function
@@ -189,7 +193,11 @@ def _hint(result: RunResult, case: RunSpec) -> str | None:
 
 
 def _has_failing_function(result: RunResult) -> bool:
-    """Return whether some type of operation never succeeded, although no exception in the client's own code explains that."""
+    """Return whether some type of operation never succeeded, for a reason other than an exception in the client's own
+    code.
+
+    If other types of operation did succeed, a type counts only after `MIN_FAILED_ATTEMPTS` attempts.
+    """
     functions_with_bugs = {error.f for error in result.client_errors if error.is_mistake}
     functions = result.operations.by_function
     min_attempts = MIN_FAILED_ATTEMPTS if any(counts.ok for counts in functions.values()) else 1
@@ -269,8 +277,8 @@ def check_new_clients(
 ) -> tuple[int, list[str]]:
     """Check the client of each external system that has not been checked since its files last changed.
 
-    If an operation of a client never worked, the client is checked again every time. The cause may lie outside its
-    files, for example in an environment variable.
+    Systems that require several replicas are skipped. If an operation of a client never worked, the client is checked
+    again every time, because the cause may lie outside its files, for example in an environment variable.
 
     Returns an exit code and the names of the systems whose clients have a bug. The code is 0 if the campaign may start.
     It is nonzero if the check was interrupted, a system could not be started, or an operation of a client never works.
@@ -305,5 +313,5 @@ def check_new_clients(
 
 
 def _supports_single_replica(system: str) -> bool:
-    """Return whether the system can run with a single replica. With several, a violation could be caused by replication."""
+    """Return whether the system can run with a single replica, which the client check needs to rule out replication bugs."""
     return make_system(system).replicas in (None, 1)

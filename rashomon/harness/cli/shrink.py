@@ -47,7 +47,10 @@ EXPLANATION_FILE = "story.txt"
 """The name of the file in a shrunk run's directory that describes the run step by step."""
 _SIZES = ("operations", "faults", "messages", "replicas", "seconds")
 _LONG_RUN_OPERATIONS = 5_000
-"""A run with at least this many operations is simulated only up to its first finding, to save time."""
+"""A run with at least this many operations counts as long.
+
+To save time, shrinking first drops the operations of a long run that follow the finding, unless the finding is a stall.
+"""
 
 
 @click.command("shrink")
@@ -171,7 +174,8 @@ def _findings_of_run(
 ) -> tuple[int, Sequence[RunFinding]]:
     """Return the number of operations in a run, and its findings.
 
-    A short run is simulated again. For a long run that would take too much time, so the stored results are used.
+    The stored findings of a long run are used if there are any, because simulating that run would take too much time.
+    Any other run is simulated again.
     """
     operations, findings = _saved_findings(directory)
     if operations >= _LONG_RUN_OPERATIONS and findings:

@@ -81,9 +81,11 @@ def console(log_columns: int = 100, quiet: bool = False) -> Console:
 class LiveDisplay:
     """Shows the progress of a command. A terminal is updated in place; other output gets a new line every few seconds.
 
-    with LiveDisplay(out, view=lambda: Text(f"{done} runs"), line=lambda: f"{done} runs") as display:
-        while ...:
-            display.update()  # several times a second
+    Example:
+
+        with LiveDisplay(out, view=lambda: Text(f"{done} runs"), line=lambda: f"{done} runs") as display:
+            while ...:
+                display.update()  # several times a second
     """
 
     def __init__(
@@ -148,7 +150,7 @@ def counted(number: int, singular: str, plural: str | None = None) -> str:
 def print_finding(out: Console, label: str, finding: FindingLines, indent: str = "", after: str = "") -> None:
     """Print `label` (Rich markup) and the headline of a finding, followed by one indented line for each detail.
 
-    `after` is the sentence that was printed just before. If the finding has the same headline, that is not printed again.
+    `after` is the sentence that the caller has just printed. The headline is omitted if it repeats this sentence.
     """
     headline = "" if finding.has_headline(after) else f" {escape(finding.headline)}"
     if headline or finding.details:

@@ -77,10 +77,11 @@ def print_verdict(out: Console, result: RunResult) -> None:
 
 
 def _findings_to_print(findings: list[Finding]) -> list[Finding]:
-    """Return the first findings, and the first finding of each checker that has none among them.
+    """Select the findings to print: the first three, plus the first finding of each checker that is not represented
+    yet.
 
-    A later checker's finding, such as a crash, often explains the other findings, so it must not be hidden. Two checkers can
-    report the same violation in the same words; it is returned once.
+    A later checker's finding, such as a crash, often explains the other findings, so it must not be hidden. If several
+    findings have the same text, only the first is kept.
     """
     first_by_sentence: dict[str, Finding] = {}
     for finding in findings:

@@ -56,9 +56,9 @@ def write_index(campaign_directory: Path) -> Path:
 def write_junit(campaign_directory: Path, runs: Sequence[Path] | None = None) -> Path:
     """Write `junit.xml` into a campaign's directory, and return its path.
 
-    `runs` are the directories of runs that have just finished. Each replaces the earlier run of the same case in the
-    file. Other cases are kept, because several commands may each run a part of the campaign. If `runs` is None, the
-    file lists all runs of the campaign.
+    `runs` are the directories of runs that have just finished. Each of these runs replaces the file's entry for the
+    same case on the same kind of cluster. Other entries are kept, because several commands may each run a part of the
+    campaign. If `runs` is None, the file lists all runs of the campaign.
     """
     path = campaign_directory / "junit.xml"
     if runs is None:

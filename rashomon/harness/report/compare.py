@@ -135,7 +135,9 @@ def _matching_key(line: Line) -> tuple[str, str]:
 def find_divergence(rows: Sequence[ComparedStep]) -> int | None:
     """Return the index of the row at which two runs diverge, or None if they do not.
 
-    If no pair of replies differs, this is the first request, reply, fault or leader change that only one run has.
+    The runs diverge at the first pair of replies that differ. If the replying replica became the leader before that
+    reply, they diverge at this leader change instead. If no replies differ, they diverge at the first request, reply,
+    fault or leader change that only one run has.
     """
     differing = next((index for index, row in enumerate(rows) if row.has_different_replies), None)
     if differing is None:

@@ -59,7 +59,10 @@ def read_roles(
 def _backdate_to_faults(
     samples: Sequence[dict[str, Any]], faults: Sequence[RecordedInjection]
 ) -> Iterator[dict[str, Any]]:
-    """Yield the status samples of a replica. If a fault changed its state, move that sample back to the time of the fault."""
+    """Yield the status samples of a replica.
+
+    If a fault changed the replica's state, the first sample with the new state is moved back to the time of the fault.
+    """
     yield from samples[:1]
     for earlier, sample in pairwise(samples):
         state = sample.get("state")

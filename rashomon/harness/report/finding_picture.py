@@ -71,9 +71,8 @@ class Lane:
 
     label: str
     kind: str
-    """`faults`, `proof` (a client with operations of the finding) or `other` (a client with other operations on the key)."""
-    rows: list[list[Bar]]
     """The type of lane: `faults`, `proof` (a client with operations of the finding) or `other` (any other client)."""
+    rows: list[list[Bar]]
 
 
 @dataclass(frozen=True)
@@ -149,9 +148,9 @@ def read_findings(
     end: int,
     allowed: bool = False,
 ) -> list[FindingView]:
-    """Prepare the findings of all checkers for display. Each picture also shows `faults`, and `operations` on the same
-    key.
+    """Prepare the findings of all checkers for display, each with a picture of its operations.
 
+    For context, a picture also shows the `faults` and the `operations` on the finding's key that overlap its time axis.
     If `allowed` is set, return the anomalies that the isolation level allows instead of the violations.
     """
     findings = [(check, finding) for check in checks for finding in (check.allowed if allowed else check.findings)]
@@ -194,7 +193,11 @@ def _view(
 def render_picture(
     proof: Sequence[DisplayedOperation], same_key: Sequence[DisplayedOperation], faults: Sequence[RecordedInjection]
 ) -> Picture:
-    """Lay out a finding's picture. Operations in `proof` get labels. Those in `same_key` are gray, and shown if in range."""
+    """Lay out the picture of a finding.
+
+    The operations in `proof` get labeled bars, and determine the time axis. The operations in `same_key` get gray bars
+    if they overlap the visible part of the axis.
+    """
     axis = _TimeAxis(proof)
     proving = {(operation.process, operation.call) for operation in proof}
     others = [

@@ -37,7 +37,7 @@ _LOST = {
     "lost mail": "A message",
 }
 _WRITES = ("write", "cas", "put", "delete")
-"""The operations that overwrite a key. If some of them are lost, these are always the last writes to that key."""
+"""The types of operation that overwrite a key. The lost writes of a key are always its last acknowledged writes."""
 
 
 @dataclass(frozen=True)
@@ -117,7 +117,11 @@ class Causes:
         return sorted(followers)
 
     def _describe_outage(self, replica: str | None, time: int | None) -> str:
-        """Describe how a fault isolated a replica at the given time, such as `was cut off`. Empty if no fault did."""
+        """Return a phrase such as `was cut off` if a fault made a running replica unavailable at `time`, or else an
+        empty string.
+
+        A fault on network links counts only if it separates the replica from the majority.
+        """
         for fault, traits in self._active_faults(replica, time):
             if traits.outage_phrase is None or traits.target_state == "down":  # a dead replica sends no responses
                 continue
@@ -147,8 +151,11 @@ class Causes:
         return 0 < len(replicas) <= 2 * len(lost)
 
     def _stayed_leader(self, lost: DisplayedOperation, last: DisplayedOperation) -> str | None:
-        """Return the replica that served `last`, if it remained a leader while isolated and another replica
-        acknowledged `lost`.
+        """Return the name of the stale leader that served the operation `last` without knowing the write `lost`, or
+        None.
+
+        The replica must have been isolated when another replica acknowledged `lost`. It must also have reported itself
+        as the leader both then and when `last` completed.
         """
         leading = [
             interval
@@ -160,11 +167,12 @@ class Causes:
         return last.replica if has_led and self._describe_outage(last.replica, lost.returned) else None
 
     def _successor(self, operations: Sequence[DisplayedOperation], last: DisplayedOperation) -> str | None:
-        """Return the replica that was the leader when `last` missed a write, if it took over after that write was
-        acknowledged.
+        """Return the new leader that took over without the write that was lost, or None if there was no such failover.
 
-        Returns None if several replicas without terms were leaders at either time, because each of them may lead a
-        different shard.
+        `operations` are the operations of a finding, and `last` is the operation that missed the write. The new leader
+        is the replica that led when `last` completed, provided that it first became the leader after the write was
+        acknowledged. Returns None if several replicas without terms were leaders at once, because each of them may lead
+        a different shard.
         """
         lost = _last_acknowledged_write(operations)
         if lost is None or last.returned is None:
@@ -243,8 +251,10 @@ def _rename_if_lost(finding: FindingView, lost: Collection[int | None]) -> Findi
 
 
 def why_lost(finding: FindingView, steps: Iterable[Mapping[str, Any]]) -> str:
-    """Explain a lost write if the simulator's trace shows that only the acknowledging replica had stored it. Otherwise
-    empty.
+    """Return a sentence that explains a lost write, based on the simulator's trace.
+
+    The result is empty unless the trace shows that only the acknowledging replica had the write on disk when it
+    replied.
     """
     lost = _last_acknowledged_write(finding.operations) if finding.anomaly in _LOST else None
     if lost is None or lost.replica is None:

@@ -49,7 +49,7 @@ class LogLine:
     replica: str
     text: str
     rank: int = 0
-    """The line's priority for display. Lines with a lower rank are more informative, and are shown first."""
+    """The line's priority for display. A lower rank means a more informative line, which is less likely to be hidden."""
 
 
 @dataclass
@@ -76,7 +76,10 @@ class Entry:
 
 
 def merge_with_events(lines: Sequence[LogLine], events: Iterable[Entry]) -> list[Entry]:
-    """Merge log lines with faults and findings in time order. Runs of less informative lines are collapsed into one entry."""
+    """Merge log lines with faults and findings in time order.
+
+    Three or more consecutive lines of low priority are collapsed into one entry.
+    """
     entries: list[Entry] = []
     folded: list[LogLine] = []
 
@@ -130,7 +133,11 @@ def logs_with_times(run: Path) -> list[tuple[Path, list[tuple[int, int]]]]:
 def timed_lines(
     file: Path, samples: Sequence[tuple[int, int]], is_wanted: Callable[[str], bool] = bool
 ) -> Iterator[LogLine]:
-    """Yield the lines that were appended to a log between its first and its last sample. `samples` are (size, time) pairs."""
+    """Yield the log lines that were written between the first and the last sample of the log's size, each with its
+    time.
+
+    `samples` are (size, time) pairs. Empty lines, and lines for which `is_wanted` returns False, are skipped.
+    """
     index = 1
     try:
         with file.open("rb") as log:

@@ -29,9 +29,10 @@ _MAX_KINDS = 10
 _MAX_LINE_LENGTH = 200
 _LEVEL_CHARACTERS = 120
 _TRACEBACK = "Traceback (most recent call last):"
-"""Log lines are cut off at this text, which appears in the middle of a line when another thread starts to write.
+"""The first line of a Python traceback. A summary quotes only the part of a log line that precedes this text.
 
-Quoting it in a summary would also suggest that Rashomon itself had crashed.
+The text can appear in the middle of a line if two threads write at once. Quoting it would suggest that Rashomon itself
+had crashed.
 """
 _BEFORE_STALL_NS = 500_000_000
 """The cause of a stall may be logged up to this many nanoseconds before the last successful response arrives."""

@@ -147,10 +147,10 @@ def _operations_to_show(run: RunDirectory, limit: int) -> list[DisplayedOperatio
 
 
 def _sequence_diagram(run: RunDirectory, faults: list[RecordedInjection]) -> Diagram | None:
-    """Build the sequence diagram of the messages before the first finding. For a scenario, it extends to the last
-    finding.
+    """Build the sequence diagram of the messages that precede the run's first finding.
 
-    Returns None if the run has no trace. Only simulated runs have a trace.
+    For a scenario, the diagram extends to the last finding, or to the end of the trace if there is no finding. Returns
+    None for any other run without a finding, and for a run without a trace. Only simulated runs have a trace.
     """
     known = [finding.prefix_end for finding in run.results.findings if finding.prefix_end is not None]
     count = as_integer(run.spec.get("replicas")) or 0

@@ -1,7 +1,8 @@
 """Converts the content of a `results.json` into a `RunResult`.
 
-The file may be old, damaged or written by another program, so parsing never fails. A missing or unusable value becomes the
-default of its field, and another JSON value in place of a string becomes its JSON text. Strings are not made safe to display.
+The file may be old, damaged or written by another program, so parsing never fails. A missing or unusable value becomes
+the default of its field. If a string field holds another JSON value, that value is converted to JSON text. Control
+characters in strings are left for the display code to escape.
 """
 
 from __future__ import annotations
@@ -116,7 +117,7 @@ def _finding(finding: Mapping[str, Any], checker: str) -> Finding:
 
 
 def _sentence(stored: Mapping[str, Any]) -> str:
-    # `Finding` and `CheckResult` would take a null character for the placeholder of a time.
+    # Escape null characters, because `Finding` and `CheckResult` treat them as placeholders for times.
     return _text(stored.get("sentence")).replace("\0", "\\u0000")
 
 

@@ -155,7 +155,10 @@ def _is_step(step: Any) -> bool:
 
 
 def _fault_steps(faults: Iterable[RecordedInjection]) -> Iterator[Step]:
-    """Yield the start and the end of each fault, in the same form as trace steps."""
+    """Yield the starts and ends of faults in the form of trace steps.
+
+    Kills, pauses and wipes are skipped, because the diagram already shows them on the lane of their target.
+    """
     narrator = Narrator(None, detailed=True)
     for fault in faults:
         if recorded_fault_traits(fault.fault).target_state is not None:  # shown on the lane of its target instead

@@ -33,8 +33,9 @@ _PAUSE_SECONDS = 0.02
 _OPERATIONS_PER_REPLICA = 12
 """How many operations are sent to each replica, to find out which replicas receive the client's requests."""
 _MIN_REQUESTS = 3
-"""A replica counts as contacted if it receives this many requests. A client that rotates among three replicas reaches
-that.
+"""A replica counts as contacted if it receives at least this many requests during a probe.
+
+The limit is low enough to detect a client that rotates its requests among three replicas.
 """
 
 _READS_PER_SAMPLE = 3

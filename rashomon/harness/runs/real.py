@@ -168,8 +168,10 @@ class RealRun:
             self._record.seconds.update(phases.seconds, setup=setup, first_operation=first_operation)
 
     def _should_probe_clients(self, phases: Phases, watch: ViolationWatch) -> bool:
-        """Return whether to probe the user's client: each client should use a single replica, and the cluster is
-        responding.
+        """Return whether to test which replicas the user's client really contacts.
+
+        This requires that each client is pinned to one replica, the cluster is responding, and the run was not
+        interrupted.
         """
         is_responding = phases.seconds["recovery"] is not None or watch.found.is_set()
         is_pinned = self.spec.clients.mode == "pinned"
@@ -210,7 +212,11 @@ class RealRun:
                 )
 
     def _check_recorded_actions(self, history: HistoryWriter, until_ns: int) -> None:
-        """Check the replicas' action logs against the protocol's invariants, and append the result to the history."""
+        """Check the replicas' action logs against the protocol's invariants, and append the result to the history.
+
+        Nothing is checked if a log is missing, or if the run has a fault that loses data and the protocol cannot change
+        its members.
+        """
         files = {replica: self.directory / "logs" / f"{replica}.acts.jsonl" for replica in self.spec.replica_names}
         if not all(path.exists() for path in files.values()):
             return

@@ -36,7 +36,7 @@ def check_run(
     - `linearization`: if the history is valid, include a linearization in the result.
     - `trust`: import the run's custom workloads and checkers even if their code has changed since the run.
     - `verdict_only`: do not search for findings if the history is not linearizable.
-    - `consistency`: check this consistency model instead of using the run's checkers, as in `check`.
+    - `consistency`: check this consistency model instead. Of the run's own checkers, only `client` is then used.
 
     Raises `BadInput` if the history is malformed, or is not in a run directory.
     """

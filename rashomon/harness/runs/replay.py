@@ -116,11 +116,12 @@ def check_replayable(directory: Path, trust: bool) -> None:
 
 
 def verify_custom_code(spec: RunSpec, directory: Path, names: Iterable[str], trust: bool = False) -> None:
-    """Raise `BadInput` unless the named custom code has the same path and hash as when the run was recorded.
+    """Raise `BadInput` if the named custom code has a different path or hash than the run recorded, or is in the run
+    directory.
 
-    This check keeps a run directory from someone else from executing its own code. `trust` disables it. If Python
-    cannot find a class, it is looked up at its recorded path, and that directory is added to `sys.path`. Nothing is
-    imported.
+    This check keeps a run directory from someone else from executing its own code. `trust` disables the check, and
+    built-in system descriptions are exempt. A class that is not on `sys.path` is looked up at its recorded path, and
+    its directory is then added to `sys.path`. Nothing is imported.
     """
     for name in names:
         recorded = spec.code.get(name)
@@ -306,7 +307,7 @@ def _planned_operations(spec: RunSpec, events: list[Event]) -> dict[tuple[int, i
     """
     workload = make_workload(spec)
     planned: dict[tuple[int, int], Any] = {}
-    numbers: Counter[int] = Counter()  # counted per client: its next process continues the sequence
+    numbers: Counter[int] = Counter()  # counted per client, so a new process continues its client's sequence
     for event in events:
         if event.get("process") == HARNESS and event.get("value") == FINAL_READS:
             break

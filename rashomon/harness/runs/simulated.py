@@ -46,11 +46,11 @@ class SimulatedRun:
         )
 
     def save_trace(self) -> None:
-        """Simulate the run again with tracing enabled, and save the trace.
+        """If the run has a finding or is a short scenario, simulate it again with tracing enabled, and save the trace.
 
-        A randomized run is traced up to its first finding. A short scenario is traced to its last successful operation
-        or finding. If a scenario is valid, this method also determines which replicas preserved a write (see
-        `rashomon.harness.runs.surviving_write`).
+        A randomized run is traced until shortly after its first finding. A scenario is traced until shortly after its
+        last finding. The trace of a short scenario also covers all its successful operations. If a scenario is valid,
+        this method also determines which replicas preserved a write (see `rashomon.harness.runs.surviving_write`).
         """
         record, scenario = self._record, self.spec.scenario
         if self.interrupt.is_set():

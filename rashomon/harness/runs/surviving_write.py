@@ -41,7 +41,7 @@ class SurvivingWrite(NamedTuple):
     fault: RecordedInjection
     kept_by: tuple[str, ...]
     stored_before_reply: tuple[str, ...]
-    """The replicas in `kept_by` that are known to have synced the write to disk before the client received its reply."""
+    """The replicas that are known to have synced the write to disk before the write was acknowledged."""
 
     @property
     def sentence(self) -> str:

@@ -167,7 +167,8 @@ class _TriggeredStream:
     def _is_leader(self, replica: str) -> bool:
         """Return whether a replica is the leader.
 
-        If its last status says that it is not, query it again, because the trigger event may be its election.
+        A replica whose last status shows another role is queried again, because the trigger event may be that replica's
+        election. A negative result is cached for `_ROLE_CACHE_SECONDS`.
         """
         role = self._cluster.leader_role
         if (self._cluster.last_status(replica) or {}).get("role") == role:

@@ -43,7 +43,7 @@ class ViolationWatch:
             self._thread.join()
 
     def _checkers(self) -> list[Checker]:
-        """Create those checkers of the run whose violations cannot be undone by later operations."""
+        """Create the run's linearizability and isolation checkers, whose violations cannot be undone by later operations."""
         checkers: list[Checker] = [
             checker for checker in make_checkers(self._spec) if isinstance(checker, Linearizable | Isolation)
         ]
@@ -67,8 +67,8 @@ class ViolationWatch:
     def _is_found(self, history: Sequence[Event], options: CheckOptions) -> bool:
         """Return whether the history contains a violation that should end the run.
 
-        A candidate is checked again together with the client's errors, because a bug in the client could have caused
-        it.
+        A bug in the client can cause a false violation. If the run has the `client` checker, a violation is therefore
+        confirmed by a second check that includes this checker.
         """
         if not self._shows_violation(self._checkers(), history, options):
             return False

@@ -58,8 +58,8 @@ def narrate_details(
 
 
 def _select_faults(events: Sequence[Event], narrator: Narrator) -> Iterator[Line]:
-    """Yield a line for each start and end of a link, disk or clock fault. Kills, pauses and wipes are already in the
-    trace.
+    """Yield a line for each start and end of a fault, except for kills, pauses and wipes, which the trace already
+    contains.
     """
     for injection in find_injections(events):
         if recorded_fault_traits(injection.fault).target_state is not None or injection.applied_at is None:

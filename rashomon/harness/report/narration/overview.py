@@ -31,7 +31,8 @@ def narrate_overview(
 ) -> list[Line]:
     """Describe a run from its trace, its history and the samples of its replicas' statuses.
 
-    A run on real replicas has no trace, so its overview has no messages, and operations only if there are few.
+    If the run has no trace, as on real replicas, the overview shows no messages. It then shows operations only if the
+    history has at most `_MAX_EVENTS` events.
     """
     narrator = Narrator(protocol, detailed=False)
     lines = [*(_select_steps(steps, protocol, narrator) if steps else _select_operations(events, narrator))]
@@ -104,8 +105,9 @@ def _select_operations(events: Sequence[Event], narrator: Narrator) -> Iterator[
 
 
 def _select_faults(events: Sequence[Event], narrator: Narrator, has_trace: bool) -> Iterator[Line]:
-    """Yield a line for each start and end of a fault. If the run has a trace, skip kills, pauses and wipes, which it
-    covers.
+    """Yield a line for each start and end of a fault.
+
+    Kills, pauses and wipes are skipped if the run has a trace, because the trace already contains them.
     """
     for injection in find_injections(events):
         fault, applied_at, healed_at = injection.fault, injection.applied_at, injection.healed_at
