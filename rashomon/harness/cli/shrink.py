@@ -129,7 +129,9 @@ def shrink_run(
     def show(size: RunSize, attempts: int) -> None:
         nonlocal progress
         progress = (
-            f"{', '.join(f'{getattr(size, name):g} {name}' for name in _SIZES)}, {counted(attempts, 'run')} tried"
+            f"{counted(size.operations, 'operation')}, {counted(size.faults, 'fault')}, "
+            f"{counted(size.messages, 'message')}, {counted(size.replicas, 'replica')}, "
+            f"{size.seconds:g} second{'s' * (size.seconds != 1)}, {counted(attempts, 'run')} tried"
         )
 
     def is_cancelled() -> bool:
