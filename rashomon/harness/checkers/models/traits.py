@@ -53,8 +53,8 @@ class ModelTraits(NamedTuple):
     supports_causal_check: bool = False
     """Whether each key is a read-write register, as the `causal` checker requires."""
     is_faster_with_unique_values: bool = False
-    """Whether the model is faster to check if each value is written only once. If so, a search that hits a limit
-    suggests that.
+    """Whether the model is faster to check if each value is written only once. If true, a check that hits a limit
+    advises the user to write unique values.
     """
 
 

@@ -1,4 +1,8 @@
-"""Loads a user's own model, and guards against bugs in it. Such bugs are reported as errors, and never affect a verdict."""
+"""Loads a user's own model, and guards against bugs in it.
+
+If the model raises an exception or returns a malformed result, that is reported as an error in the model, not as a
+verdict.
+"""
 
 from __future__ import annotations
 

@@ -199,8 +199,7 @@ def _same_sum_twice(observers: Sequence[HistoryOperation], adds: Sequence[Histor
 def _no_adds_fit(violation: Violation) -> Explanation:
     """Explain a sum that no subset of the adds produces.
 
-    If the proof consists of a single operation, the text also lists other adds that returned a sum and had begun by
-    then.
+    If the proof consists of a single operation, the text also lists up to two concurrent adds that returned a sum.
     """
     late = violation.last
     adds = [

@@ -30,7 +30,11 @@ from rashomon.harness.history.operations import HistoryOperation
 
 
 def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
-    """Check a counter that starts at 0. Most histories with different amounts are left undecided. May raise `Stopped`."""
+    """Check a counter that starts at 0. May raise `Stopped`.
+
+    If the adds have different amounts, the result is undecided in three cases: the amounts have both signs, an
+    acknowledged add returned no sum, or the verdict depends on which indeterminate adds took effect.
+    """
     amounts = _amounts(operations)
     if len(amounts) > 1:
         return _decide_as_register(operations, budget)

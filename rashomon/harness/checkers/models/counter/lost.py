@@ -15,9 +15,10 @@ def count_lost(
     last_reads: Sequence[HistoryOperation],
     model: Model,
 ) -> LossCount:
-    """Return the smallest number of adds that accounts for the shortfall in the final sum, and all acknowledged adds.
+    """Return a lower bound on the number of lost adds, and a list of the adds that may have been lost.
 
-    Reports no loss if the amounts have both signs.
+    The count is the smallest number of adds whose amounts cover the shortfall in the final sum. The list has every
+    acknowledged add with a nonzero amount. Reports no loss if the amounts have both signs.
     """
     sign = -1 if any(change.value < 0 for change in changes) else 1
     if any(change.value * sign < 0 for change in changes):

@@ -47,8 +47,10 @@ class KeyAsRegister:
     original: dict[int, HistoryOperation]
     """The key's untranslated operations, by their `index`."""
     evidence_for: Callable[[HistoryOperation], list[HistoryOperation]] = lambda append: []
-    """Given an append that was translated to a cas, returns the get that shows which value the append followed, and the
-    operations that wrote the parts of that get's result.
+    """A function that returns the additional operations that a proof needs if it contains the given operation.
+
+    For a get, these are the puts and appends whose values make up its result. For an append that was translated to a
+    cas, they are the get that shows which value the append followed, and the puts and appends in that get's result.
     """
 
     def original_proof(self, proof: Iterable[HistoryOperation]) -> list[HistoryOperation]:

@@ -266,7 +266,7 @@ def _are_equal(first: Any, second: Any) -> bool:
 
 
 def _from_nowhere(violation: Violation, late: HistoryOperation) -> Explanation | None:
-    """Explain a read of a value that was never written, or that no order of the writes produces."""
+    """Explain a read of a value that was never written, was written only later, or that no order of the writes produces."""
     if late.result is None or any(operation.f == "get" for operation in violation.others):
         return None
 

@@ -98,8 +98,10 @@ class LookaheadModel(ModelWithAbstractions):
             yield first, self.abstraction(sorted({number for _, number in expected}))
 
     def abstraction(self, ranks: Iterable[int] | None = None) -> StateAbstraction:
-        """Return the abstraction for the values with these indexes in the sorted list of all values read. None selects
-        all.
+        """Return a model that merges all states that are not a prefix of one of the selected values.
+
+        `ranks` selects the values by their indexes in the sorted list of all values that were read. None selects all
+        values.
         """
         values = self._values if ranks is None else [self._values[rank] for rank in ranks]
         # In sorted order, a value that is a prefix of others directly precedes one of them. Only the longest values are
@@ -144,7 +146,9 @@ class StateAbstraction(Abstraction):
         return outcome if isinstance(outcome, str) else [self.abstract(after) for after in outcome]
 
     def abstract(self, state: State) -> State:
-        """Return the state unchanged if it is a prefix of a value that will be read, and `NEVER_READ` otherwise."""
+        """Return the state unchanged if it is the initial state or a prefix of a value that will be read. Otherwise
+        return `NEVER_READ`.
+        """
         if state in (NEVER_READ, self.model.initial()):
             return state
         text = self._texts.encode(state)

@@ -26,16 +26,18 @@ from rashomon.harness.history.operations import HistoryOperation, end_of, preced
 from rashomon.harness.history.values import canonical, show
 
 _MAX_ACQUIRES = 4
-"""A finding without a specific anomaly also shows the acquires that its releases may belong to, up to this number."""
+"""A `no order` finding also shows the acquires that its releases may belong to, unless there are more than this many."""
 
 _MAX_WITHOUT_OWNERS = 16
-"""The longest history of a lock with unnamed owners that is explained without assuming who released the lock."""
+"""If a lock's history names no owners and has more operations than this, the explainer may assume that each process
+releases only a lock that it acquired itself.
+"""
 
 
 class LockExplainer(ModelExplainer[Model]):
     named_operations_suffice = False
-    """False for locks: an indeterminate release may explain the operations that the algorithm named as its proof. The
-    proof then needs operations that returned later.
+    """False for locks, because the operations that the fast algorithm named may not be a complete proof. An
+    indeterminate release may explain their results, and ruling that out requires operations that returned later.
     """
 
     def explain(self, violation: Violation) -> Explanation:

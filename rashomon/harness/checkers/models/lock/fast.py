@@ -50,7 +50,9 @@ class _Hold:
     release: HistoryOperation | None = None
 
     def is_certain(self) -> bool:
-        """Return whether the acquire returned before the release was invoked. Only then is the hold's position certain."""
+        """Return whether this hold has a certain position in the order of holders. That is the case if the lock was
+        never released, or if the acquire returned before the release was invoked.
+        """
         return end_of(self.acquire) < (NEVER if self.release is None else self.release.began)
 
 
@@ -176,8 +178,10 @@ class _Lock:
         hold.release = indeterminate.pop()
 
     def _release_all(self, holds: Sequence[_Hold]) -> None:
-        """Assign indeterminate releases to the holds that have no release. The last hold gets a release only if one is
-        left.
+        """End each hold that has no release with an indeterminate release by the same owner.
+
+        Only the last hold may remain unreleased. If an earlier hold cannot be ended, raises `Contradiction` or
+        `Undecided`.
         """
         if holds and holds[-1].release is None and (indeterminate := self._unused_releases_of(holds[-1])):
             holds[-1].release = indeterminate.pop()

@@ -1,7 +1,7 @@
 """Detects violations that may be false alarms because the lock is reentrant.
 
-The functions in a history do not show whether its lock is reentrant. This matters when the `lock` model was guessed
-from them.
+If the user does not choose a model, the `lock` model is guessed from the function names `acquire` and `release`. These
+names do not show whether the lock is reentrant.
 """
 
 from __future__ import annotations

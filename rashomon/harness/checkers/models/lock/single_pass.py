@@ -33,8 +33,8 @@ class LockChecker(SinglePassChecker):
     """Checks that a lock has at most one holder at a time, and that its fencing tokens increase.
 
     A client certainly holds the lock from the return of its `acquire` until the invocation of the next `release` that
-    could free it, which is its own release or a release without an owner. If two such intervals overlap, the anomaly is
-    **two holders**, or **acquired twice** if both belong to the same holder:
+    could free the lock. Any release could, unless the acquire and the release name different owners. If two such
+    intervals overlap, the anomaly is **two holders**, or **acquired twice** if both belong to the same holder:
 
         p1  acquire |==|- - - - - - - - - - -|==| release
         p2            acquire |==|- - - - - - - - - - - -

@@ -57,7 +57,8 @@ class LogExplainer(ModelExplainer[Model]):
         return replace(operation, result=None)  # an append's position depends on all other values
 
     def is_small_proof(self, named: Sequence[HistoryOperation], operations: Sequence[HistoryOperation]) -> bool:
-        # Even if fewer operations would suffice, this proof also shows the append of the missing value.
+        # Keep the operations that the algorithm named, even if fewer would suffice, because they include the append of
+        # the missing value.
         return len(named) <= MAX_SMALL_PROOF
 
     def saw_too_many(self, operation: HistoryOperation, operations: Sequence[HistoryOperation]) -> bool:
@@ -257,7 +258,10 @@ def _impossible_position(violation: Violation, entries: Sequence[_LogPosition]) 
 
 
 def _no_room(violation: Violation, entries: Sequence[_LogPosition]) -> Explanation | None:
-    """Explain a position or a read that is too small to leave room for all previously acknowledged appends."""
+    """Explain a log that was too short to hold all appends that had been acknowledged earlier.
+
+    The length of the log is shown either by the result of a read, or by the position of a later append.
+    """
     lengths = [(entry.append, entry.position, str(entry)) for entry in entries]
     reads = [operation for operation in violation.core if operation.f == "read" and operation.type == "ok"]
     lengths += [(read, len(read.result), fact(read)) for read in reads]

@@ -54,7 +54,9 @@ def _seen(operation: HistoryOperation, message: object) -> str:
 
 
 def _sent_before(violation: Violation, late: HistoryOperation) -> list[HistoryOperation]:
-    """Return the sends that returned before `late` was invoked, for the messages that other listings in the proof contain."""
+    """Return the acknowledged sends that returned before `late` was invoked, and whose message appears in the result of
+    another `list` operation in the proof.
+    """
     listed = {
         canonical(message)
         for operation in violation.others

@@ -25,7 +25,7 @@ from rashomon.harness.checkers.models.shared.wording import action, fact, format
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
-# Words for findings, by the name of the function that inserts a value.
+# The verbs that findings use for inserting and for removing a value. The key is the function that inserts a value.
 _PUT = {"enqueue": "enqueued", "push": "pushed"}
 _TAKEN = {"enqueue": "dequeued", "push": "popped"}
 

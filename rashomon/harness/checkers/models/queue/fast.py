@@ -66,7 +66,11 @@ _Occupied = list[tuple[float, float, _QueuedValue]]
 
 
 def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
-    """Check a queue that is initially empty. The result is undecided if a value was enqueued twice. May raise `Stopped`."""
+    """Check a queue that is initially empty. May raise `Stopped`.
+
+    The result is undecided if a value was enqueued twice, or if the verdict depends on which values indeterminate
+    dequeues removed.
+    """
     return to_decision(lambda: _Queue(operations, budget).check())
 
 
@@ -88,7 +92,7 @@ class _Queue:
         self.indeterminate_dequeues: list[HistoryOperation] = []
         self.dequeued: list[_QueuedValue] = []
         self.remaining: list[_QueuedValue] = []
-        """The values that were not dequeued and have no deadline."""
+        """The values that no acknowledged dequeue returned, and that may still be in the queue at the end of the history."""
 
     def check(self) -> None:
         """Raise `Contradiction` if the history is not linearizable, and `Undecided` if this algorithm cannot tell."""
@@ -155,10 +159,10 @@ class _Queue:
                 raise Contradiction("two values were dequeued in the wrong order", proof, is_minimal=True)
 
     def _assign_indeterminate_dequeues(self) -> list[HistoryOperation]:
-        """Assign indeterminate dequeues to the values that have a deadline, and collect the other values in
-        `remaining`.
+        """Assign an indeterminate dequeue to each value that must have left the queue although no dequeue returned it.
 
-        Returns the indeterminate dequeues that are left over.
+        Values that may still be in the queue are collected in `remaining`. Returns the indeterminate dequeues that are
+        left over. Raises `Contradiction` if too few were invoked in time.
         """
         by_call = sorted(self.dequeued, key=lambda value: value.enqueue.began)
         calls = [value.enqueue.began for value in by_call]
@@ -221,7 +225,7 @@ def _operations(value: _QueuedValue) -> set[HistoryOperation]:
 def _linearize(
     values: Sequence[_QueuedValue], empty_dequeues: Sequence[HistoryOperation], budget: Budget
 ) -> list[HistoryOperation]:
-    """Return a linearization of a history that contains none of the four patterns. May raise `Stopped`.
+    """Return a linearization of a queue's history that has passed `_Queue.check`. May raise `Stopped`.
 
     Each empty dequeue takes effect at the first time at which no value is certainly in the queue. These linearization
     points divide the values into groups. Every value that can be dequeued before such a point is dequeued before it,

@@ -43,7 +43,7 @@ invocation: all indexes from `start` on, and the smaller indexes in `skipped`.
 """
 
 _Costs = tuple[int, ...]
-"""The costs of a partial order, where lower is better in every component.
+"""The costs of the steps that the search has taken so far. Lower is better in every component.
 
 The components are the last invocation among the chosen enqueues, the last invocation among all chosen operations, the
 number of indeterminate dequeues used, and then the number of indeterminate enqueues used for each value.

@@ -47,9 +47,11 @@ class RegisterExplainer(OneValueExplainer[Register]):
     def operations_around(
         self, named: Sequence[HistoryOperation], operations: Sequence[HistoryOperation]
     ) -> Sequence[HistoryOperation] | None:
-        """Return the operations that overlap the named ones, and the writes of the values that they saw.
+        """Return the operations that overlap the time span of `named`, and the writes of the values that the
+        overlapping operations saw.
 
-        Requires that every value was written only once.
+        A failed cas is left out unless all writes that could explain its failure are included. Requires that every
+        value was written only once.
         """
         since, until = interval_of(named)
         near = [operation for operation in operations if operation.began < until and end_of(operation) > since]

@@ -100,7 +100,10 @@ def linearize_clusters(history: RegisterHistory) -> list[HistoryOperation]:
 
 
 def _index_of_failed_cas(failed: HistoryOperation, expected: int | None, gaps: Sequence[int]) -> int:
-    """Return the index of a scheduled cluster in which the cas can fail. `expected` is the index of its expected value."""
+    """Return the index in the schedule of a cluster during which the cas can fail.
+
+    `expected` is the index of the cluster of the value that the cas expected, or None if that cluster is not scheduled.
+    """
     index = bisect_right(gaps, failed.began + 1) - 1
     if index != expected:
         return index
@@ -376,8 +379,8 @@ class _FailedCasSweep:
         self._remove_used_fillers()
 
     def _remove_used_fillers(self) -> None:
-        """If only one schedule is left, permanently remove the fillers that it used, so that later steps need not skip
-        them.
+        """If only one schedule is left, remove the indeterminate writes and cas operations that it used (its `fillers`)
+        from the spare lists, so that later steps need not skip them.
         """
         (schedule, *others) = self.schedules
         if schedule.fillers and not others:
@@ -410,8 +413,10 @@ class _FailedCasSweep:
         self.schedules = kept
 
     def _begin(self, schedule: _PartialSchedule, chain: Chain, gap: int) -> _PartialSchedule:
-        """Begin a chain in this gap. If it has invocations still to come, first schedule the chains that are due before
-        the last of them.
+        """Return a schedule in which `chain` begins in this gap.
+
+        Waiting chains whose deadline falls before the last invocation in `chain` are scheduled first, if all their
+        operations have been invoked.
         """
         if chain.last_call < gap:
             return schedule.begin(chain.head, gap).finish(gap)

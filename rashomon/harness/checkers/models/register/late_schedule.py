@@ -42,8 +42,9 @@ itself. A forward chain sorts last within its gap.
 
 
 def late_schedule(history: RegisterHistory) -> list[tuple[float, ValueCluster]] | None:
-    """Return the clusters in order, each with the gap in which it begins, or None on failure. The caller must verify
-    the result.
+    """Return the register's clusters in order, each with the event position just before which it begins.
+
+    Returns None if no schedule was found that allows every failed cas. The caller must verify the result.
     """
     return _LateSchedule(history).find()
 
@@ -164,8 +165,8 @@ class _LateSchedule:
         return self._slots[index][0] if index < len(self._slots) else NEVER
 
     def _can_move(self, later: int, gap: float, end: float) -> bool:
-        """Return whether the chain at index `later` can be moved to last from `gap` to `end` without making a failed
-        cas impossible.
+        """Return whether the chain at index `later` can be moved to the interval from `gap` to `end`. The move is not
+        allowed if the register would then hold the expected value of a failed cas for the whole duration of that cas.
         """
         before, last = self._slots[later - 1][3].clusters[-1], self._slots[later][3].clusters[-1]
         return not self._covers(last, gap, end) and not self._covers(

@@ -9,7 +9,9 @@ from rashomon.harness.checkers.models.register.clusters import FailedCas, Regist
 from rashomon.harness.history.operations import NEVER
 
 Schedule = list[tuple[Any, ValueCluster]]
-"""The clusters in linearization order, each with the gap in which it begins. The cluster of the initial value is first."""
+"""A register's clusters in linearization order, each with the gap in which it begins. Gap g lies just before the event
+at position g. The cluster of the initial value is first.
+"""
 
 
 def verify(history: RegisterHistory, schedule: Schedule) -> str | None:

@@ -37,7 +37,7 @@ from rashomon.harness.checkers.models.shared.wording import (
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
-_NONE = object()  # null is a value
+_NONE = object()  # stands for "no value", since None is a valid register value
 
 
 def explain(
@@ -71,10 +71,10 @@ def explain(
 
 
 class _Explainer:
-    """Explains one violation of a register.
+    """Explains one violation of a register. An *observer* is an operation that saw a value: a read or a successful cas.
 
-    Each public method is named after the anomaly that it explains, and returns None if the violation is of another
-    kind. An *observer* is an operation that saw a value: a read or a successful cas.
+    Each public method explains one kind of anomaly, and returns None if the violation is of another kind. The
+    exceptions are the predicate `is_ambiguous` and the fallback `no_order`, which always returns an explanation.
     """
 
     def __init__(
@@ -156,7 +156,9 @@ class _Explainer:
         return min(known, key=lambda operation: operation.ended or 0, default=None)
 
     def _facts(self, operation: HistoryOperation) -> list[str]:
-        """Describe an operation in one line. If another operation proves earlier that it took effect, add a line for that."""
+        """Describe an operation in one line. Add a second line if another operation was the first to prove that it took
+        effect.
+        """
         witness = self._witness_of(operation)
         if witness is None or witness is operation:
             return [self._fact(operation)]
@@ -251,8 +253,8 @@ class _Explainer:
     def _appended_too_early(
         self, append: HistoryOperation, witness: HistoryOperation, writer: HistoryOperation, reader: HistoryOperation
     ) -> Explanation:
-        """Explain a read that shows an append after a value whose write was invoked only after that append had taken
-        effect.
+        """Explain a read that shows `append` after another value, although that value's write began after `append` had
+        taken effect.
         """
         if precedes(reader, writer):
             headline = "A read returned a value before it was written."
@@ -268,7 +270,9 @@ class _Explainer:
         return Explanation("order reversed", sentence, (writer, reader))
 
     def stale_read_of_repeated_value(self, core: Sequence[HistoryOperation]) -> Explanation | None:
-        """Explain a proof of two operations in which the later one saw a stale value that was written several times."""
+        """Explain a proof of two operations, the later of which saw a stale value. Applies only if that value was
+        written repeatedly.
+        """
         if len(core) != 2:
             return None
         early, late = sorted(core, key=lambda operation: operation.began)
@@ -572,8 +576,8 @@ class _Explainer:
         early: HistoryOperation,
         opposite: tuple[HistoryOperation, HistoryOperation],
     ) -> Explanation:
-        """Explain two values that were observed in both orders: by `early` and `late` in one, and by `opposite` in the
-        other.
+        """Explain two values that were observed in both orders. `early` and `late` show one order, and the two
+        operations in `opposite` show the reverse order.
         """
         first, second = opposite
         (old,) = observed_values(late)

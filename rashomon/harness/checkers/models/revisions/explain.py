@@ -56,7 +56,10 @@ class RevisionsExplainer(ModelExplainer[Revisions]):
         return replace(weakened, f=f, value=new[0] if new else None)  # apply it whatever the key's revision was
 
     def model_after_violation(self) -> Model:
-        """Allow gaps from now on. Otherwise every later response would report the same missing revision again."""
+        """Return a model that allows revisions to be skipped, for checking the rest of the history after a violation.
+
+        Otherwise every later response would report the same missing revision again.
+        """
         return Revisions(self.model.first_revision, gaps=True)
 
 

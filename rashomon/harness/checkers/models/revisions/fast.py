@@ -115,8 +115,8 @@ def claim(operation: HistoryOperation) -> tuple[Hashable, int]:
 
 @dataclass(frozen=True)
 class _Reading:
-    """An observation of a missing revision: the key that it changed, the new value, and the first operation that showed
-    this.
+    """A change that was observed although no acknowledged operation made it: the key, the new value, and the operation
+    whose result shows the change.
     """
 
     key: str
@@ -156,8 +156,8 @@ class _ObservedRevisions:
         for index in range(len(self.order) - 2, -1, -1):
             self.first_returns[index] = min(self.order[index], self.first_returns[index + 1], key=end_of)
         self.readings: dict[int, _Reading] = {}
-        """For each missing revision that a response shows as a key's last change, the key and the value that were
-        observed.
+        """The observed changes that no acknowledged operation made, by revision. A response reveals such a change by
+        giving its revision as the last change of a key.
         """
         self.writers: dict[tuple[str, Hashable], list[HistoryOperation]] = defaultdict(list)
         """The indeterminate changes that may have written each `(key, value)`. The entry `(key, _ANY)` lists them for

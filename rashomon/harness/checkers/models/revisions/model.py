@@ -171,8 +171,8 @@ class Revisions(Model):
         return _TOO_MANY_CHANGES if after is None else [after]
 
     def _observe_revision(self, state: _Store, revision: int) -> list[_Store] | str:
-        """Return the next state for an operation that changed nothing and returned this revision, or the reason why it
-        cannot have.
+        """Return the next state after an operation that changed nothing and returned `revision`. If the store cannot
+        have been at that revision, return a string that says why.
         """
         if revision < state.revision or (revision > state.revision and not self.gaps):
             return f"the store was at revision {state.revision}{' or later' if self.gaps else ''}, not {revision}"

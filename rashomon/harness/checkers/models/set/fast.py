@@ -41,7 +41,8 @@ def split_by_element(operations: Sequence[HistoryOperation]) -> list[list[Histor
 def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
     """Check a grow-only set that is initially empty.
 
-    The result is undecided if the history has a `remove` or a `contains`, or if an element is added twice.
+    The result is undecided if the history has a `remove`, a `contains` or an `add` that returned false, or if an
+    element is added twice.
     """
     return to_decision(lambda: _GrowingSet(operations, budget).check())
 

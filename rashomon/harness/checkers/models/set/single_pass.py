@@ -41,6 +41,8 @@ class SetChecker(SinglePassChecker):
     - **resurrected element**: an element was added once and then removed, but a later read still finds it.
     - **value from nowhere**: a read finds an element that was never added.
 
+    An element is not checked if it was added more than once, or if its `add` has an unknown outcome.
+
     Stale reads are measured but are not violations here, because some services allow them. The `linearizable` checker
     reports them.
 

@@ -2,13 +2,13 @@
 
 | module | used by | purpose |
 |---|---|---|
-| `wording` | all models | builds the text of a finding |
+| `wording` | most models | builds the text of a finding |
 | `queue_or_stack` | queues, stacks | the base class of both models |
 | `emptiness` | queues, stacks | finds the times at which the container can be empty |
 | `duplicates` | queues, stacks | finds which of several equal values each operation removed |
 | `unique_values` | queues, stacks | runs the fast algorithm on the values that do not repeat |
 | `monotonic` | counters, logs | the fast algorithm for a state that only grows |
 | `sequence_search` | logs, mailboxes | a search that is guided by the longest read |
-| `one_value` | registers, keys | the base class of their explainers |
+| `one_value` | registers, write-once registers, keys | the base class of their explainers |
 | `stale_value`, `last_operations` | registers, keys | find violations when values repeat |
 """

@@ -47,10 +47,12 @@ from rashomon.harness.history.operations import HistoryOperation, end_of, preced
 from rashomon.harness.history.values import canonical
 
 _EFFORT_PER_TURN = 200_000
-"""The work that this search does before it yields to the other searches, measured in comparisons of two pairs."""
+"""The work that this search does before it yields to the other searches. One unit is one comparison between the choices
+of two dequeues or pops.
+"""
 _EFFORT_OF_DECIDING = 20
 """The cost of running the fast algorithm, per operation, in the unit of `_EFFORT_PER_TURN`."""
-_MAX_EQUAL_VALUES = 200  # takers of one value; more would give too many choices
+_MAX_EQUAL_VALUES = 200  # the most dequeues or pops that may return the same value
 _MAX_OPTIONS = 20_000  # summed over all indeterminate takers
 _NOTHING = -1  # the option that an indeterminate taker removed no value
 
@@ -89,7 +91,9 @@ def match_duplicates(operations: Sequence[HistoryOperation], model: QueueOrStack
 
 @dataclass(slots=True, eq=False)
 class _Taker:
-    """A dequeue or pop that removed a value, with the puts that it may be matched with."""
+    """A dequeue or pop that removed a value or may have done so, with the enqueues or pushes that may have inserted the
+    value.
+    """
 
     operation: HistoryOperation
     options: list[int]
@@ -202,7 +206,11 @@ class _TakerMatching:
                 raise self._contradiction([value])
 
     def _choose_from(self, number: int) -> Generator[None, None, None]:
-        """Choose a remaining option for each taker from this number on, jumping back as needed. May raise `Contradiction`."""
+        """Choose a put for each taker in `takers[number:]`. If a taker has no option left, jump back and change an
+        earlier choice.
+
+        Raises `Contradiction` if no matching is left.
+        """
         while number < len(self.takers):
             self.budget.check()
             if self.effort > _EFFORT_PER_TURN:
@@ -318,9 +326,10 @@ class _TakerMatching:
     def _learn(
         self, renamed: Sequence[HistoryOperation], proof: Sequence[HistoryOperation]
     ) -> Generator[None, None, None]:
-        """Eliminate the matching that led to this proof, and choose a new one.
+        """Eliminate the matching of takers and puts that led to this proof, and choose a new matching.
 
-        If the pairs in the proof are a contradiction on their own, only they are blamed. Otherwise all pairs are.
+        If the operations on the values in the proof are a contradiction on their own, only the takers whose choices
+        affect these values are blamed. Otherwise all takers are blamed.
         """
         names = {name for operation in proof if (name := self._name(operation)) is not None}
         subset = [operation for operation in renamed if (name := self._name(operation)) is None or name in names]
@@ -331,8 +340,10 @@ class _TakerMatching:
         yield from self._choose_from(self._jump_back(reason))
 
     def _reason(self, names: Collection[int]) -> _Reason:
-        """Return a reason that blames every taker whose choice determines who removed the values of the puts at these
-        indexes.
+        """Return a reason that blames the takers whose choices affect the puts with the indexes `names`.
+
+        If a put was chosen, the taker that chose it is blamed. Otherwise every taker that could have chosen it is
+        blamed.
         """
         chosen = {self.taker_by_put[name]: None for name in names if name in self.taker_by_put}
         not_chosen: dict[int, frozenset[int]] = {}
@@ -361,7 +372,8 @@ class _TakerMatching:
 
 
 def _is_earlier(first: HistoryOperation, second: HistoryOperation) -> bool:
-    """Return whether `first` was both invoked and returned before `second`. If neither returned, only the invocations
-    count.
+    """Return whether `first` has both an earlier invocation and an earlier return than `second`. The two may overlap.
+
+    If neither returned, only the invocations count.
     """
     return first.began < second.began and (end_of(first) < end_of(second) or first.ended is second.ended is None)

@@ -26,10 +26,10 @@ _T = TypeVar("_T")
 def first_empty_events(
     operations: Sequence[HistoryOperation], occupied: Iterable[tuple[float, float, object]]
 ) -> list[float]:
-    """For each operation, return the first event at or after its invocation directly after which the container can be
-    empty.
+    """For each operation, return the earliest time from its invocation on at which the container can be empty.
 
-    If that event is later than the operation's return, the container was never empty during the operation.
+    Each time is an event position, and means directly after that event. If the time is later than the operation's
+    return, the container was never empty during the operation.
     """
     if not operations:
         return []

@@ -32,8 +32,8 @@ _STEPS_PER_BUDGET_CHECK = 4096
 _MAX_STEPS_IN_PROOF = 6
 """If more steps than this contradict an observer, the proof lists only one of them. The explainer then counts the others."""
 _MAX_MISSING_STEPS = 1000
-"""A corrupt result can claim any number of steps. If it exceeds the number of available operations by more than this,
-the check fails at once instead of looking for the best proof.
+"""A corrupt result can claim any number of steps. If the claimed number exceeds the number of available operations by
+more than this limit, the check reports a violation at once, without looking for the best proof.
 """
 
 

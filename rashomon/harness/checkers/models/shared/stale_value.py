@@ -31,7 +31,8 @@ suffix of each value that was read.
 
 
 def find_stale_value(operations: Sequence[HistoryOperation], initial: State, budget: Budget) -> list[HistoryOperation]:
-    """Find the first operation to return that saw a stale value, and return `[witness, operation]`.
+    """Look for operations that saw a stale value, and return `[witness, operation]` for the operation that returned
+    first.
 
     The witness is an earlier operation that proves the value stale. It is omitted if no operation can have written the
     value. The list is empty if no stale value was found.

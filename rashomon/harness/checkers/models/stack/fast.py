@@ -52,7 +52,11 @@ class _StackedValue:
 
 
 def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
-    """Check a stack that is initially empty. The result is undecided if a value was pushed twice. May raise `Stopped`."""
+    """Check a stack that is initially empty. May raise `Stopped`.
+
+    The result is undecided if a value was pushed twice, or if the verdict depends on which values indeterminate pops
+    removed.
+    """
     return to_decision(lambda: linearize(operations, budget))
 
 
@@ -140,8 +144,10 @@ class _Stack:
         return points
 
     def assign_indeterminate_pops(self) -> list[_StackedValue]:
-        """Return all values, with an indeterminate pop assigned to each value that has a deadline. May raise
-        `Contradiction`.
+        """Return all values, with an indeterminate pop assigned to each value that must have left the stack although no
+        pop returned it.
+
+        Raises `Contradiction` if too few indeterminate pops were invoked in time.
         """
         popped = [value for value in self.values if value.pop is not None]
         first_empty = suffix_minima([(end_of(empty), empty) for empty in self.empty_pops])

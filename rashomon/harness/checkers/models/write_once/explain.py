@@ -83,7 +83,7 @@ def _found_too_early(violation: Violation) -> Explanation | None:
 
 
 def _changed(violation: Violation) -> Explanation | None:
-    """Explain two different values that were both read, or of which one was written and the other read."""
+    """Explain a write-once register that held two different values, as shown by reads or by a successful write."""
     seen: dict[object, str] = {}
     for operation in sorted(violation.core, key=end_of):
         if operation.f == "read" and operation.result is not None:

@@ -68,7 +68,10 @@ def _found_value(operation: HistoryOperation) -> bool:
 def _effective_write(
     writes: Sequence[HistoryOperation], found_value: Sequence[HistoryOperation]
 ) -> HistoryOperation | None:
-    """Return the write that took effect. Raises `Contradiction` if two writes were acknowledged."""
+    """Return the write that took effect, or None if no write needs to have taken effect or none fits the reads.
+
+    Raises `Contradiction` if two writes were acknowledged.
+    """
     acknowledged = [write for write in writes if write.type == "ok"]
     if len(acknowledged) > 1:
         raise Contradiction("two writes were acknowledged", acknowledged[:2], is_minimal=True)
