@@ -1,9 +1,10 @@
 """A global view of one Paxos instance: which acceptors have accepted which value, and under which ballot.
 
 The safety proof of Paxos depends on one invariant, called P2c in Lamport's "Paxos Made Simple" (2001). A value may be
-proposed under a ballot only if some majority has accepted nothing under a lower ballot, or has most recently accepted
-this same value. No other value can then be chosen under a lower ballot, now or later. A faulty protocol violates P2c
-long before it chooses two values.
+proposed under a ballot only if there is a majority for which one of two things is true. Either its replicas have
+accepted nothing under a lower ballot, or the highest-numbered proposal that any of them has accepted under a lower
+ballot has this same value. No other value can then be chosen under a lower ballot, now or later. A faulty protocol
+violates P2c long before it chooses two values.
 """
 
 from __future__ import annotations

@@ -44,8 +44,8 @@ class Term:
     """The sessions and grants that the server of one term has established with the caches."""
 
     sessions: dict[str, list[int]] = field(default_factory=dict)
-    """The latest session in which each cache reported its items. For an evicted cache, this is the session that comes
-    next.
+    """The latest session in which each cache reported its items. For an evicted cache, this is a lower bound for the
+    session of its next incarnation.
     """
     holds: dict[str, dict[str, str]] = field(default_factory=dict)
     """The access mode, `read` or `write`, in which each cache holds each key."""
@@ -67,18 +67,20 @@ class CachedInvariants(Invariants):
         retransmission.
         """
         self.committed: set[tuple[str, bytes]] = set()
-        """The key and the `_last_element` of the value of each write that was committed at the server."""
+        """The writes that were committed at the server. Each is a pair of the key and the encoded last element of the
+        written value (see `_last_element`).
+        """
         self.logged: defaultdict[tuple[str, str, bytes], list[tuple[int, int]]] = defaultdict(list)
-        """Where a write appears in its cache's own log, as pairs of incarnation and position, by cache, key and last
-        element.
+        """The places of each write in its cache's own log, as `(incarnation, position)` pairs. A write is identified by
+        its cache, its key and the last element of its value.
         """
         self.positions: Counter[tuple[str, str, int]] = Counter()
         """The last position of a cache's log that a replica has on disk, by replica, owner of the log and incarnation
         of the log.
         """
         self.clock_offsets: dict[tuple[str, int], float] = {}
-        """The offset of `clocks.read` from the timestamps in a cache's messages, for each cache and each start of that
-        cache.
+        """The offset that converts a timestamp in a cache's message to the time of `clocks.read`, by cache and by the
+        number of times that the cache has started.
         """
         self.lease_ends: dict[str, float] = {}
         """The time at which each cache's latest lease expires, measured by `clocks.read` of that cache."""
@@ -212,8 +214,9 @@ class CachedInvariants(Invariants):
 
 
 def _last_element(value: Any) -> bytes:
-    """Encode the last element of a list, or any other value as it is, so that an appended value matches the resulting
-    list.
+    """Return the encoded last element of a list, or the encoded value itself if it is not a list or is empty.
+
+    The argument of an append and the list that results from that append therefore give the same bytes.
     """
     while isinstance(value, list) and value:
         value = value[-1]

@@ -32,8 +32,10 @@ class LeasedPrimaryInvariants(RaftInvariants):
         self.granted: dict[str, tuple[str, float]] = {}
         """The primary to which each replica last granted a lease, and the time of the grant on the replica's own clock."""
         self._lease_reads: Counter[int] = Counter()
-        """The number of reads served under a lease in each term. The 1st, 2nd, 4th, 8th, ... read gets a more expensive
-        check.
+        """The number of reads served under a lease in each term.
+
+        The check that a primary stops serving when its lease expires is slow, so it runs only for the 1st, 2nd, 4th,
+        8th, ... read.
         """
 
     def on_message(self, replica: str, peer: str, kind: str, message: Message) -> None:

@@ -141,10 +141,10 @@ class InvariantMonitor:
     def check_actions(
         self, time_ns: int, replica: str, actions: Iterable[RecordedAction], acted_at: float = 0.0
     ) -> None:
-        """Check the actions of one turn of a replica, in order. Call this after the turn is durable and before its
-        output is sent.
+        """Check, in order, the actions that a replica took in one turn, which is one round of handling events.
 
-        `acted_at` is the value of `ReplicaClocks.read` at the start of the turn.
+        Call this after the turn's records are on disk and before its messages and replies are sent. `acted_at` is the
+        value of `ReplicaClocks.read` at the start of the turn.
         """
         if self.checker.void_reason is not None:
             return
@@ -204,7 +204,9 @@ class InvariantMonitor:
     # ---- rejected requests
 
     def sent(self, client: str, sequence: int) -> None:
-        """Record that a client has sent one attempt of a request. It may be executed unless `ended` reports a rejection."""
+        """Record that a client has sent one attempt of a request. The attempt may be executed unless a later call of
+        `ended` reports that it was rejected.
+        """
         self._pending_attempts[client, sequence] += 1
 
     def ended(self, replica: str, client: str, sequence: int, outcome: Outcome) -> None:

@@ -2,8 +2,8 @@
 
 - P1: an acceptor never takes part in a ballot below the one that it has promised, even after a restart.
 - P2: a decree is proposed under a ballot only if no other decree can be chosen under a lower ballot, now or later. That
-  is, some majority has promised the ballot, and has either accepted nothing below it or most recently accepted this
-  decree.
+  is, some majority has promised the ballot. If any replica in that majority has accepted a decree under a lower ballot,
+  the proposal repeats the decree with the highest such ballot.
 - P3: a replica treats a decree as chosen only if a majority has accepted it under a single ballot.
 - Durability: an acceptor's responses report exactly the promises and decrees that are on its disk.
 
@@ -59,8 +59,8 @@ class MultiPaxosInvariants(LogInvariants):
         self.lost_promises = dict.fromkeys(self.replicas, NO_BALLOT)
         """The ballot that each replica had promised when it lost its disk.
 
-        That promise still counts, because a replica with a new disk cannot vote in the slots in which its old disk was
-        a member.
+        The replica can never break that promise, so it still counts. With a new disk, the replica is a different member
+        and has no vote in the slots that the old membership decides.
         """
         self.votes: dict[int, Votes] = {}
         """The acceptors that have accepted a decree, by slot and ballot."""

@@ -86,7 +86,9 @@ class InvariantChecker:
         self._down: set[str] = set()
         self._members: set[str] = set()
         self._believed_dead: dict[str, set[str]] = {}
-        """For each replica, the peers that it has excluded for being silent although they have been running all along."""
+        """For each replica, the peers that it wrongly believes to be dead. It excluded these peers after a timeout,
+        although they were running.
+        """
         self._handlers: dict[type[Any], Callable[[int, str, Any], None]] = {
             Agreed: self._on_agreed,
             NeverDecreases: self._on_never_decreases,

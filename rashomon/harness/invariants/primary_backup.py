@@ -89,7 +89,12 @@ class PrimaryBackupInvariants(Invariants):
             self._position_by_read[request.token] = self.positions[replica]
 
     def _check_read(self, replica: str, request: Request, outcome: Outcome) -> None:
-        """Check that all members have the updates that the primary had when the read arrived, so none can still be lost."""
+        """Check a successful read: every member must have on disk the updates that the primary had when the read
+        arrived.
+
+        Otherwise the read could return a write that can still be lost. The check applies only with `replication: sync`
+        and `reads: primary`, and only if no operation is weakly durable.
+        """
         position = self._position_by_read.pop(request.token, None)
         promised = self.options.replication == "sync" and self.options.reads == "primary"
         if outcome.type != "ok" or position is None or not promised or self.machine.weakly_durable:

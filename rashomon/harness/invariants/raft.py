@@ -56,7 +56,9 @@ class RaftInvariants(LogInvariants):
         self.journals = {replica: JournalState(replica) for replica in self.replicas}
         self.incarnations = dict.fromkeys(self.replicas, 0)
         self.last_wiped_incarnations = dict.fromkeys(self.replicas, 0)
-        """The last incarnation of each replica that ran on a disk which has since been lost."""
+        """For each replica, the number of the incarnation that ran last before its most recent disk loss, or 0 if it
+        has never lost a disk.
+        """
         self.lost_disks: set[str] = set()
         self.votes: dict[tuple[int, str], str] = {}
         """The candidate that each replica voted for, by term and voter."""
@@ -77,8 +79,8 @@ class RaftInvariants(LogInvariants):
         self._arrived_at: dict[int, float] = {}
         """The arrival time of each read on the serving replica's clock, by the token of the read request."""
         self._responded_at: dict[tuple[str, int], dict[str, float]] = {}
-        """The time, on the leader's clock, at which each follower sent its latest response that arrived, by leader and
-        term.
+        """When each follower sent the latest response that its leader has received, on the leader's clock. The keys are
+        `(leader, term)` and then the follower.
         """
         self.entries: dict[tuple[int, int], tuple[Entry, int | None, str]] = {}
         """Each log entry, with the term of the preceding entry and the first replica that stored it, by index and term."""
@@ -458,7 +460,7 @@ class RaftInvariants(LogInvariants):
             self.violated(CONFIRMED, sentence, replica)
 
     def majority_responded_at(self, leader: str) -> float:
-        """Return the time, on the leader's clock, of the latest responses that it has from a majority in its term."""
+        """Return the latest time since which a majority has responded to the leader in its term, on the leader's clock."""
         term = self.last_led_terms[leader]
         response_times = self._responded_at.get((leader, term), {})
         members = self.members[term][1] if term in self.members else self._members_of(self.journals[leader])

@@ -54,7 +54,11 @@ def check_recorded_actions(
 
 
 class _ActionLine(dict[str, Any]):
-    """A parsed line of an action log. No line sorts before another, so merging tolerates equal times and replicas."""
+    """A parsed line of an action log.
+
+    It defines `<` as always false. `heapq.merge` compares two lines if their times and replicas are equal, and plain
+    dicts would raise a TypeError.
+    """
 
     def __lt__(self, other: object) -> bool:
         return False

@@ -86,11 +86,11 @@ UPDATES_KEPT = 2_000
 state.
 """
 WAITING_LIMIT = 5_000
-"""The maximum number of updates that are buffered until their dependencies arrive. Further updates are dropped and
-resent.
+"""The maximum number of updates that are buffered until their dependencies arrive. Further updates are dropped, and
+peers resend them later.
 
-A replica that lags very far gets the whole state instead. Otherwise the one update that all buffered updates depend on
-could be dropped on every attempt.
+A replica that lags very far gets the whole state instead of updates. Otherwise its buffer could stay full, and the
+update that all buffered updates depend on could be dropped on every attempt.
 """
 
 
@@ -330,8 +330,10 @@ class Causal(RecordCountingProtocol):
             self.sent[peer] = own
 
     def _send(self, peer: str, writer: str, first: int) -> None:
-        """Send a writer's updates from number `first` on. Sends the whole state instead if they are too many or not all
-        retained.
+        """Send a peer the updates of `writer` from number `first` on.
+
+        The peer gets the whole state instead if it lacks too many updates, or if this replica has already discarded
+        some of them.
         """
         kept, last = self.kept[writer], self.vector[writer]
         too_many = last - first >= WAITING_LIMIT // len(self.io.replicas)

@@ -193,7 +193,7 @@ class LeasedPrimary(Raft):
         return self.rounds[0].at + self.options.lease_seconds
 
     def _drop_old_rounds(self) -> None:
-        """Forget all rounds before the last confirmed one."""
+        """Discard the rounds of heartbeats that precede the last round that a majority has confirmed."""
         confirmed = self._confirmed_round()
         while len(self.rounds) > 1 and self.rounds[1].round <= confirmed:
             self.rounds.popleft()
@@ -219,7 +219,11 @@ class LeasedPrimary(Raft):
         self.misses_primary = False
 
     def _grant_seconds(self) -> float:
-        """Return how long a grant keeps a replica from voting for others: the lease length plus the maximum clock drift."""
+        """Return how long a replica must not vote for other replicas after it grants a lease.
+
+        This is `lease_seconds * (1 + max_drift) / (1 - max_drift)`, which outlasts the lease even if this replica's
+        clock runs fast and the primary's clock runs slow.
+        """
         drift = self.options.max_drift
         return self.options.lease_seconds * (1 + drift) / (1 - drift)
 

@@ -113,7 +113,9 @@ class LogShipping(PrimaryBackup):
     def __init__(self, io: Io, machine: Machine, options: LogShippingOptions) -> None:
         super().__init__(io, machine, options)
         self.unapplied: deque[list[Any]] = deque()
-        """The updates at the end of the log that are not executed yet. In this protocol, `applied` includes them."""
+        """The updates at the end of the log that are not executed yet. Despite its name, the counter `applied` includes
+        these updates.
+        """
         self.checkpoint_at = 0
         """On the primary: the last update covered by the latest checkpoint that it sent to passive backups."""
 

@@ -121,7 +121,9 @@ NO_BALLOT: Ballot = (0, 0)
 REQUESTS_PER_DECREE = 64
 ENTRIES_PER_MESSAGE = 64
 SLOTS_AHEAD_PER_WINDOW = 8
-"""How far an acceptor may lag, in multiples of `window`. It ignores proposals for later slots until it has caught up."""
+"""The number of slots by which an acceptor may lag, as a multiple of the option `window`. The acceptor ignores
+proposals for later slots until it has caught up.
+"""
 QUEUE_LIMIT = 10_000
 ANOTHER_DECREE = "another decree was chosen in its place"
 _NOT_IN_TIME = "the newcomer has not caught up in time"
@@ -589,7 +591,8 @@ class MultiPaxos(Protocol):
         ):
             count = min(len(self.queue), REQUESTS_PER_DECREE)
             decree = [self.queue.popleft() for _ in range(count)]
-            # Some may have been executed since they were queued. The client table prevents a second execution.
+            # Some of these requests may have been executed since they were queued. The client table prevents a second
+            # execution.
             self.pending.record_index(self.next_slot, [(client, sequence) for client, sequence, _ in decree])
             entries.append((self.next_slot, decree))
             self.next_slot += 1
@@ -951,8 +954,10 @@ class MultiPaxos(Protocol):
         return max(leaders, key=lambda peer: self.peer_states[peer].ballot, default=None)
 
     def _leader(self) -> str | None:
-        """Return the replica to redirect clients to: the leader, even if only peers can hear it, or the expected next
-        leader.
+        """Return the replica to redirect clients to.
+
+        This is the leader that this replica or one of its peers hears. If no leader is known, it is the peer that is
+        expected to lead next, or None if there is no such peer.
         """
         heard = self._heard_leader()
         if heard is not None:

@@ -258,7 +258,9 @@ class NaiveTwoPhase(RecordCountingProtocol):
             self._begin_next()
 
     def _resign(self) -> None:
-        """Step down for a lower-numbered coordinator. Waiting requests get an unknown outcome, since some may be stored."""
+        """Stop coordinating because a lower-numbered replica is alive. Waiting requests get an unknown outcome, since
+        other replicas may have stored some of them.
+        """
         self.round = None
         for key in list(self.waiting):
             self._reply(key, Outcome.info("another replica coordinates now", leader=self.coordinator))
@@ -375,7 +377,9 @@ class NaiveTwoPhase(RecordCountingProtocol):
             self._skip_filled_slot()
 
     def _on_heartbeat(self, sender: str, applied: int) -> None:
-        """Send the state to a replica that is behind and has made no progress since its last heartbeat."""
+        """Record a peer's progress. If the peer is behind and has made no progress since its last heartbeat, a
+        coordinator sends it the whole state.
+        """
         if self.coordinates and applied < self.applied and self.peer_progress.get(sender) == applied:
             self.io.send(sender, self._state())
         self.peer_progress[sender] = applied

@@ -357,8 +357,8 @@ class Paxos(RecordCountingProtocol):
         return agreement, proposal if proposal and proposal.my_n == _number(message["n"]) else None
 
     def _back_off(self, key: str, agreement: Agreement, seen: Number) -> None:
-        """Abandon a proposal after seeing a higher number, and retry with randomized exponential backoff if that is
-        enabled.
+        """Abandon a proposal after seeing the higher number `seen`, and retry. With the option `back_off`, the retry
+        follows a random delay that grows exponentially.
         """
         agreement.proposal = None
         agreement.seen = max(agreement.seen, seen)
@@ -439,8 +439,8 @@ class Paxos(RecordCountingProtocol):
         self.agreements.pop(key, None)
 
     def _compact_if_due(self) -> None:
-        """Compact the journal if it is too long. Every handler calls this, since promises grow the journal as decisions
-        do.
+        """Compact the journal if it is too long. This is checked after promises as well as after decisions, because
+        both add records.
         """
         if self.record_count > self.options.snapshot_every:
             self._compact()

@@ -21,7 +21,9 @@ class Proposal:
 
     my_n: Number
     readers: set[int]
-    """The tokens of the reads that were waiting when the proposal began. Only these may be told that no value is chosen."""
+    """The tokens of the reads that were waiting when the proposal began. Only these reads may be told that no value is
+    chosen.
+    """
     promises: dict[str, tuple[Number, Command | None]] = field(default_factory=dict)
     value: Command | None = None
     """The proposed value, or None until a majority has responded with `prepare-ok`."""
@@ -50,6 +52,8 @@ class Agreement:
     """The highest proposal number that an acceptor has reported in a rejection."""
     rejections: int = 0
     timeouts: int = 0
-    """The number of consecutive proposals that timed out. Each timeout doubles the time limit of the next proposal."""
+    """The number of proposals that have timed out, capped at `MAX_DOUBLINGS`. Each doubles the time limit of later
+    proposals. It stays 0 without the option `back_off`.
+    """
     is_due: bool = False
     """Whether a timer is set that will start a new proposal for this key."""

@@ -632,8 +632,9 @@ class PrimaryBackup(RecordCountingProtocol):
             self._append({"type": "view", "view": view})
 
     def _begin_view(self, members: Iterable[str], since: int | None = None) -> None:
-        """Start a new view with this replica as the primary. Pass `since` to continue the current epoch instead of
-        starting one.
+        """Start a new view with this replica as the primary.
+
+        To continue the current epoch, pass the number of its first view as `since`. Otherwise a new epoch begins.
         """
         number = self.highest[0] + 1
         wanted = {self.io.id, *(replica for replica in members if replica in self.admitted)}
@@ -672,7 +673,7 @@ class PrimaryBackup(RecordCountingProtocol):
 
     def _step_down(self, reason: str) -> None:
         """Leave the current view. Pending requests get an unknown outcome, since the next primary may or may not have
-        them.
+        their updates.
         """
         if self.active:
             self.io.log(f"leaves view {self.view.number}: {reason}")

@@ -397,8 +397,8 @@ class Raft(ChangesMembers):
     # ---- reads
 
     def _read(self, request: Request) -> None:
-        """Serve a read from the local state once a majority has confirmed that this replica was still the leader when
-        it arrived.
+        """Queue a read. It is served from the local state once a majority has confirmed that this replica was still the
+        leader after the read arrived.
         """
         is_idle = self.round == self._confirmed_round()
         self.reads.append(PendingRead(self.round + 1, self._read_index(), request))
@@ -414,7 +414,9 @@ class Raft(ChangesMembers):
         return max(self.applied, self.noop_index)
 
     def _confirmed_round(self) -> int:
-        """Return the last round of heartbeats that a majority, counting this replica, has responded to."""
+        """Return the last round of heartbeats that a majority has responded to. This replica counts toward the majority
+        if it is a member.
+        """
         rounds = [progress.round for progress in self.voters]
         if self.is_member:
             rounds.append(self.round)
@@ -590,7 +592,7 @@ class Raft(ChangesMembers):
         self.io.append({"type": "entries", "first": first, "entries": entries})
 
     def _replicate(self) -> None:
-        """Send all followers the entries that they lack, and commit what a majority has already."""
+        """Send all followers the entries that they lack, and commit the entries that a majority already has."""
         for peer in self.progress:
             self._replicate_to(peer)
         self._commit()
@@ -705,16 +707,19 @@ class Raft(ChangesMembers):
         return index <= self.applied or self.log.term(index) == term
 
     def _next_try(self, prev: int) -> int:
-        """Return the index from which the leader should retry: just past a short log, or the start of the conflicting
-        term.
+        """Return the index from which the leader should retry after this follower has rejected a batch that follows
+        entry `prev`.
+
+        If the log ends before `prev`, this is the index after its last entry. Otherwise it is the first uncommitted
+        entry that has the same term as the conflicting entry at `prev`.
         """
         if prev > self.log.last_index:
             return self.log.last_index + 1
         return max(self.applied + 1, self.log.first_of_its_term(prev))
 
     def _merge_entries(self, first: int, entries: Sequence[Entry]) -> None:
-        """Write the leader's entries, starting at the first entry that is missing or conflicts. Without one, the log is
-        unchanged.
+        """Write the leader's entries to the log, starting at the first entry that is missing or conflicts. If the log
+        already has all of them, it is left unchanged.
         """
         for offset, (term, _) in enumerate(entries):
             index = first + offset

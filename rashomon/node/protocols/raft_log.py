@@ -32,7 +32,7 @@ class RaftLog:
         return self._entries[-1][0] if self._entries else self._last_removed_term
 
     def term(self, index: int) -> int | None:
-        """Return the term of the entry at `index`, or None if the entry was discarded or does not exist."""
+        """Return the term of the entry at `index`, or None if the entry does not exist or precedes `last_removed`."""
         if index == self.last_removed:
             return self._last_removed_term
         if self.last_removed < index <= self.last_index:
@@ -46,8 +46,8 @@ class RaftLog:
         return self._entries[index - self.last_removed - 1]
 
     def entries(self, first: int, last: int) -> list[Entry]:
-        """Return the entries from index `first` to `last` inclusive, or up to the end. Entry `first` must still be in
-        the log.
+        """Return the entries from index `first` to `last` inclusive, or fewer if the log ends before `last`. Entry
+        `first` must not have been discarded.
         """
         return self._entries[first - self.last_removed - 1 : last - self.last_removed]
 

@@ -58,7 +58,9 @@ class Progress:
 
     @property
     def has_lost_disk(self) -> bool:
-        """Whether this member has lost its disk, which shows when a replica with a different disk responds under its name."""
+        """Whether this member has lost its disk. That is the case if the latest response under its name had a different
+        disk number.
+        """
         return self.other_disk_at > self.heard_at
 
 
@@ -90,8 +92,8 @@ class MembersInLog:
         return next(members for members in reversed(self._lists) if members.named_at <= index)
 
     def replace_from(self, first: int, entries: Sequence[Entry]) -> bool:
-        """Mirror a change that replaces the log from index `first` on. Returns whether any configuration was added or
-        removed.
+        """Update the configurations after the log from index `first` on has been replaced by `entries`. Returns whether
+        any configuration was added or removed.
         """
         before, self._lists = self._lists, [members for members in self._lists if members.named_at < first]
         for index, (_, command) in enumerate(entries, first):
@@ -100,7 +102,8 @@ class MembersInLog:
         return self._lists != before
 
     def begin_after(self, index: int, disks: Disks | None, keeps_later_entries: bool) -> bool:
-        """Mirror the installation of a snapshot that ends at `index`. Returns whether the current members changed.
+        """Update the configurations after a snapshot that ends at `index` has been installed. Returns whether the
+        current members changed.
 
         `disks` is the snapshot's configuration, or None if the initial configuration was still in effect.
         """
@@ -201,11 +204,11 @@ class ChangesMembers(Protocol):
         self.voters = [self.progress[peer] for peer in self.others]
 
     def _send_log(self, newcomer: str, disk: int) -> None:
-        """Start replicating to a joining replica by sending the last entry. The response shows how much of the log it
-        lacks.
+        """Start replicating to a joining replica by sending it the last entry. Its response shows how much of the log
+        it lacks.
 
-        Responses to earlier rounds of heartbeats are ignored, because the replica may have lost its disk since it sent
-        them.
+        Responses to earlier rounds of heartbeats are ignored, because the replica may have lost its disk in the
+        meantime.
         """
         assert self.change is not None
         self.progress[newcomer] = Progress(self.log.last_index, self.io.now(), disk=disk)

@@ -361,7 +361,9 @@ class ReadOnlyReplicas(RecordCountingProtocol):
         return copies[self.turn % len(copies)] if copies else self.origin
 
     def _nearest(self, avoid: str | None) -> str:
-        """Return the live replica with the shortest round-trip time, or the origin if none has been measured yet."""
+        """Return the live replica with the shortest round-trip time, among the origin and the copies. Returns the
+        origin if none of them appears alive.
+        """
         alive = self._alive([self.origin, *self.copies], avoid)
         return min(alive, key=lambda replica: self.round_trips.get(replica, math.inf), default=self.origin)
 

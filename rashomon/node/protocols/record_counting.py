@@ -16,7 +16,9 @@ class RecordCountingProtocol(Protocol):
     def __init__(self, io: Io, machine: Machine, options: ProtocolOptions) -> None:
         super().__init__(io, machine, options)
         self.record_count = 0
-        """The number of records in the journal."""
+        """The number of journal records that count toward the next compaction. A subclass may leave out the records
+        that the last compaction wrote.
+        """
 
     def _append(self, record: Record) -> None:
         self.io.append(record)

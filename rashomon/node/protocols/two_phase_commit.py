@@ -370,8 +370,8 @@ class TwoPhaseCommit(RecordCountingProtocol):
             self.aborted[client] = max(sequence, self.aborted.get(client, sequence))
 
     def _abort(self) -> None:
-        """Abort the current transaction because a vote is missing, along with the queued requests, which would need it
-        too.
+        """Abort the current transaction because a vote is missing. The queued requests are aborted too, since they
+        would need a vote from the same replica.
         """
         assert self.round is not None and self.prepared is not None
         silent = ", ".join(peer for peer in self.io.peers if peer not in self.round.votes)

@@ -101,8 +101,10 @@ class Cache:
         return version + 1
 
     def _request_commit(self, transaction: Transaction, result: Any, changes: Changes) -> None:
-        """Send a `commit` request. With `write-back` it lists only the written keys, and the server replies with a
-        `grant`.
+        """Send a `commit` request with the versions that the transaction read and the keys that it writes.
+
+        The request also contains the new values, except with `write-back`. In that case the server responds with a
+        `grant`, and the cache commits locally.
         """
         versions = {key: version for key, (version, _) in transaction.read.items()}
         message = {"type": "commit", "read": versions, "written": list(changes)}

@@ -39,7 +39,9 @@ class Channel:
         self.send_once(numbered)
 
     def send_once(self, message: Message) -> None:
-        """Send a message without retransmitting it. Like every message, it carries an acknowledgment of those received."""
+        """Send a message that will not be retransmitted. It also acknowledges the messages that have been received in
+        order so far.
+        """
         self._host.deliver(self.peer, {**message, "session": self.session, "ack": self._received})
 
     def receive(self, message: Message) -> Iterator[Message]:
@@ -55,7 +57,9 @@ class Channel:
                 yield self._early.pop(self._received)
 
     def retransmit(self, seconds: float) -> None:
-        """Resend the messages that have been unacknowledged for at least `seconds`."""
+        """Resend the oldest unacknowledged messages, at most `_MAX_RETRANSMISSIONS`, if they were first sent at least
+        `seconds` ago.
+        """
         latest = self._host.io.now() - seconds
         for sent_at, message in itertools.islice(self._unacknowledged, _MAX_RETRANSMISSIONS):
             if sent_at <= latest:

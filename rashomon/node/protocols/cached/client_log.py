@@ -127,12 +127,13 @@ class ClientLog:
 
     @property
     def backlog(self) -> int:
-        """The number of callbacks that are waiting for log entries to become durable."""
+        """The number of `on_stored` functions that are waiting for log entries to become durable."""
         return len(self._waiting)
 
     def begin(self, life: int) -> None:
-        """Start incarnation `life` with an empty log, if it is newer than the current incarnation. Drops all waiting
-        callbacks.
+        """Start incarnation `life` of this cache with an empty log, and discard the waiting `on_stored` functions.
+
+        Does nothing unless `life` is newer than the current incarnation.
         """
         if life > self.own.life:
             self.copies[self._io.id] = LogCopy(life)
@@ -142,7 +143,7 @@ class ClientLog:
     def append(self, changes: Changes, on_stored: Callable[[], None]) -> None:
         """Commit the changes atomically, and call `on_stored` when they are durable.
 
-        If the log is sealed before that, `on_stored` is never called.
+        Does nothing if the log is already sealed. If the log is sealed later, the changes may never become durable.
         """
         own = self.own
         if own.is_sealed:

@@ -180,8 +180,8 @@ class Cached(GroupHost):
         self.is_being_named = False
         self.renewals = 0
         self.renewed_at = -math.inf
-        """The time at which this replica applied the latest renewal of a server's lease. That lease began no later than
-        this.
+        """The time at which this replica applied the latest renewal of a server's lease. The renewed lease began at or
+        before this time.
         """
 
     @classmethod

@@ -127,7 +127,9 @@ class CacheServer:
     # ---- leases
 
     def _longest_lease_seconds(self) -> float:
-        """Return the longest time, on this replica's clock, that a lease can last when it is measured on another clock."""
+        """Return how long to wait on this replica's clock to be sure that a lease has expired on another replica's
+        clock, given `max_drift`.
+        """
         drift = self.options.max_drift
         return self.options.lease_seconds * (1 + drift) / (1 - drift)
 
@@ -149,8 +151,11 @@ class CacheServer:
         self._submit("renew", {}, on_done)
 
     def _on_renew(self, holder: Holder, channel: Channel, message: Message) -> None:
-        """Grant a cache the remainder of the server's own lease, so that a successor has to wait for only one lease
-        period.
+        """Respond to a cache's request to renew its lease.
+
+        The cache gets only the remainder of the server's own lease, so that the next server has to wait for only one
+        lease period. It gets no time at all if it has not reported its items, or has left a callback unanswered for
+        longer than `lease_seconds`.
         """
         now = self.io.now()
         # Without this check, a cache that renews its lease but ignores callbacks would keep its items forever.
@@ -362,8 +367,8 @@ class CacheServer:
     # ---- deadlocks
 
     def _break_deadlock(self) -> bool:
-        """Look for a cycle of waiting transactions, and restart the newest transaction in it. Returns whether there was
-        one.
+        """Look for a cycle of waiting transactions, and restart the newest transaction in it. Returns whether a cycle
+        was found.
         """
         if not any(holder.locked for holder in self.holders.values()):
             return False

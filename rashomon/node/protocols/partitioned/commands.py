@@ -66,7 +66,9 @@ class Commands:
             self._respond(command, result)
 
     def _wait(self, command: Command, blocker: str) -> None:
-        """Keep a blocked command waiting, or reject it if it has waited for longer than `lock_seconds`."""
+        """Keep a blocked command waiting, or reject it once it has waited for `lock_seconds`. The `give` command of a
+        range move is never rejected.
+        """
         if self._io.now() < command.since + self._lock_seconds:
             return
         f, value = command.message["type"], command.message["value"]

@@ -61,7 +61,9 @@ class MapState(Machine):
         return Executed(["ok", move], ["move", move])
 
     def _name(self, group: str, number: int, primary: str, members: Sequence[str]) -> Executed:
-        """Start the view that follows view `number`, unless that view has already been replaced."""
+        """Replace view `number` of a group with a new view, and return the group's current view. Changes nothing if
+        view `number` has already been replaced.
+        """
         if self.views[group]["number"] != number:
             return Executed(["view", self.views[group]], None)
         view = {"number": number + 1, "primary": primary, "members": list(members)}

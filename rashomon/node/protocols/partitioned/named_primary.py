@@ -137,8 +137,8 @@ class NamedPrimary(Protocol):
         self.entries: dict[int, Operation] = {}
         """The commands that some member may still lack, by log index."""
         self.stored: dict[str, int] = {}
-        """The last entry that each replica has acknowledged in this view. Replicas that are missing here need the state
-        first.
+        """The index of the last entry that each replica has acknowledged in this view. A replica that is not in this
+        mapping needs a state transfer first.
         """
         self.joining: str | None = None
         """A replica that has caught up and is included in the next view that this primary has requested."""
@@ -234,8 +234,8 @@ class NamedPrimary(Protocol):
         self.request_from_map("name", value, on_result, self.options.lease_seconds)
 
     def _begin_view(self, number: int) -> None:
-        """Start a view as its primary, from the log on this replica's disk. Like every member, it has all acknowledged
-        entries.
+        """Become the primary of view `number`, continuing from the log on this replica's disk. The log of every member
+        contains all acknowledged entries.
         """
         self.io.log(f"is the primary of view {number}, with {', '.join(self.view['members'])}")
         self.led = self.number = number

@@ -127,8 +127,8 @@ _OWN_TEMPLATES = {
 
 
 def _templates() -> dict[str, Sequence[str]]:
-    """Combine this protocol's message templates with those of the groups' protocols, which get the group's name as a
-    prefix.
+    """Combine this protocol's message templates with the templates of the groups' protocols. Each template of a group's
+    protocol is prefixed with the group's name.
     """
     templates: dict[str, list[str]] = {}
     for protocol in GROUP_PROTOCOLS.values():
@@ -284,8 +284,8 @@ class Partitioned(GroupHost):
                 self.commands[message["for"]].add(sender, message)
 
     def _notice_changes(self) -> bool:
-        """Advance the transactions and moves of each group whose state or leader has changed. Returns whether any had
-        changed.
+        """Advance the transactions and range moves of each group whose state or leader has changed. Returns whether any
+        group had changed.
         """
         noticed = False
         for name, group in self.groups.items():
@@ -316,7 +316,9 @@ class Partitioned(GroupHost):
             self.io.log(f"leads {group.name}, which has {len(group.state.locked)} transactions in doubt")
 
     def _begin_move(self) -> None:
-        """On the map's leader, start moving a range of keys from the group that owns the most keys to the next group."""
+        """On the map's leader, start moving a range of keys from the group that owns the most shares (hash slots) to
+        the next group. Does nothing during another move.
+        """
         map = self.groups[MAP]
         names = [name for name in self.cluster if name not in (MAP, COORDINATOR)]
         if not map.is_leader or map.state.move or len(names) < 2:

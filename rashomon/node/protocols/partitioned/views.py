@@ -20,7 +20,9 @@ class MapCommands(Commands):
     def begin_to_lead(self) -> None:
         self.led_since = self._io.now()
         self._heard_at: dict[tuple[str, str], float] = {}
-        """The time of this leader's last response to each `(group, replica)` that reported that it receives the responses."""
+        """The time at which this leader last responded to a `view` request from each `(group, replica)`. Requests from
+        a replica that says it cannot hear the map do not count.
+        """
 
     def _respond(self, command: Command, result: Result | None, leader: str | None = None) -> None:
         if command.message["type"] == "view" and result is not None and self._group.is_leader:
@@ -30,7 +32,9 @@ class MapCommands(Commands):
         super()._respond(command, result, leader)
 
     def name_primaries(self) -> None:
-        """On the map's leader, appoint a new primary for each group whose primary has let its lease expire."""
+        """On the map's leader, appoint a new primary for each group whose primary's lease has expired and that has
+        another live member.
+        """
         if self.lease is None or not self._group.is_leader:
             return
         for group, view in self._group.state.views.items():
@@ -43,7 +47,9 @@ class MapCommands(Commands):
                     self._name(group, view, alive[0], others)
 
     def seconds_to_wait(self, lease: NamedPrimaryOptions) -> float:
-        """Return how long the map's leader must wait after its last response to a primary before it appoints another."""
+        """Return how long the map's leader must wait after its last response to a primary before it may appoint a new
+        primary.
+        """
         return lease.lease_seconds * (1 + lease.max_drift)
 
     def _is_silent(self, group: str, replica: str, seconds: float) -> bool:
