@@ -109,7 +109,7 @@ class ReadOnlyReplicasOptions(DetectorOptions):
         gt=0,
         le=86_400,
         description="With `spread: pull`, the time to live (TTL) of a cached result, in seconds. It limits how stale a read "
-        "can be.",
+        "can be, unless `serve_stale` is set.",
     )
     serve_stale: bool = Field(
         default=False,
@@ -203,7 +203,8 @@ class ReadOnlyReplicas(RecordCountingProtocol):
     name = "read-only-replicas"
     promises = (
         "Writes are linearizable under any failure, and are available while the origin is running. Reads from the "
-        "copies can be stale and can go back in time. With spread: pull, they are at most ttl_seconds old."
+        "copies can be stale and can go back in time. With spread: pull, they are at most ttl_seconds old, unless "
+        "serve_stale is set."
     )
     consistency = "stale reads"
     tolerates = "all copies but one; writes need the origin"

@@ -37,8 +37,9 @@ class CachedOptions(DetectorOptions):
     client_log: Literal["local", "replicated"] = Field(
         default="local",
         description="Where a write-back cache stores its commit log. With `local`, only the cache has the log, and its "
-        "items are unavailable while it is down. With `replicated`, a majority of the replicas in its part has "
-        "the log. `replicated` requires `cache: write-back` and `server: leased`.",
+        "items are unavailable while it is down. With `replicated`, the log is copied to the other replicas of "
+        "the same kind (`server` or `cache` in the campaign's `replicas`), and a commit waits for a majority of that "
+        "kind. `replicated` requires `cache: write-back` and `server: leased`.",
     )
     lease_seconds: float = Field(
         default=1.5,

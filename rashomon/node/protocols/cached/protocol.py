@@ -132,9 +132,10 @@ class Cached(GroupHost):
     name = "cached"
     promises = (
         "Strictly serializable transactions under crashes, restarts, pauses, partitions, and lost or delayed messages, "
-        "as long as clock drift stays within max_drift. Available while a majority of each part is running and "
-        "connected, once the leases of failed replicas have expired. A single server or local write-back logs need all "
-        "replicas."
+        "as long as clock drift stays within max_drift. Available while a majority of the servers and a majority of "
+        "the cache-only replicas are running and connected, once the leases of failed replicas have expired. With "
+        "server: single, or with cache: write-back and client_log: local, one failed replica can block transactions "
+        "until it returns."
     )
     consistency = "strictly serializable"
     tolerates = "f of 2f + 1 replicas in each part"

@@ -33,7 +33,7 @@ class PartitionedOptions(ProtocolOptions):
         default="replicated",
         description="The coordinator of two-phase commit for multi-group transactions. With `replicated`, the first "
         "participating group coordinates, and survives the crash of its leader. With `single`, one replica "
-        "coordinates all of them, and they block while it is down.",
+        "coordinates all multi-group transactions, which block while that replica is down.",
     )
     ranges: dict[str, tuple[int, int]] = Field(
         default={},
