@@ -56,7 +56,7 @@ class DaskExecutor(RemoteExecutor):
     """Executes calls on a running Dask cluster. Unfinished calls are abandoned at the end of the `with` block.
 
     A future raises `WorkersLost` if the connection to the cluster is lost, and `CallFailed` if the call raised an
-    exception. Other errors are the same as for `LocalExecutor`.
+    exception other than a `RashomonError`. Other errors are the same as for `LocalExecutor`.
     """
 
     timeout_seconds = 60.0

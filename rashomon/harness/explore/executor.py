@@ -99,7 +99,11 @@ class RemoteExecutor(Executor):
 def executor_or_local(
     executor: Executor | None, jobs: int, timeout_seconds: float, preload: Callable[..., object]
 ) -> AbstractContextManager[Executor]:
-    """Return a context manager that yields `executor` and leaves it open, or yields a new `LocalExecutor` if it is None."""
+    """Return a context manager that yields `executor` and leaves it open. If `executor` is None, a new `LocalExecutor`
+    is used instead.
+
+    `timeout_seconds` becomes the time limit for each call of that `LocalExecutor`, or of a `RemoteExecutor`.
+    """
     if isinstance(executor, RemoteExecutor):
         executor.timeout_seconds = timeout_seconds
     return LocalExecutor(jobs, timeout_seconds, preload) if executor is None else nullcontext(executor)
@@ -148,8 +152,8 @@ def _prepare(preload: object, modules: str | None) -> None:
 
 @contextmanager
 def _sigint_blocked() -> Iterator[None]:
-    """Block SIGINT, so that processes started inside the block inherit that. Ctrl-C would otherwise kill them during
-    imports.
+    """Block SIGINT during the `with` block. Processes that start meanwhile inherit the signal mask, so Ctrl-C cannot
+    kill them while they import modules.
     """
     if not hasattr(signal, "pthread_sigmask"):  # Windows
         yield

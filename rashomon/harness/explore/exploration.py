@@ -111,7 +111,9 @@ class CaseResult:
 
     @property
     def mismatch(self) -> str | None:
-        """A sentence that says how the anomalies found differ from the expected ones, or None if they match."""
+        """A sentence that says how the anomalies found differ from the expected ones. None if they match, or if no
+        anomaly was found.
+        """
         return self.expectation.mismatch(self.anomalies)
 
     @property
@@ -207,7 +209,11 @@ class _CaseQueue:
 
 
 class Exploration:
-    """Explores cases until the budget is used up, or until every case has a finding."""
+    """Executes randomized runs of each case until the budget is used up.
+
+    Unless `budget.keep_going` is set, a case ends early at its first finding that the campaign does not merely
+    tolerate.
+    """
 
     def __init__(
         self,
@@ -268,7 +274,8 @@ class Exploration:
         `on_found` is called with the case, the seed and the findings whenever a run has a new kind of finding.
         `on_progress` is called several times per second.
 
-        Raises `RunFailed` if worker processes keep dying, or if the connection to remote machines is lost.
+        Raises `RunFailed` if worker processes keep dying, if the connection to remote machines is lost, or if a run
+        raises `ProtocolBug` or `InvariantsBug`.
         """
         began = time.monotonic()
         running: dict[Future[ExploredRun], tuple[_CaseQueue, int]] = {}

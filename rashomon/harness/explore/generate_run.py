@@ -68,7 +68,8 @@ MIN_REPLICAS = 3
 _SIZES = (2, 3, 3, 3, 3, 4, 4, 5, 5, 6, 7)
 _OPERATIONS_PER_SECOND = (20.0, 60.0)
 MAX_SMALL_POOL = 4  # If a campaign has at most this many faults, a run uses half of them on average.
-# The fraction of a longer list of faults that a run uses. With many faults at once, a cluster makes no progress.
+# If a campaign has more than `MAX_SMALL_POOL` faults, a run uses one of these fractions of them. With many faults at
+# once, a cluster makes no progress.
 _FAULT_SHARES = (0.1, 0.15, 0.25, 0.5)
 _QUIET_FACTOR = 1.5  # The interval between injections of a fault is at least this multiple of its duration.
 _INTERVAL_SECONDS = (0.4, 5.0)  # between injections of one fault
@@ -292,8 +293,10 @@ def _randomize_clients(clients: ClientsSpec, replicas: int, has_two_leaders: boo
     """Choose the number of clients and their rate, routing mode, timeout and attempts at random.
 
     If the run isolates a leader while another is elected, clients are usually pinned to replicas. Both leaders then
-    have clients, which can notice that the leaders disagree. Clients are pinned only if there are enough for every
-    replica, since otherwise the surviving replicas might have no clients.
+    have clients, which can notice that the leaders disagree.
+
+    The mode is not randomized if the campaign sets it. Nor is it randomized if there are fewer clients than replicas,
+    since pinning could then leave the surviving replicas without clients.
     """
     max_rate = min(clients.rate_per_second or math.inf, _OPERATIONS_PER_SECOND[1])
     # Take the larger of two random numbers, since more clients observe more anomalies.
@@ -338,7 +341,10 @@ def _add_bursts(limits: ClientsSpec, clients: ClientsSpec, cut_at: Sequence[floa
 
 
 def _estimate_operation_seconds(simulation: SimulationSpec) -> float:
-    """Estimate an operation's duration as six sequential messages and two syncs. With a shorter timeout, none may succeed."""
+    """Estimate how long an operation takes: six message delays, plus twice the jitter, uneven delay and sync time.
+
+    If the clients' timeout is shorter than this, it is possible that no operation succeeds.
+    """
     others_ms = simulation.jitter_ms + simulation.uneven_ms + simulation.sync_ms
     return round((6 * _delay_ms(simulation) + 2 * others_ms) / 1000, 2)
 
@@ -413,6 +419,8 @@ def _minorities(fault: FaultChoice) -> Sequence[str]:
 
 
 def _possible_drifts(protocol: Named) -> Sequence[float]:
-    """Return the clock drifts to choose from. If the protocol has a `max_drift` option, all values are below that bound."""
+    """Return the clock drifts to choose from. If the protocol's `max_drift` option is above 0, they are 0.001, and 50%
+    and 95% of that option.
+    """
     bound = protocol.options.get("max_drift")
     return (0.001, 0.5 * bound, 0.95 * bound, 0.95 * bound) if bound else (0.001, 0.05, 0.2)

@@ -52,8 +52,10 @@ class RunFinding:
     """Whether a live replica was suspected to be dead in this run. Some protocols do not promise to tolerate that."""
 
     def reproduces(self, other: RunFinding) -> bool:
-        """Return whether this finding has the same kind as `other`, and involves a false suspicion only if `other` does
-        too.
+        """Return whether this finding counts as a reproduction of `other`.
+
+        The two findings must have the same kind. If a live replica was suspected dead in this finding's run, that must
+        also have happened in the run of `other`.
         """
         return self.kind == other.kind and self.detector_wrong <= other.detector_wrong
 

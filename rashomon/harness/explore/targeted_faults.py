@@ -90,8 +90,8 @@ def add_targeted_faults(
 def _generate_leader_isolation(
     faults: Sequence[FaultChoice], context: RunContext, is_requested: bool, rng: random.Random
 ) -> list[FaultStream]:
-    """Generate a stream that repeatedly isolates the leader. In half of the runs, add a stream that crashes other
-    replicas.
+    """Generate a stream that repeatedly isolates the leader. If the campaign has kills, half of the runs also get a
+    stream that crashes followers.
 
     Unless the campaign explicitly requests `isolate-leader`, the partition may also be one-way or hit another replica.
     """
@@ -107,7 +107,7 @@ def _generate_leader_isolation(
     for_seconds = round(rng.uniform(*_ISOLATION_SECONDS), 2)
     isolation = FaultStream(
         choices=[FaultChoice(fault=partition.fault, options=options, for_seconds=for_seconds)],
-        # Longer than the fault even with the smallest jitter, so that two never overlap.
+        # The interval is longer than the partition even with the smallest jitter, so partitions never overlap.
         every_seconds=round(for_seconds * 1.25 + rng.uniform(0.3, 2.0), 2),
         first_seconds=round(rng.uniform(0.1, 1.0), 2),
     )
@@ -169,7 +169,9 @@ def _generate_staggered_crash(
 def _generate_triggered_faults(
     faults: Sequence[FaultChoice], triggers: Triggers | None, context: RunContext, rng: random.Random
 ) -> Iterator[FaultStream]:
-    """Yield a stream for each trigger that the campaign lists. If it lists none, yield up to three with random triggers."""
+    """Yield a stream for each usable trigger in `triggers`. If `triggers` is None, yield up to three streams with
+    random triggers.
+    """
     usable = {
         fault.fault: fault for fault in faults if fault_traits(fault.fault).trigger_seconds and _has_free_target(fault)
     }

@@ -67,8 +67,9 @@ class VirtualDisk:
         self.syncs += 1
 
     def write_prefix(self, share: float) -> None:
-        """Make the first `share` (0 to 1) of the pending records durable, and discard the rest. A compaction needs a
-        share of 1.
+        """Make the first `share` (0 to 1) of the pending records durable, and discard the rest.
+
+        A pending compaction is atomic: it takes effect if `share` is 1, and is discarded otherwise.
         """
         if not self._replaces:
             self.durable += self._pending[: round(share * len(self._pending))]

@@ -89,8 +89,8 @@ class _LastRequest:
         self._timeout_seconds = cluster.world.settings.liveness_seconds / _ATTEMPTS
 
     def wait_for_response(self, rng: random.Random) -> TimedOutRequest | None:
-        """Send the request over a lossy network, and retry it once. Returns None if it gets a response, or else a
-        description.
+        """Send the request while the network is lossy, and retry it once if it times out. Returns None if it gets a
+        response, and otherwise a `TimedOutRequest`.
         """
         network, began_ns = self._world.network, self._world.time_ns
         lost_before = network.counts()["lost"].copy()

@@ -81,7 +81,7 @@ _MAX_JITTER = 20  # times the mean, for exponential jitter
 _MODE_CLEAR = Mode.CLEAR  # cached, because looking up an enum member is slow
 _MAX_OLD_COPIES = 8  # the number of old messages that are kept for each type and receiver
 _OLD_COPIES_AT_ONCE = (0, 1, 1, 2, 5)
-_OLD_COPY_DELAYS_MS = (0.001, 30.0)  # after the event
+_OLD_COPY_DELAYS_MS = (0.001, 30.0)  # the range of delays with which an old message is delivered again
 _RARE_AFTER_NS = SECOND // 2  # a message type is rare if the link has not carried it for this long
 _SAME_REQUEST_NS = SECOND // 2  # an ID that is sent again within this time belongs to the same request
 _CUTTING = (Mode.RESET, Mode.DROP, Mode.REFUSE)
@@ -147,8 +147,8 @@ class LinkDirection:
         self.condition = CLEAR
         """The condition of the link if it affects this direction, else CLEAR."""
         self.packet_faults = NO_PACKET_FAULTS
-        """The packet faults that active faults have added. `lost`, `duplicated` and `late` also include the run's
-        baseline.
+        """The packet faults that active faults have added. The attributes `self.lost`, `self.duplicated` and
+        `self.late` combine them with the run's baseline.
         """
         self.lost = self.duplicated = self.late = 0.0
         self.late_ns = 0
@@ -264,8 +264,8 @@ class VirtualNetwork:
                 self._set_packet_faults(link, direction.packet_faults)
 
     def stop_baseline_faults(self) -> None:
-        """Stop the run's baseline loss, duplication and delay, because no protocol guarantees progress on a lossy
-        network.
+        """Stop the lost, duplicated and late messages that the run's settings cause, because no protocol guarantees
+        progress on a lossy network.
 
         The packet faults that active faults have added remain in effect.
         """
@@ -413,8 +413,10 @@ class VirtualNetwork:
         copies.append(copy)
 
     def deliver_old_copies(self, replica: str) -> None:
-        """Deliver a few old messages to the replica again, if `old_copies` is enabled. Called when the replica enters a
-        new phase.
+        """Deliver a few old messages to the replica again, if `old_copies` is enabled.
+
+        This is called when the replica starts, compacts its journal, or receives a rare type of message, as in an
+        election.
         """
         by_type, rng = self._old_copies[replica], self._old_copies_rng
         for _ in range(rng.choice(_OLD_COPIES_AT_ONCE) if by_type else 0):
@@ -563,7 +565,9 @@ def _parse_override(text: str) -> Override:
 
 @dataclass
 class _TimedOverride:
-    """An override that identifies its message by time: it skips `skip` messages of the type sent at or after `from_ns`."""
+    """An override that identifies its message by time. Of the messages of one type that are sent at or after `from_ns`,
+    it skips the first `skip` and applies to the next.
+    """
 
     from_ns: int
     skip: int

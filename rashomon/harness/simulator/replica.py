@@ -165,7 +165,7 @@ class SimulatedReplica:
         self._has_logged = False
         """Whether the protocol wrote a log line since its last sync, which hints that its role may have changed."""
         self.deaths: list[Death] = []
-        """The times that this replica exited without being killed, such as after an exception or a failed sync."""
+        """A record of each exit of this replica that was not a kill, such as after an exception or a failed sync."""
         self.outgoing: list[tuple[str, str, bytes]] = []
         """The messages to send after the next sync, as (peer, message type, encoded message)."""
         self.replies: list[tuple[Request, bytes]] = []
@@ -343,8 +343,9 @@ class SimulatedReplica:
             self._schedule_timer(*timer)
 
     def silence(self, peer: str) -> float:
-        """Return the seconds, on this replica's clock, since it last handled a message from `peer`, or else since it
-        started.
+        """Return the seconds, on this replica's clock, since it last handled a message from `peer`.
+
+        If the replica has handled no such message since it started, the time counts from its start.
         """
         return self.clock.now() - self._heard_at.get(peer, self._started_at)
 
@@ -408,7 +409,9 @@ class SimulatedReplica:
             self._take_turn()
 
     def _try_read(self, query: Operation) -> None:
-        """Report a violation if old messages alone would let the replica serve this read, since its result could be stale."""
+        """Test on an isolated copy whether the replica would still serve this read long after it was cut off. If so,
+        report a violation, since the result could be stale.
+        """
         assert self.protocol is not None
         if self.status().get("members") == [self.id]:
             return  # a sole member does not need to consult other replicas

@@ -98,8 +98,8 @@ class _SimulatedRequest:
         self._on_outcome: OnOutcome | None = on_outcome
 
     def arrive(self, client: str, number: int, text: bytes) -> None:
-        """Deliver the operation to the replica. Duplicates are dropped, as in TCP, or else a `fail` reply would prove
-        nothing.
+        """Deliver the operation to the replica. Duplicates are dropped, as in TCP. Otherwise a duplicate could take
+        effect although the client received `fail`.
         """
         if not self._arrived:
             self._arrived = True

@@ -62,7 +62,9 @@ _IMPAIRED = {
 
 @dataclass(frozen=True)
 class Stalled:
-    """A liveness violation: no operation succeeded though a majority was up and connected."""
+    """A liveness violation: no operation succeeded although a majority was up and connected, or a lone client got no
+    response.
+    """
 
     sentence: str
     """The description of the stall, such as `no progress for 60 s with n1, n2, n3 connected`."""
@@ -84,7 +86,7 @@ class SimulationResult:
     """A description of the first time that the failure detector suspected a live replica, or None if it never did."""
     stalled: Stalled | None
     trace: list[Step] | None
-    """Every step of the run, or None if tracing was not requested."""
+    """The steps of the run (at most the last 500,000), or None if tracing was not requested."""
     logs: dict[str, list[str]]
     """The lines that each replica has logged."""
     coverage: dict[str, Counter[str]]
@@ -412,8 +414,8 @@ class _Simulation:
         return all(members == set((self.cluster.status(member) or {}).get("members", ())) for member in members)
 
     def _choose_needed_replicas(self, replicas: Sequence[str]) -> Collection[str]:
-        """Choose the replicas with which the protocol must make progress: all replicas, or a random majority of each
-        group.
+        """Choose the replicas with which the protocol must make progress: all replicas if it needs all, and otherwise a
+        random majority of each kind of replica, such as the servers.
         """
         if self.world.needs_all:
             return replicas

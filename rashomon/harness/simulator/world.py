@@ -165,9 +165,10 @@ class World:
     # ---- for replicas
 
     def is_read_tried(self, operation: Operation) -> bool:
-        """Return whether to test this operation on an isolated copy of its replica.
+        """Return whether to test for a stale read by sending this operation to an isolated copy of its replica.
 
-        Copying is slow, so only the 8th, 64th and 512th reads are tested.
+        The test applies only to a linearizable protocol that must tolerate a cut-off minority in this run. Copying is
+        slow, so only the 8th, 64th and 512th reads are tested.
         """
         if not self._tries_reads:
             return False

@@ -123,7 +123,11 @@ def measure_milliseconds(variant: Variant, function: str, replicas: int, between
 
 
 def formula(costs: Mapping[int, Cost]) -> str:
-    """Express the message count as a formula in the number of replicas n, such as `2(n-1)`, `4(n-1) + 2` or `0`."""
+    """Express the message count as a formula in the number of replicas n, such as `2(n-1)`, `4(n-1) + 2` or `0`.
+
+    `costs` is keyed by cluster size. If the growth per replica is not a whole number, the count for each size is listed
+    instead.
+    """
     (few, first), (many, second) = sorted(costs.items())[0], sorted(costs.items())[-1]
     slope, rest = divmod(second.total - first.total, many - few)
     offset = first.total - slope * (few - 1)

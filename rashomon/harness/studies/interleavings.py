@@ -24,11 +24,13 @@ from rashomon.harness.systems.stepped_transaction import SteppedTransaction
 from rashomon.node.protocol import Outcome
 
 Handling = Literal["possible", "reads only", "waits", "refuses", "hides", "unknown", "not tried"]
-"""How an isolation level handles an anomaly.
+"""How an isolation level handles an anomaly:
 
-The anomaly is `possible`, or it is prevented by blocking (`waits`), by aborting a transaction (`refuses`), or without
-either (`hides`). `reads only` means that it is prevented for read-only transactions, but not for transactions that also
-write.
+- `possible`: the anomaly occurred.
+- `waits`, `refuses`, `hides`: it was prevented by blocking, by aborting a transaction, or without either.
+- `reads only`: it was prevented for read-only transactions, but not for transactions that also write.
+- `unknown`: the test could not be completed, or a transaction had an unknown outcome.
+- `not tried`: the client does not support the steps that the test needs.
 """
 
 Reads = Mapping[int, Sequence[Any]]
@@ -45,7 +47,9 @@ class Anomaly(NamedTuple):
     """The anomaly's name in the literature, such as `G1a`."""
     title: str
     variants: tuple[InterleavingVariant, ...]
-    """The interleavings that test for this anomaly. If there is a second, it tests transactions that also write."""
+    """The interleavings that test for this anomaly. If there are two, the second tests whether a transaction that also
+    writes can observe the anomaly.
+    """
 
 
 def _both(reads: Reads, expected: Any) -> bool:
@@ -115,14 +119,16 @@ LITERATURE: Final = {
     "snapshot isolation": {"G0", "G1a", "G1b", "G1c", "OTV", "PMP", "P4", "G-single"},
     "serializable": {anomaly.symbol for anomaly in ANOMALIES},
 }
-"""The anomalies that each level of the literature prevents."""
+"""The anomalies that each isolation level prevents, as the levels are defined in the literature."""
 
 _LEVELS: Final = ("read uncommitted", "read committed", "repeatable read", "serializable")
 """The isolation levels of the SQL standard."""
 _CLIENT_SECONDS = 10.0
 """The timeout that is passed to the client's `connect`. It ends a deadlock that the database does not detect."""
 _PATIENCE_SECONDS = (0.1, 1.0, 5.0)
-"""The time limits after which a step counts as blocked. If it was merely slow, the test is repeated with the next limit."""
+"""The successive time limits after which a step counts as blocked. If the step turns out to have been merely slow, the
+test is repeated with the next limit.
+"""
 _PROBE_KEY = "p"
 """A key that is read only to test whether the database is responsive."""
 _SCALE = 1000
@@ -141,7 +147,9 @@ class LevelResult(NamedTuple):
 
     @property
     def literature(self) -> str:
-        """The names of the strongest isolation levels in the literature that allow every anomaly that was possible here."""
+        """The names of the strongest isolation levels in the literature that allow every anomaly that this level was
+        not shown to prevent. Anomalies that were not tried are ignored.
+        """
         possible = {symbol for symbol, how in self.found.items() if how in ("possible", "reads only", "unknown")}
         fitting = {name: prevented for name, prevented in LITERATURE.items() if not prevented & possible}
         strongest = [
@@ -407,7 +415,10 @@ class _InterleavingExecution:
 
     @property
     def how(self) -> Handling:
-        """How the database prevented the anomaly, assuming that it did: by aborting, by blocking, or without either."""
+        """How the database prevented the anomaly, assuming that it did: by aborting, by blocking, or without either.
+
+        The result is `unknown` if a transaction that was meant to commit has an unknown outcome.
+        """
         outcomes = {outcome.type if outcome else "info" for outcome in self._outcomes.values()}
         if "info" in outcomes:
             return "unknown"

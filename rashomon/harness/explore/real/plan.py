@@ -26,7 +26,8 @@ _HEAVY_CLIENTS = {"concurrency": 100, "rate_per_second": 1000, "timeout_seconds"
 _SHORT_SECONDS = (3, 8)
 _LONG_SECONDS = (20, 26)
 _QUIET_SECONDS = 4  # before, between and after faults
-# Every fourth run uses the first shape, because a returning leader has exposed more bugs than any other shape.
+# Every fourth run uses the first fault pattern, because isolating and then reconnecting the leader has exposed more
+# bugs than any other pattern.
 _FIRST_SHAPE_EVERY = 4
 
 _PLAYBOOK = yaml.safe_load(Path(__file__).with_name("playbook.yaml").read_text("utf-8"))
@@ -101,7 +102,7 @@ class Plan:
         return GeneratedRun(shape, entry)
 
     def without_faults(self, workload: str) -> Entry:
-        """Return a short run without faults, which tests whether the client's methods mean what the workload assumes."""
+        """Return a short run without faults, which tests whether the system's client works correctly with this workload."""
         return self._entry(workload, False, rng_for(self._seed, self.subject.name, workload), _QUIET_SECONDS, "", [])
 
     def with_triggered_fault(
@@ -130,7 +131,7 @@ class Plan:
             return None
         tried = self._items(SHAPES[shape], [], 1, random.Random(0))
         loses_power = any(options.get("power") for item in tried for options in item.values())
-        is_heavy = is_heavy and not loses_power  # strace is slow
+        is_heavy = is_heavy and not loses_power  # a power loss needs strace, which is too slow for heavy load
         seconds = float(rng.randint(*_LONG_SECONDS if is_heavy else _SHORT_SECONDS))
         # A power loss is injected only once, because discarding the unsynced writes takes an unpredictable time.
         times = 1 if is_heavy or loses_power else 2

@@ -81,7 +81,9 @@ class SavedTrigger(BaseModel):
     seen_in: Entry
     """The first run in which the event occurred. A run without a finding is preferred."""
     keeps_faults: bool
-    """Whether the faults of `seen_in` may be reused. False if that run had a finding, since they would only repeat it."""
+    """Whether runs that wait for this event may also inject the faults of `seen_in`. False if `seen_in` had a finding,
+    since its faults would only cause that finding again.
+    """
     tried: int = 0
     next_reaction: int = 0
 
@@ -137,7 +139,7 @@ class SearchState(BaseModel):
     findings: list[RealFinding] = []
     moments: list[SavedTrigger] = []
     first_tries: dict[str, str] = {}
-    """The result of each workload's trial run without faults: why the workload is skipped, or "" if it passed.
+    """The result of first running each workload without faults: why the workload is skipped, or "" if it passed.
 
     The key is the index of the system and the name of the workload, such as `0 log`.
     """
@@ -199,8 +201,10 @@ class Search:
         return self._add_finding(trial, outcome) if outcome.verdict == "violation" else None
 
     def anomalies(self, subject: int) -> list[str]:
-        """Return the anomalies found in one system. Trial runs of workloads are excluded, since they may just misuse
-        the client.
+        """Return the anomalies found in one system.
+
+        Runs that only test whether the client supports a workload are excluded, since their anomalies may come from
+        misusing the client.
         """
         state = self.state
         names = [name for finding in state.findings if finding.subject == subject for name in finding.anomalies]
@@ -208,7 +212,9 @@ class Search:
         return list(dict.fromkeys([*names, *(name for run in runs for name in run.anomalies)]))
 
     def workloads(self) -> list[tuple[int, str]]:
-        """Return a pair of system index and workload name for each workload that has not been ruled out by its trial run."""
+        """Return a pair of system index and workload name for each workload, unless its first run without faults did
+        not pass.
+        """
         return [
             (number, workload)
             for number, plan in enumerate(self.plans)
@@ -277,8 +283,10 @@ class Search:
                 self.state.moments.append(known[key])
 
     def _skip_events_that_need_peers(self, trial: Trial, outcome: RunOutcome) -> None:
-        """If an awaited event never occurred with a single replica, skip the single-replica run for the other absent
-        events too.
+        """Skip single-replica runs for trigger events that seem to require several replicas.
+
+        This applies after a single-replica run in which the awaited event never occurred. Other events of the same kind
+        are skipped if they were learned from the same run as the awaited event, and did not occur either.
         """
         awaited = self.state.moments[trial.number]
         if not REACTIONS[_event_kind(awaited)][trial.reaction].is_alone or not outcome.moments:

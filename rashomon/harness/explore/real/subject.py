@@ -33,8 +33,8 @@ class Subject:
     """
 
     def __init__(self, entry: Entry, cases: Sequence[RunSpec]) -> None:
-        """Create the subject from `entry`, an item of `campaign_entries`, and from the cases of it that are to be
-        explored.
+        """Create the subject. `entry` is an item of `campaign_entries`, and `cases` are the entry's cases that are to
+        be explored.
         """
         self.entry = entry
         self.cases = cases
@@ -73,16 +73,18 @@ class Subject:
 
     @property
     def can_be_alone(self) -> bool:
-        """Whether the campaign allows killing the only replica of a single-replica cluster, which amounts to killing
-        all replicas.
+        """Whether the search may run this system with a single replica.
+
+        If the campaign sets the cluster sizes, they must include 1. Otherwise the system must support a single replica,
+        and the campaign must allow killing all replicas.
         """
         if self.explore.replicas or "replicas" in self.entry:
             return 1 in self.replicas
         return self.system.replicas in (None, 1) and self.allowed("kill", {"target": "all"}) is not None
 
     def allowed(self, fault: str, options: Mapping[str, Any]) -> FaultItem | None:
-        """Return the fault merged with the campaign's options for it, or None if the campaign's faults include no
-        compatible one.
+        """Return the fault with `options` and the campaign's options for it merged. Return None if the campaign does
+        not list this fault, or lists it only with conflicting options.
 
         A campaign without `faults` allows every fault. If `options` has a `for_seconds` that is longer than the
         campaign's, it is shortened.
@@ -118,7 +120,10 @@ def subjects_of(campaign: Path, is_chosen: Callable[[RunSpec], bool] = lambda ca
 
 
 def load_entry(entry: Entry) -> list[RunSpec]:
-    """Return the cases of a campaign entry. Raises `BadInput` without a file name, since the entry exists only in memory."""
+    """Return the cases of a campaign entry. Raises `BadInput` if the entry is invalid.
+
+    The error names no file, since the entry exists only in memory.
+    """
     return _load(json.dumps(entry))
 
 

@@ -45,8 +45,8 @@ class TriggerEventCounter:
         self.counts: Counter[TriggerKey] = Counter()
 
     def observe(self, cluster: RealCluster) -> Task[None]:
-        """Watch the logs and files of all replicas until the task is stopped. Return at once if they are not on this
-        machine.
+        """Watch the logs and files of all replicas until the task is stopped. Return at once if the replicas run on
+        another machine.
         """
         try:
             with ExitStack() as stack:

@@ -107,8 +107,10 @@ def _change_if_finding_stays(spec: RunSpec, kind: FindingKind, **changes: Any) -
 
 
 def _find_needed_scheduled_faults(spec: RunSpec, kind: FindingKind) -> tuple[str, ...]:
-    """Return the faults that a finding needs, for a run that cannot be converted to a scenario. Only nemesis faults are
-    tested.
+    """Return the faults that a finding needs, for a run that cannot be converted to a scenario.
+
+    The nemesis's faults are removed one kind at a time, and network problems are not tested. The result includes `kill`
+    if the finding needs the liveness check, unless the finding is itself a lack of progress.
     """
     killed: tuple[str, ...] = ("kill",)  # the liveness check kills replicas too
     without_check = spec.model_copy(update={"simulation": spec.simulation.model_copy(update={"liveness_seconds": 0.0})})

@@ -48,8 +48,8 @@ class Case:
     name: str
     """The name of the seeded bug, or for a known limit, a description of what goes wrong.
 
-    For a correct protocol the name is empty in the first case, and is the name of the set of faults in any further
-    case.
+    For a correct protocol the name is usually empty. If an earlier case has the same protocol and options, this is the
+    name of the case's set of faults.
     """
     spec: RunSpec
 

@@ -22,7 +22,8 @@ from rashomon.harness.explore.simulate_and_check import ExploredRun, explore_run
 from rashomon.harness.spec import RunSpec
 
 HARMLESS_SHARE = 0.1  # the fraction of the budget's runs that is spent on each harmless seeded bug
-# Real time, excluding shrinking. After a timeout the finding is reported without its needed faults.
+# The real-time limit for determining which faults one finding needs, not counting the time for shrinking. After a
+# timeout, the finding is reported without those faults.
 ATTRIBUTION_TIMEOUT_SECONDS = 600.0
 
 

@@ -140,8 +140,10 @@ def make_row(case: Case, **fields: Any) -> SelftestRow:
 
 
 def exit_code(summary: SelftestSummary) -> int:
-    """Return the exit code for the most severe outcome: a failed run, a false alarm, an interrupt, a missed bug, then
-    unknown.
+    """Return the exit code for the most severe outcome of the self-test.
+
+    From most to least severe, the outcomes are: a failed run, a false alarm, an interrupt, a missed bug, and an unknown
+    verdict.
     """
     if any(row.problem for row in summary.rows):
         return EXIT_RUN_FAILED

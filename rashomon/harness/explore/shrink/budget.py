@@ -7,7 +7,9 @@ import time
 from collections.abc import Callable
 
 EXTRA_SECONDS = 5.0
-"""The grace period after the time limit for steps that a result requires. A small run takes a fraction of a second."""
+"""The extra time that shrinking gets for its mandatory first and last simulations, in seconds. A small run takes a
+fraction of a second.
+"""
 
 
 class ShrinkBudget:
@@ -32,7 +34,10 @@ class ShrinkBudget:
         self._began = min(time.monotonic(), self._began + EXTRA_SECONDS)
 
     def interrupt(self, share: float = 1.0, extra_seconds: float = 0.0) -> threading.Event:
-        """Return an event that is set `extra_seconds` after either cancellation or the fraction `share` of the time."""
+        """Return an event that becomes set `extra_seconds` after a deadline.
+
+        The deadline is reached when the fraction `share` of the time limit has passed, or when shrinking is cancelled.
+        """
         return _Interrupt(lambda: self._is_over(share, extra_seconds))
 
     def _is_over(self, share: float, extra_seconds: float) -> bool:

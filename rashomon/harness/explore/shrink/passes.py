@@ -52,7 +52,7 @@ _SKIPPED_SHARES = (0.8, 0.5, 0.25)  # fractions of the run's duration to remove 
 _MAX_PAUSES_SECONDS = (0.2, 0.5, 1.0, 2.0)  # the limits that are tried for idle periods
 _SECONDS_AFTER_LAST_OPERATION = (0.1, 0.5, 2.0)
 _SECONDS_BEFORE_FIRST_EVENT = 0.2
-_MAX_BEGINNINGS = 24  # a run with more events than this is not restarted at each of them
+_MAX_BEGINNINGS = 24  # `_begin_at_event` skips a run whose events have more distinct times than this
 _FAULT_SHARES = (0.1, 0.25, 0.5)  # fractions of its duration to which a fault is shortened
 _MIN_FAULT_SECONDS = 0.2  # shorter faults, except crashes, have no effect on real replicas
 _PARTITION_MARGIN_SECONDS = 0.02  # around the lost messages that a partition replaces
@@ -228,7 +228,9 @@ class Shrinker:
         self._try(scenario=scenario, duration_seconds=round(end + _SECONDS_AFTER_LAST_OPERATION[0], 3))
 
     def _remove_groups(self) -> None:
-        """Try to remove whole keys, kinds of faults, message types, replicas and client processes."""
+        """Try coarse reductions: skip the start of the run, shorten idle periods, and remove whole keys, kinds of
+        faults, message types, replicas and client processes.
+        """
         self._try_scenario(messages={})
         self._skip_beginning()
         self._shorter_pauses()
@@ -315,7 +317,9 @@ class Shrinker:
                 index += 1
 
     def _partition_for_messages(self) -> None:
-        """Try to replace all lost messages by one partition, which is easier to read and also works on real replicas."""
+        """Try to replace all lost, late and duplicated messages by one partition, which is easier to read and also
+        works on real replicas.
+        """
         times = [time for name in self._scenario.messages if (time := sent_seconds(name)) is not None]
         if not times:
             return
@@ -378,7 +382,9 @@ class Shrinker:
                     break
 
     def _calmer_network(self) -> None:
-        """Try to reset each network, disk and clock setting to its default, and then to set the jitter to 0."""
+        """Try to reset each network, disk and clock setting except `late_ms` to its default, and then to set the jitter
+        to 0.
+        """
         defaults = SimulationSpec()
         kept = ("late_ms", "liveness_seconds", *(("jitter_ms",) if self.smallest.simulation.jitter_ms == 0 else ()))
         for name in SimulationSpec.model_fields:
@@ -401,7 +407,9 @@ class Shrinker:
                 self._remove_message_types()
 
     def _default_timeouts(self) -> None:
-        """Try to reset the protocol's timeouts to their defaults, with and without scaling the scenario's times to match."""
+        """Try to reset the protocol's randomized timeouts to their defaults, with and without scaling the scenario's
+        times to match.
+        """
         options = self.smallest.system.options
         defaults = PROTOCOLS[self.smallest.system.name].Options().model_dump(mode="json")
         times = {

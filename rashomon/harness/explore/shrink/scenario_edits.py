@@ -80,7 +80,11 @@ def processes_in_order(scenario: ScenarioSpec) -> list[int]:
 
 
 def keep_replicas(scenario: ScenarioSpec, count: int) -> ScenarioSpec:
-    """Remove all but the first `count` replicas from a scenario. Operations for a removed replica are sent to n1 instead."""
+    """Remove all but the first `count` replicas from a scenario.
+
+    Operations for a removed replica are sent to n1 instead. A fault that has a target is kept only if that target is
+    the name of a remaining replica.
+    """
     kept = {f"n{number}" for number in range(1, count + 1)}
     operations = [
         operation if operation.replica in kept else operation.model_copy(update={"replica": "n1"})

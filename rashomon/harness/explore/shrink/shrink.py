@@ -157,8 +157,8 @@ def _simulate_until_found(
 ) -> tuple[SimulationResult, RunFinding]:
     """Simulate the run with tracing, and return the result together with the finding of the given kind.
 
-    If `deadline` is set before such a finding appears, the run may still have it. A placeholder finding with an empty
-    sentence is then returned.
+    If `deadline` is set before the finding appears, a placeholder finding with an empty sentence is returned, or
+    `RunFailed` is raised if `kind` is None. Raises `NotReproduced` if the whole run has no such finding.
     """
     ends = (None,) if found_at_ns is None else (found_at_ns + _AFTER_FINDING_NS, None)
     for end in ends:
@@ -181,7 +181,7 @@ def out_of_time_error(cancelled: bool, when: str) -> BaseException:
 
 
 def _same_finding(spec: RunSpec, finding: RunFinding, interrupt: threading.Event) -> RunFinding | None:
-    """Simulate a run and return its finding that matches `finding` in kind and cause, or None if there is no such finding."""
+    """Simulate a run and return its first finding that reproduces `finding` (see `RunFinding.reproduces`), or None."""
     return next(
         (candidate for candidate in findings_of(spec, interrupt=interrupt) if candidate.reproduces(finding)), None
     )

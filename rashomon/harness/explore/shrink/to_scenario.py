@@ -113,6 +113,8 @@ def _responding_replica(later: Iterable[Event], invocation: Event) -> str:
 def _faults(simulated: SimulationResult) -> list[ScenarioFault]:
     """Return the faults that took effect in a run as scenario faults. Each ends at the time when its healing actually
     began.
+
+    Faults that act on single messages are omitted, because the scenario lists the affected messages instead.
     """
     recorded = {injection.number: injection for injection in find_injections(simulated.events)}
     faults = []
@@ -139,8 +141,8 @@ def _faults(simulated: SimulationResult) -> list[ScenarioFault]:
 def _options_by_target(fault: str, options: dict[str, Any], injection: RecordedInjection) -> list[dict[str, Any]]:
     """Split a fault into one fault per target, and return the options of each.
 
-    A fault is not split if it has no target. Nor is a link fault with several targets, since the links between those
-    targets would be affected twice.
+    A fault is not split if it has no target, or if it is a partition whose shape ignores the target. Nor is a link
+    fault with several targets, since the links between those targets would be affected twice.
     """
     traits = fault_traits(fault)
     if "target" not in FAULTS[fault].Options.model_fields or not injection.targets:
@@ -170,10 +172,11 @@ def _kill(replica: str, begin: float, end: float) -> ScenarioFault:
 
 
 def delays_as_messages(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | None = None) -> RunSpec:
-    """Write the delay of every message into a run's scenario. `simulated` is the result of simulating it with tracing.
+    """Return a copy of the run whose scenario lists each message's random delay, and whose network adds no random
+    delays. `simulated` is the result of simulating `spec` with tracing.
 
-    A random delay depends on the message's position among the messages on its link, which changes when an earlier
-    message is removed.
+    Listed delays stay fixed during shrinking. A random delay would change whenever an earlier message is removed,
+    because it depends on the message's position on its link.
     """
     assert spec.scenario is not None
     steps = simulated.trace or []

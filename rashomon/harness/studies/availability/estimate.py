@@ -47,7 +47,9 @@ class Estimate:
 
 
 class PeriodComparison(NamedTuple):
-    """The downtime in one period, measured in two ways: with steady time skipped, and with every second simulated."""
+    """The downtime in one period, measured in two ways: by skipping the time in which the cluster is in a steady state,
+    and by simulating every second.
+    """
 
     title: str
     added_up_seconds: float
@@ -107,7 +109,10 @@ def estimate(variant: AvailabilityVariant, failures: Failures, kills: int, repla
 def compare(
     variant: AvailabilityVariant, failures: Failures, seconds: float, replay_seconds: float
 ) -> PeriodComparison:
-    """Simulate one period twice, once skipping the steady time between failures and once in full. Raises `RunFailed`."""
+    """Simulate one period twice, once in full and once skipping the time in which the cluster is in a steady state.
+
+    Raises `RunFailed` if a simulation fails.
+    """
     spans = failures.generate_period(seconds)
     added_up, whole = (
         sum(sum(measurement.lost.values()) for measurement in measure(variant, failures, spans, replay_seconds, whole))

@@ -23,7 +23,7 @@ from typing import NamedTuple
 
 from rashomon.faults.randomness import rng_for
 
-_MIN_OVERLAP_PROBABILITY = 0.4  # the probability that another replica fails before the first repair of an episode
+_MIN_OVERLAP_PROBABILITY = 0.4  # the minimum chance that another replica fails before an episode's first repair
 
 
 class Span(NamedTuple):

@@ -79,15 +79,16 @@ class AvailabilityVariant:
     protocol: str
     options: Mapping[str, Any] = field(default_factory=dict)
     cycle_seconds: int = 3
-    """Steady time is skipped only in multiples of this period, so that failures keep their phase relative to heartbeats
-    and checkpoints.
+    """The simulation skips uneventful time only in multiples of this period, so that failures keep their phase relative
+    to heartbeats and checkpoints.
     """
 
 
 def measure(
     variant: AvailabilityVariant, failures: Failures, spans: Iterable[Span], replay_seconds: float, whole: bool = False
 ) -> list[Measured]:
-    """Simulate the spans in order and measure the downtime in each. If `whole` is true, steady time is not skipped.
+    """Simulate each kill or restart in `spans`, and measure the downtime until the next. Time in which the cluster is
+    in a steady state is skipped, unless `whole` is true.
 
     Executing operations takes no virtual time in the simulator. To model log replay, a standby that takes over counts
     as unavailable for `replay_seconds` per update that it had to replay.
@@ -251,8 +252,9 @@ class _Cluster:
         self._pending.clear()
 
     def _follow_roles(self) -> bool:
-        """Refresh the replicas' statuses, and start a log replay if a standby has taken over. Return whether any view
-        changed.
+        """Refresh the replicas' statuses, and start a log replay if a standby has taken over.
+
+        Return whether any replica changed its role, leader or term, or started or stopped waiting for a lease.
         """
         before, self._statuses = self._statuses, self._read_statuses()
         leader_role, has_reacted = self._world.protocol.leader_role, False
