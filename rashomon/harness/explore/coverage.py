@@ -7,7 +7,7 @@ Each count is identified by a section, a row and a column, such as `("messages",
     faults      injections by fault:                    {"kill": {"injected": 96, "verified": 90, "ineffective": 6}}
     roles       verified injections by role of target:  {"leader": {"kill": 31, "partition": 40}}
     messages    messages by type:                       {"accept": {"sent": 9120, "lost": 77, "duplicated": 3}}
-    events      elections, exits of replicas and so on: {"elections": {"count": 410}}
+    events      elections, exits of replicas and so on: {"elections seen": {"count": 410}}
     operations  operations by function:                 {"write": {"ok": 8011, "fail": 12, "info": 300}}
     network     runs by network or clock problem:       {"lost": {"runs": 400}}
 """

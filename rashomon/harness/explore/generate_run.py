@@ -17,8 +17,8 @@ The following is randomized:
   partitions. If the protocol deduplicates requests, `last_requests` is enabled too.
 - Size: from 2 replicas up to the case's number, most often 3, and from 5 seconds up to the case's duration.
 
-Options that the campaign sets are never randomized. The campaign's `explore` key (`rashomon.harness.spec.ExploreSpec`)
-can restrict or extend what is randomized.
+Options that the campaign sets for a protocol, workload or fault are kept, except for a fault's timing and weight. The
+campaign's `explore` key (`rashomon.harness.spec.ExploreSpec`) can restrict or extend what is randomized.
 """
 
 from __future__ import annotations

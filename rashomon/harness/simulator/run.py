@@ -5,7 +5,7 @@
 
 The spec alone determines the run. No file, thread, real clock or outside random number affects it. The run has the
 usual phases (`rashomon.harness.engine.phases`), and a liveness test after the faults are healed: a randomly chosen
-majority must keep serving requests while the other replicas are down.
+majority must keep serving requests while the other replicas are down or cut off.
 """
 
 from __future__ import annotations

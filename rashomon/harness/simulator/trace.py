@@ -1,6 +1,6 @@
 """The trace of a simulated run: every message and every step of each replica, in order.
 
-`trace.jsonl` has one step per line::
+Only the last 500,000 steps (`MAX_STEPS`) of a run are kept. `trace.jsonl` has one step per line::
 
     {"time": 12000000, "what": "send", "replica": "n1", "peer": "n2", "key": "n1->n2 accept 3",
      "message": {"type": "accept", ...}}
@@ -11,15 +11,15 @@
   `replica`. For client requests and responses, one of the two is `client`. `key` is the message's name (see
   `rashomon.harness.simulator.network`). If a packet fault affected the message, `fate` is `lost`, `late` or
   `duplicated`, and `late_ns` is the delay. `why` is the reason for a loss.
-- `request`, `reply`: a client's operation reaches the replica, or the replica replies. The fields are `client` and
-  `sequence`.
+- `request`, `reply`: a client's `operation` reaches the replica, or the replica replies with `outcome`. `client` and
+  `sequence` identify the request.
 - `change`: the replica receives the membership change request `operation`.
 - `timer`: the replica's timer `name` expires.
 - `append`, `compact`, `sync`: `record` is appended to the journal, the journal is replaced, or the journal becomes
   durable.
 - `log`: the replica logs the line `text`.
 - `start`, `kill`, `die`: the replica's `incarnation` starts, is killed, or exits unexpectedly for the reason `why`.
-- `pause`, `resume`, `clock`, `disk`, `wipe`: a fault changes the replica's state.
+- `pause`, `resume`, `clock`, `wipe`: a fault changes the replica's state.
 - `broken`: the protocol's `invariant` is violated, as `text` describes.
 """
 

@@ -1,7 +1,8 @@
 """Generates runs on real replicas, each as a single-case campaign.
 
 A run has either a fault pattern from `playbook.yaml`, called a shape, or a fault that waits for a trigger event. Each
-shape is run under two loads, which find different bugs:
+shape is run under two loads, which find different bugs. A power loss is the exception: it is injected once, under the
+light load only.
 
     light    10 clients     ..====....====....       two short faults
     heavy    100 clients    ..============....       one long fault, during which the other replicas compact their logs

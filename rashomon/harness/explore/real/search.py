@@ -7,8 +7,8 @@ Each run has one of these purposes, in order of priority:
 - `reduction`: tries a smaller version of a finding, in every second run. The version is kept if it reproduces the
   finding as often.
 - `first try`: runs a workload that the campaign does not name, without faults, to see whether the client supports it.
-- `moment`: injects a fault at a trigger event, in every second remaining run. The least tried event comes first, then
-  the rarest.
+- `moment`: injects a fault at a trigger event, in every second remaining run. File events and log events take turns.
+  Within each kind, the least tried events come first, then replaced files, then the rarest events.
 - `shape`: injects the next fault pattern of the plan.
 """
 

@@ -1,8 +1,9 @@
 """Estimates a protocol's unavailability, as a fraction of all time, from the outages in simulated failure episodes.
 
-The episodes are generated with overlapping failures far more often than in reality. Importance sampling corrects for
-this: each span is weighted by the true probability of its episode so far, divided by the probability with which it was
-generated. With different weights, the same episodes also give estimates for another MTTF or MTTR.
+An episode begins with a kill while all replicas are up, and lasts until the next such kill. The generated episodes have
+overlapping failures far more often than in reality. Importance sampling corrects for this. The downtime after each kill
+or restart is weighted by the true probability of the episode so far, divided by the probability with which that much of
+the episode was generated. With different weights, the same episodes also give estimates for another MTTF or MTTR.
 """
 
 from __future__ import annotations
