@@ -56,7 +56,9 @@ class MariaDB:
             raise
 
     def step(self, f: str, key: str, value: Any) -> Any:
-        """Execute one step of a transaction. Returns the result of a read, or None for a write."""
+        """Execute one step of a transaction. Returns the value for a read, the sorted matching keys for `find`, or None
+        for a write or an append.
+        """
         if f == "r":
             rows = self.execute("SELECT value FROM main.kv WHERE name = %s", key.encode())[1]
             return json.loads(rows[0][0]) if rows else None

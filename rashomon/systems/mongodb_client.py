@@ -26,8 +26,8 @@ class MongoDB:
     def connect(self, host: str, timeout: float) -> None:
         """Connect to the replica that claims to be the primary, trying `host` first.
 
-        A replica that is down makes the whole attempt fail. The other replicas are therefore tried in random order, so
-        that a later attempt can reach the primary before that replica.
+        The search fails as soon as it reaches a replica that is down. The replicas after `host` are therefore tried in
+        random order, so that a later search has a chance to find the primary first.
         """
         self.host, self.timeout = host, timeout
         for replica in sorted(os.environ["REPLICAS"].split(), key=lambda replica: (replica != host, random.random())):

@@ -66,7 +66,7 @@ class PostgreSQL:
     def level(self, server: psycopg.Connection) -> str:
         level: str = self.options["isolation"].lower()
         is_standby = server is not self.primary
-        # The strongest level on a standby.
+        # Standbys do not support serializable, so use the strongest level that they support.
         return "repeatable read" if is_standby and level == "serializable" else level
 
     def transaction(self, steps: Iterable[list[Any]]) -> list[list[Any]]:
@@ -115,8 +115,8 @@ class PostgreSQL:
             self.waiting = None
 
     def watch(self, closed: Event) -> None:
-        """Check periodically whether the deadline has passed. Starting a timer for each request would take longer than
-        most requests.
+        """Disconnect from the server whenever a request has passed its deadline, until `closed` is set. This thread
+        polls, because starting a timer for each request would take longer than most requests.
         """
         while not closed.wait(self.timeout / 8):
             waiting = self.waiting
@@ -131,7 +131,9 @@ class PostgreSQL:
 
 
 def step(server: psycopg.Connection, f: str, key: str, value: Any) -> Any:
-    """Execute one step of a transaction. Returns the result of a read, or None for a write."""
+    """Execute one step of a transaction. Returns the value for a read, the sorted matching keys for `find`, or None for
+    a write or an append.
+    """
     if f == "r":
         row = server.execute("SELECT value FROM kv WHERE key = %s", [key]).fetchone()
         return row and row[0]
@@ -145,8 +147,8 @@ def step(server: psycopg.Connection, f: str, key: str, value: Any) -> Any:
 
 
 def disconnect(server: psycopg.Connection) -> None:
-    """Shut down a connection while another thread is waiting for a response on it. libpq does not allow `close` in that
-    state.
+    """Shut down the socket of a connection on which another thread is waiting for a response. libpq does not allow
+    `close` while a thread is waiting.
     """
     with suppress(psycopg.Error, OSError), socket.socket(fileno=os.dup(server.fileno())) as connection:
         connection.shutdown(socket.SHUT_RDWR)

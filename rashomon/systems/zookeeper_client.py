@@ -59,8 +59,8 @@ class ZooKeeper:
         return int(data) if data else None, status.version
 
     def confirm(self, key: str, old: int | None = None, new: int | None = None) -> int | None:
-        """Return the key's value after a majority has confirmed it. If it equals `old` and `new` is given, replace it
-        atomically.
+        """Return the key's value after a majority has confirmed that it is current. If the value equals `old` and `new`
+        is given, atomically replace the value with `new`, and return the previous value.
         """
         while True:
             try:

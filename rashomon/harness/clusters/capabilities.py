@@ -1,4 +1,8 @@
-"""Checks which cluster features this machine supports. Imports are deferred, so that simulated runs also work on Windows."""
+"""Checks which cluster features this machine supports.
+
+The cluster modules are imported only when needed, because they cannot be imported on Windows, where simulated runs must
+still work.
+"""
 
 from __future__ import annotations
 

@@ -61,8 +61,8 @@ class Children:
         self._leases: list[PortLease] = []
         self._spawning = threading.Lock()
         self._closed = True
-        """Whether the cluster is shut down. This stops a fault that heals late, in another thread, from restarting a
-        replica.
+        """Whether the cluster is shut down, in which case `spawn` starts no more processes. Otherwise a fault that ends
+        late in another thread could still restart a replica.
         """
 
     # Life cycle
@@ -75,8 +75,8 @@ class Children:
         self._closed = False
 
     def _make_directory(self) -> None:
-        """Create the cluster's data directory. It is placed in memory if the replicas store little data and there is
-        enough space.
+        """Create the cluster's data directory. It is placed in memory (/dev/shm) if the cluster is not detached, the
+        system declares an upper bound on its data, and that much space is free.
 
         Syncs are instant in memory. A kill or a simulated power loss (`rashomon.node.synced`) loses the same data as on
         a disk.

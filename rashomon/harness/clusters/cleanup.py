@@ -74,10 +74,11 @@ def _repair_containers(record: ClusterRecord, run: str) -> str:
 
 
 def _clean_up_detached(record: ClusterRecord) -> list[str]:
-    """Remove the data of a detached cluster if all its processes have exited, for example after a reboot.
+    """Remove the data of a detached local cluster if all its processes have exited, for example after a reboot. Returns
+    the messages to print.
 
-    The data is kept if the cluster belongs to another directory that still exists. Its user may still want the files,
-    or its processes may run in a container and be invisible from here.
+    The data is kept if the cluster was started in another directory that still exists. The user may still want the
+    files, or the processes may run in a container and be invisible to this process.
     """
     belongs_elsewhere = record.folder not in ("", current_directory()) and Path(record.folder).is_dir()
     if not record.traits.runs_on_this_machine or record.is_alive or belongs_elsewhere:

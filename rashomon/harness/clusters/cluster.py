@@ -215,8 +215,8 @@ class RealCluster:
 
     @property
     def restriction(self) -> str | None:
-        """A message about features that the cluster lacks because of this machine's limitations, or None if it lacks
-        nothing.
+        """A message that names the features which the cluster lacks on this machine, such as packet faults. None if all
+        features are available.
         """
         return self.network.restriction
 
@@ -297,7 +297,8 @@ class RealCluster:
     def save_logs(self, directory: Path) -> LogTimes:
         """Write each replica's log to `<replica>.log` in `directory`.
 
-        Returns the timestamps of the log lines if the host records them, which is the case if `log_sizes` is empty.
+        If the replicas are containers, returns the timestamps of the log lines. Otherwise returns an empty mapping, and
+        the caller has to track the growth of the logs with `log_sizes`.
         """
         return self.host.save_logs(directory)
 
@@ -324,7 +325,9 @@ class RealCluster:
         return self.network.ping(link, timeout_seconds, self.system, self._replicas.places[link.source])
 
     def ping_without_replica(self, link: Link, timeout_seconds: float) -> Ping:
-        """Measure the latency of the machinery that carries a healthy link, independently of the replica at its end."""
+        """Measure the latency that the proxy or packet forwarder adds to a healthy link, without involving the target
+        replica.
+        """
         return self.network.ping_without_replica(link, timeout_seconds) or self.ping(link, timeout_seconds)
 
     @property

@@ -42,7 +42,9 @@ RUN = "by-hand"
 """The run name of a detached cluster. Every request to its built-in replicas must contain this name."""
 
 Say = Callable[[str], object]
-"""A callback for informational messages, which are meant for users and must be kept apart from a command's regular output."""
+"""A callback that prints a notice for the user, such as which cluster a command refers to. Notices are kept separate
+from the command's regular output.
+"""
 
 
 def _say_nothing(sentence: str) -> None:
@@ -72,7 +74,9 @@ def up(kind: str, replicas: int, name: str, say: Say = _say_nothing) -> list[str
 
 @contextmanager
 def noting_failure(system: str) -> Iterator[None]:
-    """If `rashomon up` fails inside the block, record the failure for `down`, unless this directory has a cluster to stop."""
+    """Record a failure of `rashomon up` inside the block, so that a later `rashomon down` does not stop the cluster of
+    another directory. Nothing is recorded if the current directory already has a running cluster.
+    """
     try:
         yield
     except BaseException:
@@ -111,8 +115,8 @@ def down(kind: str | None = None, say: Say = _say_nothing) -> list[str]:
 
 
 def _nothing_is_up(kind: str | None, failed: Sequence[str]) -> list[str]:
-    """Return lines saying that no cluster is up. They also mention a failed start here, and containers of other
-    directories.
+    """Return lines saying that no cluster is up, followed by `failed`, the lines about a failed start. If no `kind` is
+    given, the containers of other directories are mentioned too.
     """
     option = f" --cluster {kind}" if kind else ""
     lines = [f"no {f'{kind} ' if kind else ''}cluster is up: start one with `rashomon up{option}`", *failed]
@@ -149,8 +153,8 @@ def _kind_of(kind: str | None, record: ClusterRecord | None) -> DetachedKind | N
 
 
 def _left_running(kind: str | None) -> list[ClusterRecord]:
-    """Return the clusters that `rashomon up` left running. Clusters of the current directory come first, and local
-    before Docker.
+    """Return the records of the clusters that `rashomon up` left running, optionally only of one kind. Clusters of the
+    current directory come first. Within each group, local clusters precede Docker clusters.
     """
     clusters = [record for record in records() if record.owner is None and kind in (None, record.kind)]
     clusters = [
@@ -189,11 +193,12 @@ def _ambiguous_cluster_error(clusters: Sequence[ClusterRecord | FailedStart]) ->
 
 
 def run_inside(replica: str, command: Sequence[str], say: Say = _say_nothing, only_of_others: bool = True) -> int:
-    """Run a command in the environment of a replica of an external system, attached to this terminal. Returns its exit
-    code.
+    """Run a command in the environment of a replica of an external system, attached to this terminal. Returns the
+    command's exit code.
 
-    With `only_of_others`, the cluster is announced only if it belongs to another directory, so that programs can parse
-    the command's output. Raises `ClusterError` if no cluster of an external system is up.
+    `say` receives a notice that names the cluster. With `only_of_others`, the notice is omitted for a cluster of the
+    current directory, so that programs can parse the command's output. Raises `ClusterError` if no cluster of an
+    external system is up.
     """
     from rashomon.harness.clusters.networks.namespaces import NETWORK
     from rashomon.harness.clusters.networks.wire_process import inside_command
@@ -232,10 +237,12 @@ def _check_replica(record: ClusterRecord, replica: str) -> None:
 
 
 def read_logs(replica: str | None = None, last: bool = False, say: Say = _say_nothing) -> Mapping[str, str]:
-    """Return the log of `replica`, or all relevant logs if `replica` is None, by name. Secrets are replaced with `***`.
+    """Return a mapping of log names to their text, for `replica` or, if it is None, for all replicas and helper
+    programs. Secrets are replaced with `***`.
 
-    The logs come from the detached cluster if it is up, and otherwise from a start that is in progress or has failed.
-    With `last`, the detached cluster is ignored. Raises `ClusterError` if there are no logs.
+    The logs come from a detached local cluster, or else from a start that is in progress or has failed. Logs from the
+    current directory are preferred. With `last`, detached clusters are ignored. Raises `ClusterError` if there are no
+    logs.
     """
     source = _choose_logs(last)
     if isinstance(source, FailedStart):
@@ -289,7 +296,9 @@ def _logs_of_cluster(record: ClusterRecord) -> dict[str, str]:
 
 
 def _describe_system(record: ClusterRecord) -> list[str]:
-    """Return lines with the state and role of each replica of an external system, followed by suggested commands."""
+    """Return lines with the state and role of each replica of an external system, followed by suggested commands. For
+    replicas that Rashomon did not start, the lines show only the address and the role.
+    """
     system = load_external_system(record.facts["system"])()
     system.status_socket_path = record.data / "harness.sock"
 

@@ -1,4 +1,6 @@
-"""What `rashomon up`, `status` and `down` do differently for each kind of cluster. `detached.py` has the commands."""
+"""The steps of `rashomon up`, `status` and `down` that depend on the kind of cluster. The commands themselves are in
+`detached.py`.
+"""
 
 from __future__ import annotations
 
@@ -155,7 +157,9 @@ DETACHED_KINDS = {kind.name: kind for kind in (DetachedProcesses(), DetachedCont
 
 
 def kind_without_record() -> DetachedKind | None:
-    """Return the kind of cluster that belongs to this directory without having been started by `rashomon up`, or None."""
+    """Return the Docker kind if the current directory's docker-compose.yml has containers, or None otherwise. This
+    finds a cluster that was started with `docker compose` and therefore has no cluster record.
+    """
     return DETACHED_KINDS[DetachedContainers.name] if _is_here(_directories_of_containers()) else None
 
 
@@ -205,8 +209,8 @@ def _directories_of_containers() -> list[str]:
 
 
 def _is_here(directories: Iterable[str]) -> bool:
-    """Return whether the current directory is in or below one of `directories`, so that `docker compose` would find
-    that file.
+    """Return whether the current directory is one of `directories` or lies below one of them. `docker compose` would
+    then find the compose file in that directory.
     """
     here = Path(os.path.realpath(current_directory()))
     return any(here.is_relative_to(os.path.realpath(directory)) for directory in directories if directory)

@@ -24,7 +24,7 @@ from rashomon.harness.systems.redact import redact
 _MAX_STARTS = 10
 """The number of failed starts to keep, across all directories. Older entries are removed."""
 _MAX_LOG_BYTES = 1024**2
-"""The maximum size of a saved log. Of a longer log, equal parts from the beginning and the end are kept."""
+"""The maximum size of a saved log. If a log is longer, its beginning and its end are kept in equal parts."""
 _MAX_PROGRAM_LOG_BYTES = 64 * 1024
 """The number of bytes to keep from the end of each log file that a program writes in its replica's directory."""
 _FACTS = "start.json"
@@ -41,8 +41,8 @@ class FailedStart(NamedTuple):
     title: str
     """The name of the system in messages."""
     by_hand: bool
-    """Whether this entry only marks a failed `rashomon up`. Such an entry has no logs. Any logs of that start are in an
-    earlier entry.
+    """Whether this entry only records that `rashomon up` failed, and has no logs. If that start produced logs, they are
+    stored in a separate entry.
     """
 
     def logs(self) -> dict[str, str]:
@@ -52,6 +52,8 @@ class FailedStart(NamedTuple):
 def keep(title: str, save_logs: Callable[[Path], Any] | None = None) -> FailedStart | None:
     """Save the logs of a start that failed in the current directory. Without `save_logs`, only record that
     `rashomon up` failed.
+
+    Returns the new entry, or None if `save_logs` wrote no logs or the entry could not be written.
     """
     directory, by_hand = current_directory(), save_logs is None
     try:
@@ -85,8 +87,8 @@ def failed_starts() -> list[FailedStart]:
 
 
 def forget(own: bool = False) -> list[FailedStart]:
-    """Remove the failed starts of the current directory, and return them. Entries from this process are removed only
-    with `own`.
+    """Remove the failed starts of the current directory, and return the removed entries. Entries that this process
+    wrote are kept unless `own` is true.
 
     A campaign may continue with a working system after another system has failed to start. The logs of that failure
     must remain available.
@@ -140,8 +142,8 @@ def append_files(log: Path, directory: Path) -> None:
 
 
 def read_logs(directory: Path) -> dict[str, str]:
-    """Return the logs in `directory` by name: the logs of all replicas, and the logs of `assemble` and the clients
-    unless empty.
+    """Return the text of the logs in `directory`, by name. The result has the log of every replica. It also has the
+    logs of the `assemble` script and of the client process, if they are not empty.
     """
     replicas = [path.stem for path in directory.glob("n*.log") if _REPLICA.fullmatch(path.stem)]
     logs = {}

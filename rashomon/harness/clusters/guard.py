@@ -20,12 +20,14 @@ from rashomon.harness.clusters.process_ids import identify
 from rashomon.harness.clusters.records import ClusterRecord
 
 _START_SECONDS = 0.5
-"""The delay before the guard searches again, to find a process that the harness was starting when it died."""
+"""The delay between the guard's two searches for processes to stop. The second search finds a process that the harness
+was still starting when it died.
+"""
 
 
 def start_guard(record: ClusterRecord, environment: dict[str, str]) -> subprocess.Popen[bytes]:
-    """Start the guard process of a cluster. To dismiss the guard, kill it. If its standard input closes instead, it
-    stops the cluster.
+    """Start the guard process, which stops the cluster when this process exits and thereby closes the guard's standard
+    input. Kill the guard when it is no longer needed.
     """
     return subprocess.Popen(
         [sys.executable, "-m", __name__, str(record.path)],

@@ -15,7 +15,9 @@ _MANY_REPLICAS = 5
 
 
 def assemble(replicas: ReplicaSet, deadline: float) -> None:
-    """Repeat the system's `assemble_command`, if it has one, until it succeeds."""
+    """Repeat the system's `assemble_command`, if it has one, until it succeeds. Raises `ClusterError` if a replica
+    exits or the deadline passes.
+    """
     place, command = replicas.places[replicas.names[0]], replicas.system.assemble_command
     variables = replicas.system.environment(place)
     while command and (
@@ -29,11 +31,12 @@ def assemble(replicas: ReplicaSet, deadline: float) -> None:
 
 
 def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
-    """Wait until every replica is ready and, if the system has a leader, one replica reports the leader role.
+    """Wait until every replica is ready and, if the system has a leader, a replica reports the leader role. Raises
+    `ClusterError` if a replica exits or the deadline passes.
 
-    If the client cannot parse the responses, fail before the deadline. A starting system may return unusual responses,
-    so such errors are tolerated for `_MIN_CLIENT_ERROR_SECONDS` or one sixth of the startup timeout, whichever is
-    longer.
+    If the client keeps failing to parse the responses, the error is raised before the deadline. A starting system may
+    return unusual responses, so parse errors are tolerated for `_MIN_CLIENT_ERROR_SECONDS` or one sixth of the startup
+    timeout, whichever is longer.
     """
     unreadable_since: float | None = None
     tolerance_seconds = max(_MIN_CLIENT_ERROR_SECONDS, replicas.ready_seconds / 6)
@@ -72,7 +75,9 @@ def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
 
 
 def _is_permanent(error: OperationError) -> bool:
-    """Return whether waiting cannot fix the error. A status of 500 or more may come from a replica that is still starting."""
+    """Return whether waiting cannot fix the error: it is a bug in the client, or the `role` request got an HTTP status
+    from 300 to 499. A status of 500 or more may come from a replica that is still starting.
+    """
     return error.is_mistake or 300 <= (error.role_status or 0) < 500
 
 

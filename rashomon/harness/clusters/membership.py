@@ -35,7 +35,9 @@ class ClusterMembership:
 
     @property
     def known_members(self) -> tuple[str, ...]:
-        """The cached result of the last call to `members`. Initially, all replicas except the spares."""
+        """The members as of the last call to `members` or the last completed join, without querying the replicas.
+        Initially, all replicas except the spares.
+        """
         return self._known_members or tuple(replica for replica in self._replicas.names if self.part(replica) != SPARE)
 
     def members(self) -> tuple[str, ...]:

@@ -70,8 +70,8 @@ class PortLease:
 
 
 def _blocks() -> list[int]:
-    """Return the first port of every block, starting at a random block. Late connections to an old cluster then rarely
-    reach a new cluster.
+    """Return the first port of every block, starting at a random block. The random start makes it unlikely that a late
+    connection to a stopped cluster reaches a new cluster.
     """
     blocks = list(range(FIRST, LAST + 1, BLOCK))
     start = random.randrange(len(blocks))

@@ -40,8 +40,8 @@ from rashomon.harness.systems.death import last_line
 _MIN_STRACE_VERSION = (5, 15)
 """The first strace version that prints the working directory after `AT_FDCWD`."""
 _MAX_OUTCOMES = 16
-"""The maximum number of combinations of interrupted system calls to try when matching the replayed file with the real
-file.
+"""The maximum number of cases to try when comparing a replayed file with the real file. Each system call that the kill
+interrupted may or may not have taken effect, and each combination is one case.
 """
 _TIMESTAMP_SLACK_SECONDS = 0.05
 """The tolerance for comparing file timestamps, which come from a clock that advances only once per timer tick."""
@@ -50,7 +50,7 @@ _TIMESTAMP_SLACK_SECONDS = 0.05
 class Loss(NamedTuple):
     lost_bytes: int
     kept: dict[str, str]
-    """Maps each file that could not be rolled back, and so may still hold unsynced data, to the reason."""
+    """For each file that could not be rolled back, the reason why. Such a file may still hold unsynced data."""
 
 
 class _CannotRollBack(Exception):
@@ -97,7 +97,9 @@ def lose_unsynced(directory: Path, record: Path) -> Loss:
 
 
 def _roll_back(replay: Replay, directory: Path, record: Path) -> Loss:
-    """Compare every real file with the replay, and only then roll back the files that have unsynced changes."""
+    """Roll back the files that have unsynced changes. All files are first compared with the replay, before any file is
+    modified.
+    """
     paths_by_file: defaultdict[File, list[Path]] = defaultdict(list)
     for path in _regular_files(directory):
         entry = replay.names.find(f"{replay.home_path}/{path.relative_to(directory)}")

@@ -84,7 +84,9 @@ class ClusterRecord:
 
     @property
     def traits(self) -> ClusterKind:
-        """The traits of the cluster's kind. A kind that this version of Rashomon does not know gets the default traits."""
+        """The capabilities of this kind of cluster, such as whether it needs Docker. A kind that this version of
+        Rashomon does not know gets the defaults.
+        """
         return CLUSTER_KINDS.get(self.kind, ClusterKind())
 
     @property
@@ -154,8 +156,8 @@ class ClusterRecord:
 
     @property
     def mark(self) -> dict[str, str]:
-        """An environment variable that marks every process of the cluster. It is inherited, so processes started by
-        replicas can be found too.
+        """The environment variable, as a mapping of its name to its value, that marks every process of the cluster.
+        Child processes inherit it, so processes that the replicas start can be found too.
         """
         return {_MARK: self.name}
 

@@ -17,7 +17,9 @@ from rashomon.harness.systems.system import Place, System
 _READY_SECONDS = 20.0
 _READY_SECONDS_PER_REPLICA = 1.0  # extra time per replica, because all replicas start at once
 _RESTART_SECONDS = 5.0
-"""The time to wait for a restarted replica that may depend on other replicas, which could be down or partitioned."""
+"""How long to wait for a restarted replica to become ready if it may need other replicas to respond
+(`System.needs_others`). The wait is short because those replicas could be down or partitioned.
+"""
 
 
 class ReplicaSet:
@@ -50,20 +52,22 @@ class ReplicaSet:
 
     @property
     def leader_role(self) -> str | None:
-        """The role that the leader reports. None if the system has no leader, or if the run uses only some replicas and
-        may not include the leader.
+        """The role that the leader reports. None if the system has no leader. Also None if the run uses only some of
+        the system's replicas, because the leader might not be among them.
         """
         return self.system.leader_role if self.system.replicas in (None, len(self.names)) else None
 
     def start_all(self, places: Mapping[str, Place]) -> None:
-        """Start every replica at its place, without waiting for it."""
+        """Start every replica with its `Place` from `places`, without waiting for the replicas to become ready."""
         self._down_on_purpose.clear()
         self.places = dict(places)
         for replica in self.names:
             self.host.start(self.places[replica], self.system)
 
     def add(self, replica: str, place_of: Callable[[str], Place]) -> None:
-        """Start one more replica. All places are computed again, because they list the peers."""
+        """Start one more replica. `place_of` recomputes the `Place` of every replica, because each `Place` lists the
+        replica's peers.
+        """
         self._locks[replica] = threading.RLock()
         self.names = (*self.names, replica)
         self.places |= {name: replace(place_of(name), start=self._starts(name)) for name in self.names}
@@ -82,7 +86,9 @@ class ReplicaSet:
         return status
 
     def last_status(self, replica: str) -> dict[str, Any] | None:
-        """Return the cached result of the last `status` call, which a run makes twice a second. Returns None after a kill."""
+        """Return the cached result of the last `status` call for this replica. A run calls `status` twice a second. The
+        cached result is dropped when the replica is killed.
+        """
         return self._last_statuses.get(replica)
 
     def kill(self, replica: str) -> None:
@@ -188,8 +194,8 @@ class ReplicaSet:
     # Deaths
 
     def deaths(self) -> list[Death]:
-        """Return the replicas that have exited unexpectedly since the last call. Replicas stopped by `kill` are not
-        included.
+        """Return a `Death` for each unexpected exit of a replica since the last call. Replicas stopped by `kill` are
+        not included.
         """
         for replica in self.names:
             # Skip a replica that is being killed or restarted. `kill` and `restart` check it themselves.
@@ -207,7 +213,7 @@ class ReplicaSet:
         self._unreported_deaths.clear()
 
     def expect_shutdown(self) -> None:
-        """Stop reporting deaths, because the cluster is being taken down."""
+        """Stop treating exits of replicas as unexpected, because the cluster is being shut down."""
         self._down_on_purpose.update(self.names)
 
     @contextmanager

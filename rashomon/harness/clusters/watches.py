@@ -16,7 +16,9 @@ from pathlib import Path
 from rashomon.faults.cluster import ClusterError
 
 _MAX_READ_BYTES = 256 * 1024
-"""The size limit for one `poll` and for one log line, so that a replica that floods its log cannot exhaust the harness."""
+"""The size limit in bytes for one `poll` and for one log line, so that a replica that floods its log cannot exhaust the
+memory of the harness.
+"""
 
 # Constants from <sys/inotify.h>.
 _CHANGES = {0x100: "created", 0x2: "written", 0x80: "replaced", 0x40: "removed", 0x200: "removed"}

@@ -80,7 +80,7 @@ class BuiltinReplicas(System):
         self.records_actions = False
         """Whether each replica writes an action log for the invariant checker. Set this before a run begins."""
         self._provisioning_by_replica: dict[str, dict[str, Any]] = {}
-        """The provisioning request that each replica received for the current run."""
+        """For each replica, the body of the `/control/provision` request that configured it for the current run."""
         self._run: str | None = None
 
     @property
@@ -130,8 +130,8 @@ class BuiltinReplicas(System):
         http_ping(address, "/ping", timeout_seconds)
 
     def is_ready(self, place: Place) -> bool:
-        """Return whether the replica is ready. During a run, a restarted replica is ready once it has loaded the run's
-        name from disk.
+        """Return whether the replica is ready. Before the first run, it only has to respond to a ping. During a run, it
+        must report the run's name in its status, which a restarted replica first has to load from disk.
         """
         if self._run is not None:
             return (self.status(place) or {}).get("run") == self._run

@@ -24,8 +24,8 @@ _SUFFICIENT_METHOD_SETS = [
 """A client class can run at least one workload if it has all the methods in any of these sets."""
 _CALLED_METHODS = {"connect", "role", "cas", "remove", "contains"}.union(*_SUFFICIENT_METHOD_SETS)
 _DYNAMIC_METHODS = "__getattr__"
-"""A member name that marks a class which may gain methods at run time, through `__getattr__`, `setattr`, a class
-decorator or a metaclass.
+"""A key in `ClientClass.members` that marks a class which may gain methods at run time, through `__getattr__`,
+`setattr`, a class decorator or a metaclass.
 """
 
 
@@ -54,7 +54,11 @@ class ClientClass(NamedTuple):
 
     @property
     def methods(self) -> frozenset[str] | None:
-        """The names of the class's methods, or None if the class may have required methods that parsing cannot find."""
+        """The names of the class's methods, or None if parsing may have missed important methods.
+
+        That is the case if a base class is defined in another file. It is also the case if the class may gain methods
+        at run time and the known methods are not enough for any workload.
+        """
         names = frozenset(self.members)
         is_enough = _DYNAMIC_METHODS not in names or any(functions <= names for functions in _SUFFICIENT_METHOD_SETS)
         return names if self.all_bases_known and is_enough else None

@@ -39,7 +39,9 @@ _SHORTAGES = [
 ]
 _SHORTAGE = re.compile("|".join(re.escape(words) for words in _SHORTAGES), re.IGNORECASE)
 _SHORTAGE_CHARACTERS = 4096
-"""Only this many characters at the end of a log are searched for resource errors. An earlier error did not cause the exit."""
+"""The number of characters at the end of a log that are searched for resource errors, such as a full disk. An earlier
+error is assumed not to have caused the exit.
+"""
 _ERROR = re.compile(
     r"^(?=\S).*?(error|exception|panic\w*|fatal|caused by)\b(.*:\s*\S|$)|^exception in thread", re.IGNORECASE
 )
@@ -111,7 +113,8 @@ def last_lines(log: str, count: int) -> str:
 
 
 def last_output_of(log: str, count: int) -> str:
-    """Return the last `count` lines of a log, preceded by the last line that reports an error if that line is earlier.
+    """Return the last `count` lines of a log. If none of them reports an error but an earlier line does, the last such
+    line is prepended.
 
     Node.js, Java and Go print long stack traces after the error message, so the last lines alone often omit the cause.
     """

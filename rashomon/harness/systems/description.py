@@ -107,8 +107,9 @@ class HttpOperation(BaseModel):
 class HttpDescription(BaseModel):
     """Describes the operations of a system with an HTTP API, so that no client class is needed.
 
-    The outcome of an operation is unknown if there is no response, or if the status is 300 or higher and is listed in
-    neither `results` nor `not_done`.
+    The outcome of an operation is unknown if its request was sent but gets no response. It is also unknown if the
+    status is 300 or higher and is listed in neither `results` nor `not_done`. If the client cannot connect, the
+    operation is recorded as failed.
     """
 
     model_config = ConfigDict(extra="forbid", frozen=True, strict=True)

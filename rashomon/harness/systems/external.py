@@ -114,7 +114,9 @@ class ExternalSystem(System):
     def __init__(self, options: BaseModel | None = None) -> None:
         super().__init__(options)
         self._members_at_start: dict[str, Sequence[str]] = {}
-        """For each replica that has joined or left: the member list when it joined, or an empty list if it left."""
+        """For each replica that has joined or left during the run: the member list at the time of its join, or an empty
+        list if the replica has left.
+        """
         self.ready_seconds = self.description.ready_seconds
         self.assemble_command = ["sh", "-euc", self.description.assemble] if self.description.assemble else []
 
@@ -461,13 +463,16 @@ def _problem_of_variable(name: str) -> str | None:
 
 
 def files_without_here(script: str, directory: Path) -> list[str]:
-    """Return the files in `directory` that a script refers to by a relative path, such as `wallet.js`, without `$HERE/`."""
+    """Return the files in `directory` that a script refers to by a relative path, such as `wallet.js`. The script runs
+    in another directory, so it probably should have written `$HERE/wallet.js`.
+    """
     words = [word.removeprefix("./") for word in re.findall(r"[\w./-]+", script) if not word.startswith(("-", "/"))]
     return [word for word in words if "." in word and (directory / word).is_file()]
 
 
 def _program_without_here(description: Description, directory: Path) -> str | None:
-    """Return the name of a program that `run` cannot find because it is next to the description and lacks `$HERE/`.
+    """Return the name of a program file that `run` refers to by a relative path although it is next to the description,
+    or None. The script cannot find such a file without the prefix `$HERE/`.
 
     Only single-command scripts are checked. A longer script might create the file or change the directory first.
     """

@@ -18,8 +18,9 @@ from rashomon.node.protocol import Outcome
 
 _GRACE_SECONDS = 0.2
 _TIMEOUT_FACTOR = 1.5
-"""The harness waits for a client library for this multiple of the timeout, and for at least `_GRACE_SECONDS` longer
-than the timeout. The library's own timeout error is more informative than an error from the harness.
+"""The harness waits for a response from the user's client for this multiple of the operation's timeout, or for the
+timeout plus `_GRACE_SECONDS` if that is longer. This lets the client library report its own timeout error, which is
+more informative.
 """
 _SEARCH_SECONDS = 10.0
 """The time limit for searching the client process for state that is shared between clients."""
@@ -45,7 +46,7 @@ class ExternalClient(Client):
     def shared(self) -> list[str]:
         """Return the names of variables that all client instances share and that hold keys or values of operations.
 
-        Call this method instead of `open`.
+        This method opens its own connection to the client process, so do not call `open` first.
         """
         self._connect_to_process(_SEARCH_SECONDS)
         names: list[str] = self._request({"shared": True}).get("ok", [])

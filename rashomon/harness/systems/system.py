@@ -49,16 +49,17 @@ class Place:
     host: str
     """The address on which the replica must listen."""
     port: int
-    """The port on which the replica must listen. Clients and other replicas connect to it through proxies, and the
-    harness connects directly.
+    """The port on which the replica must listen. Clients and other replicas connect to it over links that faults can
+    affect, and the harness connects directly.
     """
     control_port: int
     """An optional second port, without a proxy, on which the replica can serve requests from the harness."""
     folder: Path = Path()
     """The replica's data directory. It is empty when a run begins, and is preserved when the replica is killed."""
     peers: Mapping[str, str] = field(default_factory=dict)
-    """Maps each other replica to the `host:port` that this replica must use to reach it. That address is the proxy for
-    the link between the two.
+    """Maps each other replica to the address that this replica must use to reach it. In a cluster with proxies, this is
+    the `host:port` of the proxy for that link. With network namespaces, it is the peer's host name, followed by the
+    port for built-in replicas.
     """
     token: str = ""
     """A secret that the harness sends with its requests to `control_port`, so that the replica can reject requests from
@@ -123,7 +124,9 @@ class SystemOptions(BaseModel):
 
 
 class ClientInterface(Protocol):
-    """The facts that are known about a system's client before it runs. Campaigns are validated against them."""
+    """Describes a system's client without running it: its name, its methods and its configuration errors. Campaigns are
+    validated against this information.
+    """
 
     @property
     def client_name(self) -> str:
@@ -169,8 +172,8 @@ class System(ABC):
     changes_members: bool = False
     """Whether the system supports membership changes, in which replicas join and leave a running cluster."""
     known_parts: tuple[str, ...] | None = (SERVER, SPARE)
-    """The parts, such as `server` and `spare`, that a campaign may assign to replicas with its `replicas` key. None
-    allows any name.
+    """The purposes, such as `server` and `spare`, that a campaign may assign to individual replicas with its `replicas`
+    key. None allows any name.
     """
     clusters: ClassVar[tuple[str, ...]] = ("local",)
     """The kinds of cluster that can run this system: `local`, `docker` or `simulated`."""
@@ -198,7 +201,8 @@ class System(ABC):
     """
     harmless_exit_codes: ClassVar[Mapping[int, str]] = {}
     """Maps exit codes that do not indicate a crash to their meaning, such as `{6: "its disk failed"}`. Any other
-    non-zero exit code counts as a crash, which is a violation.
+    non-zero exit code counts as a crash, which is a violation, unless an external signal or a shortage of resources may
+    have caused the exit.
     """
     begin_run_erases: ClassVar[bool] = False
     """Whether `begin_run` discards the state of an earlier run. If not, the cluster first restarts the replicas with
@@ -213,7 +217,9 @@ class System(ABC):
     default, and in `leader` mode the harness tells the clients which replica is the leader.
     """
     roles_come_from_client: ClassVar[bool] = False
-    """Whether the role in a replica's status is the client's interpretation, which the harness checks for plausibility."""
+    """Whether the role in a replica's status comes from the `role` method of the system's client. That method may be
+    wrong, so the harness checks the reported roles for plausibility.
+    """
     can_be_watched: ClassVar[bool] = True
     """Whether the replicas' logs and files are on this machine, so that log lines and file changes can trigger faults."""
     network_namespaces: ClassVar[Literal["unused", "optional", "required"]] = "unused"
@@ -241,11 +247,11 @@ class System(ABC):
     """
 
     parts: Mapping[str, str] = {}
-    """Maps each replica to its part, such as `server` or `spare`. Set before a run begins. If the mapping is empty, all
-    replicas are servers.
+    """Maps each replica to the purpose that the campaign assigns to it, such as `server` or `spare`. Set before a run
+    begins. If the mapping is empty, all replicas are servers.
     """
     last_error: str = ""
-    """The reason why the most recent failed readiness check failed, for error messages. Empty if the reason is unknown."""
+    """The error from the last readiness check that failed, for use in error messages. Empty if the error is unknown."""
 
     def __init__(self, options: BaseModel | None = None) -> None:
         self.options = options or self.Options()
@@ -257,7 +263,9 @@ class System(ABC):
 
     @property
     def client_interface(self) -> ClientInterface | None:
-        """The description of a client that may implement only some operations. Workloads leave out the missing ones."""
+        """A description of the client's methods if the client may implement only some operations, or None otherwise.
+        Workloads leave out the operations that the client lacks.
+        """
         return None
 
     def enable_action_log(self) -> None:  # noqa: B027
@@ -412,7 +420,9 @@ class System(ABC):
         return ""
 
     def facts_for_commands(self, places: Sequence[Place]) -> dict[str, Any]:
-        """Return the facts about the system that later commands need when `rashomon up` leaves its cluster running."""
+        """Return the JSON values that later commands, such as `rashomon exec`, need from this system when `rashomon up`
+        leaves its cluster running.
+        """
         return {}
 
 

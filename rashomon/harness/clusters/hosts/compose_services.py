@@ -57,13 +57,17 @@ class Services(Host):
         self._children = children
         self._system = system
         self._containers: dict[str, Container] = {}
-        """The container of each service. The states stored here are from when the containers were created."""
+        """The container of each service. Each value is a snapshot from when the container was created, so its state may
+        be outdated.
+        """
         self._removed_logs: dict[str, bytes] = {}
         """For each service, the logs of its earlier containers, which were removed to erase their data."""
         self._seeds: list[Seed] = []
         self._engine: Engine | None = None
         self.networks: dict[str, dict[str, list[str]]] = {}
-        """For each replica, maps its address in each Docker network to the addresses of its peers in that network."""
+        """Maps each replica to a mapping from its own IP addresses (one per Docker network) to the addresses of the
+        other replicas in the same network.
+        """
 
     # Life cycle
 
@@ -249,8 +253,8 @@ def _has_other_project(record: ClusterRecord, project: str) -> bool:
 
 
 def _network_holder(directory: Path, replica: str) -> dict[str, Any]:
-    """Return the definition of the service that holds a replica's network. It mounts this machine's Python, so any
-    image works.
+    """Return the compose definition of the helper service that keeps a replica's network alive while the replica is
+    down. The service mounts this machine's Python installation, so it can run in any image.
     """
     machine = ["/usr", "/lib", "/lib64", "/etc/ld.so.cache", "/nix", sys.base_prefix, str(_CODE)]
     return {

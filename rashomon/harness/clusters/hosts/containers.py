@@ -130,7 +130,9 @@ class Containers(Host):
         return self._engine
 
     def container(self, part: str) -> Container:
-        """Return a container's state from when the cluster started. `inspect` returns the current state."""
+        """Return the snapshot of a service's container that was taken when the cluster started. Use `inspect` for the
+        current state.
+        """
         return self._containers[part]
 
     def inspect(self, part: str) -> Container:
@@ -183,8 +185,8 @@ class Containers(Host):
 
 @dataclass(frozen=True)
 class StartedParts:
-    """The containers that a run has started. The run removes them when it ends, or the next command does if the run was
-    killed.
+    """The containers that a run has started. The run removes them when it ends. If the run is killed, the next command
+    removes them.
     """
 
     project: str
@@ -210,7 +212,9 @@ class StartedParts:
 
 
 def running_replicas() -> Iterator[tuple[Place, Container, int]]:
-    """Yield the place, the container and the client proxy port of every replica that has a container."""
+    """Yield a tuple for every replica that has a container: its `Place`, the container, and the local port at which
+    clients reach the replica. Yields nothing if the Toxiproxy container is missing.
+    """
     with Engine() as engine:
         containers = engine.containers()
     if TOXIPROXY not in containers:

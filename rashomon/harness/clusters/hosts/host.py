@@ -48,21 +48,27 @@ class Host(ABC):
         """Stop everything that the host has started, and remove its files. Repeated calls have no effect."""
 
     def leave_running(self, facts: Mapping[str, Any]) -> None:
-        """Let the replicas keep running after `close` and after this process exits. `facts` is stored for later commands."""
+        """Let the replicas keep running after `close` and after this process exits. `facts` holds the JSON values that
+        later commands, such as `rashomon status`, need in order to use the cluster.
+        """
         raise ClusterError("the replicas of this cluster cannot outlive the command that started them")
 
     def facts(self) -> dict[str, Any]:
-        """Return the facts about this host that later commands need in order to use a detached cluster."""
+        """Return the JSON values that later commands, such as `rashomon status`, need from this host in order to use a
+        cluster that was left running.
+        """
         return {}
 
     def wait_until_healthy(self) -> None:  # noqa: B027
-        """Wait until the replicas that outlive the run are healthy again."""
+        """Wait until the replicas are healthy again at the end of a run. Called only if they were already running
+        before the run and stay up afterwards (`outlives_run`).
+        """
 
     # Replicas
 
     def place(self, place: Place) -> Place:
-        """Complete a replica's `Place`, which so far has only addresses, with details from the host, such as the data
-        directory.
+        """Return `place` with the details that only the host knows, such as the replica's data directory. The network
+        has already filled in the addresses.
         """
         return place
 
@@ -97,13 +103,15 @@ class Host(ABC):
         raise ClusterError(f"this cluster cannot delete the data of {replica}")
 
     def lose_unsynced(self, replica: str) -> int | None:
-        """Discard the unsynced writes of a stopped replica, to simulate a power loss. See
-        `rashomon.faults.cluster.Cluster`.
+        """Discard the unsynced writes of a stopped replica, to simulate a power loss. Returns the number of bytes
+        discarded. See `rashomon.faults.cluster.Cluster`.
         """
         raise ClusterError("this cluster does not know which writes its replicas have synced: use `cluster: local`")
 
     def notes(self) -> list[str]:
-        """Return notes for the run's results, about anything that the host did that affects how to read the verdict."""
+        """Return notes for the run's results that help to interpret the verdict, for example that no simulated power
+        loss discarded any data.
+        """
         return []
 
     # Exit codes and logs
@@ -121,7 +129,8 @@ class Host(ABC):
     def save_logs(self, directory: Path) -> LogTimes:
         """Write each replica's log to `<replica>.log` in `directory`.
 
-        A host whose `log_sizes` is empty returns the timestamps of the log lines instead.
+        A host that cannot report `log_sizes` during a run returns the timestamps of the log lines. Other hosts return
+        an empty mapping.
         """
         return {}
 

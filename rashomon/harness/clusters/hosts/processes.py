@@ -37,7 +37,7 @@ class Processes(Host):
         self._records: dict[str, Path] = {}
         """The trace directory of each replica whose system calls are traced."""
         self._kept: dict[str, str] = {}
-        """Maps each file that a simulated power loss could not roll back to the reason."""
+        """For each file that a simulated power loss could not roll back, the reason why. The keys look like `n1/data/log`."""
         self._lost_bytes: list[int] = []
         """The number of bytes that each simulated power loss has discarded."""
 

@@ -56,7 +56,7 @@ class Running(Host):
         self.kill(replica)
 
     def state(self, replica: str) -> ReplicaState:
-        """Always return `up`. Only its responses can show whether a replica that Rashomon does not manage is running."""
+        """Always return `up`, because Rashomon cannot inspect the process of a replica that it did not start."""
         return "up"
 
     def save_logs(self, directory: Path) -> LogTimes:

@@ -44,7 +44,9 @@ class ClusterNetwork(ABC):
     """
 
     restriction: str | None = None
-    """A message about features that the network lacks because of this machine's limitations, or None."""
+    """A message that names the features which the network lacks on this machine, such as packet faults. None if all
+    features are available.
+    """
 
     # Life cycle
 
@@ -55,8 +57,8 @@ class ClusterNetwork(ABC):
         """Activate all links, without any impairment. Called while the replicas are starting."""
 
     def close(self) -> None:  # noqa: B027
-        """Stop controlling the links. The host then stops their processes or leaves them running. Repeated calls have
-        no effect.
+        """Stop controlling the links. The processes that carry the links are not stopped, because the host manages
+        them. Repeated calls have no effect.
         """
 
     def add(self, replica: str) -> None:
@@ -66,7 +68,9 @@ class ClusterNetwork(ABC):
         raise ClusterError(f"cannot add {replica} to this network: start the cluster with more replicas")
 
     def facts(self) -> dict[str, Any]:
-        """Return the facts about this network that later commands need in order to use a detached cluster."""
+        """Return the JSON values that later commands, such as `rashomon status`, need from this network in order to use
+        a cluster that was left running.
+        """
         return {}
 
     def lost_address(self) -> bool:
@@ -119,8 +123,8 @@ class ClusterNetwork(ABC):
     # Measurements
 
     def ping(self, link: Link, timeout_seconds: float, system: System, source: Place | None) -> Ping:
-        """Measure a link with a ping. `source` is the place of the running replica at which the link starts, or None
-        for a client link.
+        """Measure a link with a ping. `source` is the `Place` of the link's source replica, which must be running, or
+        None for a link from the clients.
 
         By default, the source replica sends the ping if the system supports that. Otherwise this process sends it.
         """
@@ -128,7 +132,8 @@ class ClusterNetwork(ABC):
         return result or ping(system, link, self.address(link), timeout_seconds)
 
     def ping_without_replica(self, link: Link, timeout_seconds: float) -> Ping | None:
-        """Measure the latency of the machinery that carries a healthy link, independently of the replica at its end.
+        """Measure the latency that the proxy or packet forwarder adds to a healthy link, without involving the target
+        replica.
 
         Returns None if the network's normal `ping` already involves no replica, and can be used instead.
         """

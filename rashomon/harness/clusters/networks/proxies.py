@@ -71,8 +71,8 @@ class ProxiedLinks(ClusterNetwork):
         return self.links.tainted
 
     def ping_without_replica(self, link: Link, timeout_seconds: float) -> Ping:
-        """Time a request to the proxy server that sets the link to healthy. A normal ping would need a response from
-        the replica.
+        """Measure the response time of the proxy server, by timing a request that removes all impairments from the
+        link. A normal ping would also include the replica's response time.
         """
         began = time.monotonic()
         try:
@@ -225,5 +225,5 @@ class ProxiesToRunning(Proxies):
 
     def max_requests(self) -> Mapping[str, int]:
         sent = self.links.bytes_sent()
-        # Every request contains a key.
+        # Every request contains a key and therefore the key prefix, so it is at least as long as that prefix.
         return {link.target: size // len(self._system.key_prefix) for link, size in sent.items()}

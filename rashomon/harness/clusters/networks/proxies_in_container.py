@@ -82,11 +82,11 @@ class ProxiesInContainer(ProxiedLinks):
         return Place(replica, HOST, 0, 0, peers=peers)  # the host knows which ports are published
 
     def ping(self, link: Link, timeout_seconds: float, system: System, source: Place | None) -> Ping:
-        """Ping over a link, and detect a refused connection even if Docker's port forwarding hides it.
+        """Ping over a link, and detect a refused connection even if Docker's port forwarding hides the refusal.
 
-        Docker's port forwarding accepts every connection, and then closes it if the container refuses. In that case,
-        this method pings the container directly. That works only where the containers' network is reachable, as on
-        Linux. Elsewhere, a refused connection is reported as `closed`.
+        Docker's port forwarding accepts every connection, and then closes it if the container refuses. If a ping over a
+        client link ends as `closed`, this method therefore pings the container directly. That works only where the
+        containers' network is reachable, as on Linux. Elsewhere, a refused connection is reported as `closed`.
         """
         result = super().ping(link, timeout_seconds, system, source)
         if result.outcome != "closed" or source is not None:

@@ -118,7 +118,9 @@ class WireNetwork:
         threading.Thread(target=self._read_responses, name="network responses", daemon=True).start()
 
     def add(self, member: str, address: str, links: Iterable[Link]) -> int:
-        """Add a network member with the given links. Returns the handle of its namespace, which `inside_command` takes."""
+        """Add an endpoint, such as a new replica, and its links to the network. Returns the file descriptor of its
+        network namespace in `wire.py`, to be passed to `inside_command`.
+        """
         namespace: int = self._request(add=[member, address])["namespace"]
         with self._changing:
             self._addresses[member] = address
@@ -195,7 +197,9 @@ class WireNetwork:
         return Ping(link, response["outcome"], response["seconds"])
 
     def connect(self, source: str, address: tuple[str, int], timeout_seconds: float) -> socket.socket:
-        """Open a TCP connection from one member to `(member, port)`. Raises `OSError`."""
+        """Open a TCP connection from the network namespace of `source` to `address`, such as `("n1", 8000)`. Raises
+        `OSError` on failure.
+        """
         host, port = address
         connection = self._socket_in(source)
         try:

@@ -40,10 +40,12 @@ _START_SECONDS = 30.0
 class ContainerNetwork(PacketForwarder):
     """A packet forwarder whose replicas are containers.
 
-    `addresses` has the addresses of the members that are not containers. `containers` maps each container to its
-    address in each Docker network, and that address to the peers in that network:
-    `{"n1": {"172.18.0.2": ["172.18.0.3"]}}`. Each container's `hold` process listens on a Unix socket in the current
-    directory that is named after the replica.
+    `addresses` has the IP addresses of the endpoints that are not containers: the clients and the harness. `containers`
+    maps each container to a mapping from its own addresses (one per Docker network) to the addresses of its peers in
+    the same network, as in `{"n1": {"172.18.0.2": ["172.18.0.3"]}}`.
+
+    Each container's `hold` process listens on a Unix socket in the current directory. The socket is named after the
+    replica.
     """
 
     def __init__(self, addresses: dict[str, str], containers: dict[str, dict[str, list[str]]]) -> None:
@@ -87,7 +89,9 @@ class ContainerNetwork(PacketForwarder):
                     self.rules[source, target] = self.rules[link]
 
     def _open_in_container(self, name: str, **request: Any) -> int:
-        """Make the container's `hold` process open a device or socket in its network, and return the descriptor."""
+        """Make the helper process (`hold`) in the network of the replica `name` open a device or socket, and return the
+        descriptor.
+        """
         holder = self.holders[name]
         holder.sendall(json.dumps(request).encode() + b"\n")
         _, files, _, _ = socket.recv_fds(holder, 1, 1)

@@ -71,7 +71,9 @@ open.
 _NAME_CACHE = "/var/run/nscd"
 """The socket directory of the name service cache (nscd). glibc queries this cache first, and the cache does not know `n1`."""
 _ACCESSIBLE_HERE = "/tmp/rashomon-here"
-"""The mount point for the description's directory, if the programs' user cannot access its real path."""
+"""The path at which the directory of the system description (`$HERE`) is mounted if the user that runs the programs
+cannot access its real path.
+"""
 _SHELL_SAFE_LINK = "/tmp/rashomon-{}"
 """The path of a symbolic link that stands in for a directory whose real path contains spaces or wildcards."""
 _SHELL_SPECIAL = re.compile(r"[\s*?[]")
@@ -86,7 +88,9 @@ _TRACED = (
     "mkdir mkdirat symlink symlinkat rename renameat renameat2 link linkat unlink unlinkat"
 )
 _TRACED_RAW = "execve execveat close read readv preadv2"
-"""Calls whose arguments strace prints as plain numbers. Reads matter only because they move the offset of later writes."""
+"""System calls whose arguments strace prints as plain numbers, without decoding them. Reads are traced only because
+they move the file offset that later writes use.
+"""
 _DISABLED = "io_setup io_uring_setup"
 """System calls for asynchronous I/O, which strace cannot follow. They fail with ENOSYS, so programs fall back to
 ordinary calls.
@@ -104,8 +108,8 @@ STRACE = [
 ]
 _LAST_CALLS_BYTES = 4096
 _END_STRACE = '"$@"; echo $? > "$0"; kill -KILL $PPID'
-"""A wrapper script that kills strace when the program exits. Otherwise strace would keep the replica alive until all
-its children exit.
+"""A shell script that runs a program, saves its exit code, and then kills strace. Otherwise strace would keep running,
+and the replica would count as up, until all children of the program have exited.
 """
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -128,11 +132,12 @@ def enter(network: int, namespace: int) -> None:
 
 
 def isolate(hosts: str, directory_on_mnt: str | None, temporary: str) -> None:
-    """Put future children in a new PID namespace, and mount their private `/etc/hosts`, `/mnt` and `/tmp`.
+    """Put future child processes in a new PID namespace, and give them a private `/etc/hosts`. `directory_on_mnt` is
+    mounted on `/mnt` and `temporary` on `/tmp`, if they are given.
 
-    They also get private shared memory, because segments left by killed programs would leak, and replicas could
-    interfere through them. They get their own host name, because the machine's name cannot be resolved inside the
-    namespace.
+    The children also get private shared memory, because segments left by killed programs would leak, and replicas could
+    interfere through them. The children get their own host name too, because the machine's name cannot be resolved
+    inside the namespace.
     """
     namespaces = _CLONE_NEWNS | _CLONE_NEWPID | _CLONE_NEWIPC | _CLONE_NEWUTS
     _check(_libc.unshare(namespaces), "cannot create a PID namespace")
@@ -165,10 +170,10 @@ def _name_of_member(hosts: str) -> str | None:
 
 def suitable_environment(caller: Mapping[str, str], config: Mapping[str, Any]) -> dict[str, str]:
     """Return the programs' environment: the caller's environment, without the settings that do not work inside the
-    namespace.
+    network namespace.
 
-    Web proxy settings are cleared, because the namespace cannot reach a web proxy. Listing the members in `no_proxy`
-    would not be enough, since members also use IP addresses, and not every program accepts an address range there.
+    Web proxy settings are cleared, because the namespace cannot reach a web proxy. Listing the replicas in `no_proxy`
+    would not be enough, since they also use IP addresses, and not every program accepts an address range there.
 
     Variables that scripts might use are emptied instead of removed, because `sh -u` fails on an unset variable.
     """
@@ -322,7 +327,9 @@ def run_programs(config: dict[str, Any], lifeline: int) -> NoReturn:
 
 
 def _mention_disabled_call(trace: int) -> None:
-    """Explain in the log why a program may have failed, if strace has rejected one of its last calls."""
+    """Print a hint to the log if one of the last system calls of a failed program was asynchronous I/O, which strace is
+    configured to reject.
+    """
     last_calls = os.pread(trace, _LAST_CALLS_BYTES, max(0, os.fstat(trace).st_size - _LAST_CALLS_BYTES))
     if re.search(rb"ENOSYS [^\n]*\(INJECTED\)\n", last_calls):
         hint = (
@@ -404,8 +411,8 @@ def _user_switch(name: str) -> Callable[[], None]:
 
 
 def _accessible_path(directory: str, user: Callable[[], None]) -> str:
-    """Return a path at which another user can access `directory`. If a parent such as `/root` blocks access, mount it
-    elsewhere.
+    """Return a path at which another user can access `directory`. If a parent such as `/root` blocks access,
+    `directory` is mounted under `/tmp`. If that does not help either, the original path is returned.
     """
 
     def can_enter(path: str) -> bool:

@@ -90,8 +90,8 @@ class PacketForwarder:
         self.devices: dict[Address, int] = {}
         self.rules: dict[tuple[Address, Address], Rule] = {}
         self.free_at: dict[tuple[Address, Address, bool], float] = {}
-        """The time at which each bandwidth-limited link will have sent its queued packets. The key is (source, target,
-        is response).
+        """For each direction of a bandwidth-limited link, the time at which all its queued packets will have been sent.
+        The key is `(source, target, is_response)`.
         """
         self.opened: dict[bytes, None] = {}
         """The known TCP connections, oldest first. A key holds both addresses and both ports, with the connecting side
@@ -118,7 +118,8 @@ class PacketForwarder:
         for address, name in self.names.items():
             self.create_namespace(name, address)
         if self.forwarder:
-            # It never writes, so a readable socket means that it has exited.
+            # `forward.py` never writes to this socket, so the socket becomes readable only when that process has
+            # exited.
             self.watch(self.forwarder.fileno(), lambda: os._exit(1))
 
     def create_namespace(self, name: str, address: Address) -> None:
@@ -190,7 +191,7 @@ class PacketForwarder:
         """Listen on a port of a replica that runs elsewhere, and pass the listening socket to `forward.py`."""
         name, number = self.names[target], int.from_bytes(port)
         set_namespace(self.namespaces[name])
-        # Fails if already open.
+        # This fails, and nothing is sent, if the port is already open.
         with suppress(OSError), socket.create_server(("0.0.0.0", number), backlog=256) as listener:
             socket.send_fds(forwarder, [f"{name} {number}".encode()], [listener.fileno()])
 
@@ -405,8 +406,8 @@ class PacketForwarder:
                 heapq.heappop(self.timers)[2]()
 
     def send_socket(self, member: str, number: int) -> None:
-        """Send the harness a new socket from this member's namespace. A socket keeps its namespace, so its connections
-        come from the member.
+        """Create a socket in the network namespace of `member`, and pass it to the harness. The socket stays in that
+        namespace, so the harness can use it to connect as `member`.
         """
         with self.open_socket(member) as new_socket, socket.socket(fileno=os.dup(0)) as receiver:
             socket.send_fds(receiver, [struct.pack("!Q", number)], [new_socket.fileno()])
@@ -449,8 +450,8 @@ def _write(device: int, packet: bytes) -> None:
 
 
 def _reset(packet: bytes, start: int, forward: bool = False) -> bytes:
-    """Return a TCP reset packet (RFC 9293, 3.5.2). It is a reply to `packet`, or with `forward` a replacement for
-    `packet`.
+    """Return a TCP reset packet (RFC 9293, 3.5.2) addressed to the sender of `packet`. With `forward`, the reset is
+    addressed to the receiver instead, and takes the place of `packet`.
     """
     source, target = packet[12:16], packet[16:20]
     ports, sequence, acknowledged = (

@@ -65,7 +65,9 @@ class SystemCall:
         return self.result >= 0
 
     def arguments(self) -> list[bytes]:
-        """Return the strings, descriptors, numbers and sets of flags in the arguments."""
+        """Split the call's argument text into its strings, descriptors, numbers and sets of flags, and return them in
+        order.
+        """
         return _ARGUMENT.findall(self.text)
 
     def last_arguments(self, count: int) -> list[bytes]:
@@ -101,8 +103,8 @@ def parse_path(text: bytes) -> str:
 def read_calls(traces: Iterable[Path]) -> Iterator[tuple[SystemCall, bool]]:
     """Yield `(call, False)` when a call begins and `(call, True)` when it ends, for all traces in time order.
 
-    For a call that creates a thread or process, the result is already filled in at the beginning, because the child's
-    first calls can precede the end of that call. Raises `ClusterError` if a trace is damaged.
+    A call that creates a thread or process already has its result (the child's ID) when its beginning is yielded,
+    because the child's first calls can precede the end of that call. Raises `ClusterError` if a trace is damaged.
     """
     with ExitStack() as stack:
         files = [stack.enter_context(trace.open("rb", buffering=2**20)) for trace in traces]

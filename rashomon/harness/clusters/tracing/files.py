@@ -22,10 +22,14 @@ class FileChange:
     is_positioned: bool = False
     """Whether the program passed an explicit offset, so that the offset does not depend on the order of concurrent calls."""
     ended_at: int = 0
-    """When the call ended, counted in events of the trace."""
+    """The position in the trace at which the call ended. The beginning and the end of every system call each count as
+    one step.
+    """
     is_durable: bool = False
     doubt: str = ""
-    """Why the change may be durable, although no call is known to have synced it."""
+    """The reason why the change may be durable although no call is known to have synced it. Empty if there is no such
+    reason.
+    """
 
     def touches(self, start: int, end: int) -> bool:
         """Return whether syncing this byte range makes the change durable. As with `fdatasync`, a change of the file's
@@ -43,14 +47,16 @@ class File:
     """The model of one inode. `names.py` models the directory entries that refer to it."""
 
     synced: Path | None = None
-    """A scratch file that holds the content before the `pending` changes. It may be missing if that content is empty.
-    None if the file is `unknown`.
+    """A scratch file that holds the content before the `pending` changes. The scratch file may not exist if that
+    content is empty. None if the file was never tracked (see `unknown`).
     """
     size: int = 0
     unknown: str = ""
     """The reason why the file's content cannot be tracked, or an empty string. An untracked file is never rolled back."""
     replays_content: bool = False
-    """If false, only the positions of changes are tracked, and `synced` is not updated."""
+    """Whether the written bytes are replayed. If false, only the offsets and lengths of changes are tracked, and
+    `synced` is not updated.
+    """
     created_at: float | None = None
     """The time of the call that created the file. None if it existed at the start."""
     is_changed: bool = False
@@ -86,8 +92,8 @@ class File:
         self._retire_durable_changes()
 
     def sync(self, began_at: int, byte_range: tuple[int, int] | None = None) -> None:
-        """Mark the changes that had completed before the sync began as durable. A sync guarantees nothing about later
-        changes.
+        """Mark as durable the changes that had completed before a sync began at `began_at`. With `byte_range`, only
+        writes to that range and changes of the file's size are marked. A sync guarantees nothing about later changes.
         """
         self._give_up_if_interrupted()
         for change in self.pending:
@@ -96,7 +102,9 @@ class File:
         self._retire_durable_changes()
 
     def maybe_sync(self, reason: str) -> None:
-        """Record a sync that may have applied to this file. A later sync of the file removes the doubt."""
+        """Record a sync that may or may not have applied to this file. The durability of the pending changes is then
+        unknown until a later sync that certainly applies.
+        """
         for change in self.pending:
             change.doubt = reason
 

@@ -39,8 +39,8 @@ def syncfs_applies(mountinfo: Path, synced_path: str, home: str) -> bool | None:
 
 
 def _mount_of(path: str, mounts: list[_Mount]) -> _Mount | None:
-    """Return the mount that contains `path`. As in the kernel, among mounts with the same parent, the shortest path
-    hides the others.
+    """Return the mount that contains `path`, or None if it is unknown. If several mounts above `path` have the same
+    parent mount, the mount with the shortest path hides the others, as in the kernel.
     """
     above = [mount for mount in mounts if f"{path}/".startswith(f"{mount.point}/")]
     current = next((mount for mount in above if not mount.point), None)

@@ -26,7 +26,9 @@ class Directory:
     parent: Directory | None = None
     name: str = ""
     is_complete: bool = False
-    """Whether all entries of the directory are known. If so, `O_CREAT` with an unknown name certainly creates a new file."""
+    """Whether all entries of the directory are known. If so, `O_CREAT` with a name that is not in `entries` certainly
+    creates a new file.
+    """
     entries: dict[str, Entry] = field(default_factory=dict)
 
     @property
@@ -69,11 +71,13 @@ class DirectoryTree:
         self.home = self.directory_at(home)
         self.version = 0
         self.doubtful: dict[str, str] = {}
-        """Maps each name that was changed in an unknown directory to the reason. A file with such a name may exist in
-        any directory.
+        """The file names that a system call changed in a directory that could not be identified, each with the reason
+        why it is not tracked. A file with such a name may exist in any directory.
         """
         self.aliased: set[File] = set()
-        """The files that can have a name although strace shows their descriptor as deleted."""
+        """The files that have or had several hard links, or that were created with `O_TMPFILE`. Such a file may still
+        have a name when strace shows its descriptor as deleted.
+        """
         self._load(self.home, copy, file_for_copy, {})
 
     def _load(
@@ -145,8 +149,8 @@ class DirectoryTree:
             location.directory.put(location.name, entry)
 
     def distrust(self, location: Location, reason: str) -> None:
-        """Stop tracking the files at a location. If its directory is unknown, stop tracking the files with its name in
-        every directory.
+        """Stop tracking the file at `location`, or all files below it if it is a directory. If the location's parent
+        directory is unknown, do this for every entry with the same name in the replica's directory tree.
         """
         locations = [location]
         if location.directory is None:
@@ -170,7 +174,9 @@ def walk(directory: Directory) -> Iterator[tuple[Directory, str, Entry]]:
 
 
 def files_in(entry: Entry | None) -> list[File]:
-    """Return the file itself, or all files below a directory."""
+    """Return a list with `entry` if it is a file, or with all files below `entry` if it is a directory. Otherwise the
+    list is empty.
+    """
     if isinstance(entry, Directory):
         return [child for _, _, child in walk(entry) if isinstance(child, File)]
     return [entry] if isinstance(entry, File) else []

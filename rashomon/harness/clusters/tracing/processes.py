@@ -19,7 +19,9 @@ class OpenFile:
     appends: bool
     offset: int = 0
     verified: tuple[str, int] = ("", 0)
-    """The path and the directory tree version at which `file` was last verified against the path that strace shows."""
+    """The path shown by strace, and the `DirectoryTree.version`, at the last check that this path leads to `file`. The
+    check is repeated when either value changes.
+    """
 
 
 class Slot(NamedTuple):
@@ -48,8 +50,8 @@ class WorkingDirectory:
 class AddressSpace:
     """The shared file mappings of a process.
 
-    `munmap` is not traced. A mapping is removed when a new mapping replaces it, and no call on the unmapped range can
-    succeed before then.
+    `munmap` is not traced, so an unmapped range stays in the model until a new mapping replaces it. This is harmless,
+    because no system call on that range can succeed in the meantime.
     """
 
     is_known: bool = False

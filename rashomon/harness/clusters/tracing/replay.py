@@ -118,7 +118,9 @@ class Replay:
         return path.startswith(f"{self.home_path}/")
 
     def _changes_affecting(self, path: str) -> list[_NameChange]:
-        """Return the unfinished calls that change this name, or a name above or below it."""
+        """Return the unfinished `rename`, `link` and `unlink` calls that affect `path`, a directory above it, or a path
+        below it.
+        """
         return [
             change
             for change in self._name_changes
@@ -126,7 +128,9 @@ class Replay:
         ]
 
     def _open_file(self, descriptor: Descriptor, thread: Thread) -> OpenFile | None:
-        """Return the open file that a descriptor refers to, after checking the model against the path that strace shows."""
+        """Return the open file that a descriptor refers to, or None if it is not modeled. If the model contradicts the
+        path that strace shows for the descriptor, the file is no longer tracked.
+        """
         open_file = thread.open_file(descriptor.number)
         state = (descriptor.path, self.names.version)
         if open_file is None or open_file.verified == state or descriptor.is_deleted:
@@ -544,7 +548,9 @@ class Replay:
             self.names.put(target, entry)
 
     def _file_linked_by_descriptor(self, call: SystemCall, thread: Thread, source: str) -> File | None:
-        """Return the source of `linkat(fd, "", ...)` or `linkat(..., "/proc/self/fd/N", ...)`, which name an `O_TMPFILE`."""
+        """Return the file that `linkat(fd, "", ...)` or `linkat(..., "/proc/self/fd/N", ...)` links, or None for any
+        other form of the call. Programs use these forms to give a name to a file opened with `O_TMPFILE`.
+        """
         if not source:
             number = parse_descriptor(call.text).number
         elif match := _OWN_DESCRIPTOR.fullmatch(source):

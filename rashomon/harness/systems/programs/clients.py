@@ -317,7 +317,8 @@ def not_done(client: Any) -> tuple[Any, ...]:
 def _is_listed(error: BaseException, client: Any) -> bool:
     """Return whether the client's `not_done` covers the error, which means that the operation had no effect.
 
-    Listing `Exception` or `BaseException` does not cover built-in exceptions that the client's own code raises.
+    Listing `Exception` or `BaseException` does not cover built-in exceptions that the client's own code raises, except
+    for `OSError` and its subclasses.
     """
     listed = not_done(client)
     file = _file_of(type(client))
@@ -359,8 +360,8 @@ def describe(
     docstring).
 
     A non-empty `bug_reason` marks the error as a client bug regardless of its type, and replaces its message. The
-    description names the last executed line in the client's directory. `rashomon.harness.history.operation_errors`
-    defines its format.
+    description names the last executed line of the client's code, except for an `OSError` that is not a client bug.
+    `rashomon.harness.history.operation_errors` defines the format of the description.
     """
     if error.__cause__ is not None and str(error) == "coroutine raised StopIteration":
         error = error.__cause__  # undo Python's conversion to RuntimeError
@@ -426,7 +427,9 @@ def _blindly_caught_cause(error: BaseException, file: Path) -> BaseException | N
 
 @functools.lru_cache(maxsize=None)  # noqa: UP033 (for older Pythons)
 def _try_statements(path: str) -> list[tuple[int, int, list[set[str]]]]:
-    """Return the first and last line of each `try` block, inner blocks first, and the class names in each of its clauses."""
+    """Return a tuple for each `try` block in the file at `path`: its first line, its last line, and the exception names
+    of each `except` clause. Inner blocks come first.
+    """
     try:
         tree = ast.parse(Path(path).read_bytes())
     except (OSError, SyntaxError, ValueError):

@@ -96,8 +96,8 @@ class HttpOperations:
     def status_error(self, function: str, status: int, body: bytes) -> Exception:
         """Return the exception to raise for a response whose status indicates an error."""
         is_not_done = status in self.options["not_done"]
-        # The harness redacts passwords before it truncates further. This generous limit avoids showing half of a
-        # password.
+        # The harness later redacts passwords and then shortens the message. The limit here is large, because a password
+        # that is cut in half would not be redacted.
         quoted = "" if is_not_done else f": {body[:2000].decode('utf-8', 'replace')}"
         if function == "role":
             return RuntimeError(

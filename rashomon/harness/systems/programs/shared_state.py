@@ -23,11 +23,13 @@ from types import FunctionType, ModuleType
 from typing import Any
 
 _MIN_TRACKED_VALUE = 100_000
-"""Smaller integers are not tracked, because they could be status codes or counters. Only the first client writes such
-small values.
+"""Integers below this value are not searched for in shared variables, because they could be status codes or counters.
+Only the first client writes such small values.
 """
 _MAX_TRACKED_KEYS = 100
-"""Only the first keys of a run are tracked. A client that caches keys will have some of these keys too."""
+"""The number of keys, from the start of a run, that are searched for in shared variables. That is enough, because a
+client that caches keys will also have cached some of the first keys.
+"""
 _MAX_OBJECTS = 100_000
 
 

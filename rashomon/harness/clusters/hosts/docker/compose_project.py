@@ -21,15 +21,15 @@ _NETWORK_KEYS = (
     *("networks", "hostname", "domainname", "extra_hosts", "links", "external_links"),
     *("dns", "dns_search", "dns_opt", "mac_address", "expose"),
 )
-"""The service keys that move to the network holder. Docker rejects or ignores them in a service that shares another
-service's network.
+"""The compose keys that move from a replica's service to the helper service that holds its network. Docker rejects or
+ignores these keys in a service that shares another service's network.
 """
 
 Service = dict[str, Any]
 
 
 class Seed(NamedTuple):
-    """A mount of a new volume that is initialized with a copy of a directory on this machine."""
+    """A new volume that is mounted at `target` in `service`, and initialized with a copy of the local directory `source`."""
 
     service: str
     target: str
@@ -114,7 +114,9 @@ def _link_to_network(link: str, replicas: Container[str]) -> str:
 
 
 def _split_network(service: Service, holder: Service) -> Service:
-    """Remove the network settings from `service`, and return a new holder service with these settings."""
+    """Move the network settings out of a replica's `service`. Returns the definition of the service that holds the
+    replica's network, which combines these settings with `holder`.
+    """
     sysctls = service.pop("sysctls", None) or {}
     service["sysctls"] = {name: value for name, value in sysctls.items() if not name.startswith("net.")}
     return {
@@ -130,8 +132,9 @@ def _split_network(service: Service, holder: Service) -> Service:
 
 
 def _with_copies(volume: Any, service: str, directory: Path, volumes: dict[str, Any], seeds: list[Seed]) -> Any:
-    """Return the mount to use for `volume`. A writable bind mount of a directory next to the compose file is replaced
-    by a copy.
+    """Return the mount to use for `volume`. A writable bind mount of the compose file's directory, or of a directory
+    below it, is replaced by a new volume with a copy of that directory. The new volume is added to `volumes` and
+    `seeds`.
 
     Runs therefore neither change the user's files nor see the data of earlier runs.
     """
