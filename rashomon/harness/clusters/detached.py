@@ -1,8 +1,8 @@
 """Detached clusters, which keep running for manual experiments: `rashomon up`, `status`, `exec`, `logs` and `down`.
 
-A cluster belongs to the directory in which `rashomon up` was run, and the other commands in that directory refer to it.
-In a directory without a cluster, they use the only running cluster and say where it was started. If several clusters
-are running, they report an error.
+A cluster belongs to the directory in which `rashomon up` was run. The other commands use the cluster of the current
+directory. If that directory has no cluster, they use the only running cluster and say where it was started, or report
+an error if several clusters are running.
 
 The containers of docker-compose.yml belong to the directory of that file, or to the directory in which `rashomon up`
 started them. `down` removes the containers of another directory only with `--cluster docker`, because someone else may

@@ -18,9 +18,9 @@ Checkers rely on the outcome, so a client must classify it strictly:
     Outcome.info(reason)   the outcome is unknown: a timeout, a broken connection, or a malformed response
 
 An exception from `open` counts as `fail`, because nothing was sent. An exception from `invoke`, such as a timeout,
-counts as `info`, and the outcome names the line in your file that raised it. Programming errors such as `IndexError`
-are treated as bugs in the client. If such an error occurs while no fault is active, the verdict of the run is `unknown`
-(see `rashomon.harness.checkers.client_errors`).
+counts as `info`. Programming errors such as `IndexError` are treated as bugs in the client, and the outcome names the
+line in your file that raised the error. If such an error occurs while no fault is active, the verdict of the run is
+`unknown` (see `rashomon.harness.checkers.client_errors`).
 
 An operation must never receive the response to another operation. On a reused connection, this can happen when a
 response arrives late or twice. The harness therefore closes the connection after every `info` outcome, and opens a new

@@ -12,8 +12,8 @@ the network alive while the user's container is killed and restarted. The device
 program starts, and outlive it. `hold` creates devices and sockets inside the network and passes their descriptors to
 the forwarder, which needs no privileges.
 
-The forwarder and `hold` import only the standard library. Both are started with `python -m
-rashomon.harness.clusters.programs.container_network ARGUMENT`.
+The forwarder and `hold` import only the standard library. Both are started through `main`, with the command `PYTHON` in
+`hosts/compose_services.py`.
 """
 
 from __future__ import annotations

@@ -15,10 +15,10 @@ This file runs as a script and imports only the standard library. Its argument i
     network         the pid of `wire.py`
     namespace       the descriptor of the member's network namespace in `wire.py`
     hosts           the file that the programs see as `/etc/hosts`, which also gives their host name. An `nsswitch.conf`
-                    next to it gives this file priority over DNS
+                    in the same directory gives this file priority over DNS
     folder          the working directory
     user            the user that runs the programs; empty for the current user. Another user may be unable to enter
-                    the parents of the working directory, so it is mounted on /mnt
+                    the parents of the working directory, so the working directory is mounted on /mnt
     prepare         a shell script that initializes an empty working directory; may be empty
     run             the command of each program, by name. The member is down as soon as any program exits
     temporary       the directory that the programs see as `/tmp`. They also get a private `/dev/shm`, which is discarded

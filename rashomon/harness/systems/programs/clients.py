@@ -47,6 +47,7 @@ tested: before the first writing transaction, a probe transaction is aborted, an
     anything else, such as a timeout                                                      no
 
 `not_done = Exception` does not cover built-in exceptions raised in the client's own file, such as a failed `assert`.
+It does cover `OSError` and its subclasses.
 """
 
 from __future__ import annotations
