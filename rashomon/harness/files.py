@@ -15,8 +15,9 @@ from rashomon.harness.errors import BadInput
 
 @contextmanager
 def atomic_file(path: Path) -> Iterator[TextIO]:
-    """Open a temporary UTF-8 file that replaces `path` when the block ends. If the block raises, the file is deleted
-    instead.
+    """Open a temporary UTF-8 file that replaces `path` when the block ends.
+
+    If the block raises an exception, the temporary file is deleted and `path` is unchanged.
     """
     # The name is random, because another command may be writing the same file, and a symbolic link with a predictable
     # name could redirect the write.
@@ -48,11 +49,10 @@ def write_atomically(path: Path, text: str) -> Path:
 
 
 def reject_links(directory: Path) -> None:
-    """Raise `BadInput` if a run directory contains a symbolic link, a device or a pipe. Rashomon never creates these
-    there.
+    """Raise `BadInput` if a run directory contains a symbolic link, a device or a pipe. A run never creates such files.
 
-    Otherwise, a run directory from someone else could make the recipient read private files and include them in a
-    report.
+    Without this check, a run directory from someone else could make Rashomon read the user's private files and include
+    them in a report.
     """
     for parent, subdirectories, files in os.walk(directory):
         for path in (Path(parent, name) for name in (*subdirectories, *files)):

@@ -59,7 +59,9 @@ class FaultCounts:
 
 @dataclass(frozen=True)
 class LogWarning:
-    """A group of similar warnings or errors that replicas logged only while the clients were running."""
+    """A group of similar warnings or errors in the replicas' logs, of a kind that was not logged before the clients
+    started.
+    """
 
     text: str
     """The first log line of the group."""
@@ -72,7 +74,9 @@ class LogWarning:
     first_seconds: float
     """When the group's first line was logged, in seconds since the start of the run."""
     faults: list[str]
-    """The faults that preceded the group's first log line, such as `kill n3`."""
+    """The faults, such as `kill n3`, that were active when the group's first line was logged, or else the last fault
+    before it.
+    """
 
 
 @dataclass(frozen=True)
@@ -149,7 +153,10 @@ class RunResult:
     None if the run has no such evidence.
     """
     gone: str | None = None
-    """A sentence that says how many acknowledged operations were lost, and when they were acknowledged. None if none was."""
+    """A sentence that says how many acknowledged operations were lost, and when they were acknowledged.
+
+    None unless the verdict is `violation` and a checker found such a loss.
+    """
     interrupted: bool = False
     """Whether the user stopped the run early, for example with Ctrl-C."""
     error: str | None = None
@@ -165,7 +172,11 @@ class RunResult:
     client_errors: list[ErrorCount] = field(default_factory=list)
     """The 20 most frequent kinds of errors that operations ended with, and how often each occurred."""
     log_warnings: list[LogWarning] = field(default_factory=list)
-    """The 10 most frequent kinds of warnings and errors that replicas logged only while the clients were running."""
+    """The 10 most frequent kinds of warnings and errors in the replicas' logs, except kinds seen before the clients
+    started.
+
+    Kinds that first appeared before the first successful operation are ranked last.
+    """
     checks: list[CheckResult] = field(default_factory=list)
     """The result of each checker, with its verdict, findings and statistics."""
     findings_total: int = 0

@@ -30,7 +30,9 @@ class CodeSource:
 
     @property
     def copied_file(self) -> Path | None:
-        """The main file of this source if each run keeps a copy of it and of the files that it refers to, or else None."""
+        """The system description that each run copies, together with the files that it refers to. None if nothing is
+        copied.
+        """
         return None
 
     def locate(self, directory: Path) -> str | None:

@@ -197,8 +197,8 @@ class Trigger(Spec):
 
     @model_serializer(mode="wrap")
     def _omit_unused_keys(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Serialize only the keys that apply to this kind of trigger. Stored simulated runs lack the keys of real
-        triggers.
+        """Serialize only the keys that apply to this kind of trigger: `event` and `kind` for a simulated cluster, or
+        `log`, `file`, `is` and `of` for a real cluster. Keys that both kinds use are always included.
         """
         unused = {"event", "kind"} if self.watches_real_replicas else _REAL_TRIGGER_KEYS
         return {key.rstrip("_"): value for key, value in serialize(self).items() if key not in unused}

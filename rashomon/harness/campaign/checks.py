@@ -91,9 +91,11 @@ def run_checkers(checkers: Iterable[Checker], history: Sequence[Event], options:
 def _without_client_errors(result: CheckResult, checker: Checker, client: CheckResult) -> CheckResult:
     """Remove the findings that a bug in the client could explain. The verdict becomes `unknown` if no finding remains.
 
-    `client` is the result of the `client` checker. Built-in checkers treat an operation that raised an exception as
-    indeterminate, so their findings hold regardless of the exception, except for `no progress`. A user's checker,
-    however, may blame the system for the exception itself.
+    `client` is the result of the `client` checker. If that checker doubts the whole history, the verdict becomes
+    `unknown` and the findings are kept. Such a doubt does not affect `invariants` and `liveness`.
+
+    Built-in checkers treat an operation that raised an exception as indeterminate, so their findings hold regardless of
+    the exception, except for `no progress`. A user's checker, however, may blame the system for the exception itself.
     """
     if (doubt := client.statistics.get("doubt")) and result.checker not in SIMULATION_CHECKERS:
         sentence = f"{doubt}. After that, check whether this finding remains: {result.sentence}"

@@ -85,7 +85,8 @@ def distinct_workloads(system: System) -> list[str]:
     """Return the workloads that an external system's client supports, starting with the default workload.
 
     A client method can have only one meaning. So if two workloads call the same method, as `counter` and `set` both
-    call `add`, only the better fit is returned.
+    call `add`, only the workload that fits the client better is returned. The methods `read` and `transaction` may be
+    shared.
     """
     chosen = [default_workload(system, None).name]
     for name in _workloads_by_fit(system, getattr(system, "methods", None) or set()):
@@ -128,7 +129,10 @@ def can_serve(system: System, workload: str, methods: Set[str]) -> bool:
 def called_functions(
     workload: str, options: Mapping[str, Any], concurrency: int = 3, seed: int = 0
 ) -> set[tuple[str, int]]:
-    """Return the functions that a workload calls, as pairs of name and argument count, by sampling its operations."""
+    """Sample a workload's operations, and return the functions that they call as pairs of name and argument count.
+
+    The count is that of the client's method. For example, `write` has two arguments: the key and the value.
+    """
     workload_class: type[Workload] = WORKLOADS[workload]
     instance = workload_class(workload_class.Options.model_validate(options), concurrency, seed)
     planned = [instance.plan(process, number) for process in range(3) for number in range(100)]
@@ -149,11 +153,11 @@ def called_functions(
 def workload_options(system: System, workload: Named) -> dict[str, Any]:
     """Return the workload's options with defaults that suit the system.
 
-    Unusual test values (`odd_values`) are disabled if the system may not accept them. For an external system, functions
-    that its client lacks are disabled. `shared_keys` is enabled for it too, because that best reveals replicas that
-    serve reads from a stale local copy.
+    Edge-case values (`odd_values`) are disabled if the system may not accept them. For an external system, functions
+    that its client lacks are disabled. If an external system's client can read, `shared_keys` is enabled, because that
+    option is best at finding stale reads from a replica's local copy.
 
-    Raises `ValidationError` if the system supports none of the workload's operations.
+    Raises `ValidationError` if the resulting options are invalid, for example because every kind of write is disabled.
     """
     workload_class: type[Workload] = WORKLOADS[workload.name]
     model = workload_class.Options

@@ -59,21 +59,25 @@ class Expectation(NamedTuple):
         return verdict == self.verdict and self.mismatch(found) is None
 
     def unexpected(self, found: Iterable[str]) -> list[str]:
-        """Return the anomalies that are neither expected nor tolerated."""
+        """Return the anomalies in `found` that are neither expected nor tolerated. Return none if no specific anomaly
+        is expected.
+        """
         accepted = {*self.anomalies, *self.tolerated, BROKEN_INVARIANT}
         if "lost write" in self.anomalies:
             accepted.add("lists differ")
         return [name for name in dict.fromkeys(found) if name not in accepted] if self.anomalies else []
 
     def is_decided_by(self, found: Collection[str]) -> bool:
-        """Return whether a search can stop at a violation with these anomalies. It continues if all of them are only
-        tolerated.
+        """Return whether a search for violations can stop after finding these anomalies.
+
+        The search has to continue if specific anomalies are expected, but only tolerated anomalies were found.
         """
         return not self.anomalies or any(name in self.anomalies for name in found) or bool(self.unexpected(found))
 
     def mismatch(self, found: Collection[str]) -> str | None:
-        """Describe how the anomalies found differ from the expected ones. Return None if they match or if nothing was
-        found.
+        """Describe how the anomalies found differ from the expected anomalies.
+
+        Return None if they match, if no anomaly was found, or if no specific anomaly is expected.
         """
         if not self.anomalies or not found:
             return None

@@ -126,7 +126,9 @@ _EXAMPLES = {
 
 
 def _parse_axis(value: Any, info: ValidationInfo) -> Any:
-    """Return the items of an axis. A single value is an axis with one item."""
+    """Return the value of `systems`, `workloads`, `faults` or `seeds` as a list. A single value becomes a list of one
+    item.
+    """
     if value is None or value == []:
         name = str(info.field_name)
         raise validation_error(f"no {name}: name at least one, for example `{name}: [{_EXAMPLES[name]}]`")
@@ -352,7 +354,10 @@ class _File(BaseModel):
 
 
 class Overrides(BaseModel):
-    """Command-line values that replace the campaign's values in every case. A field that is None replaces nothing."""
+    """Command-line values that replace the campaign's values in every case. A field that is None replaces nothing.
+
+    A case with a scenario keeps its own duration and number of replicas.
+    """
 
     cluster: Literal["local", "docker", "simulated"] | None = None
     seed: int | None = None
@@ -561,10 +566,10 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> li
 
 
 def _split_parts(entry: dict[str, Any]) -> tuple[dict[str, Any], dict[str, int]]:
-    """Handle the per-part form of `replicas`, such as `{server: 3, spare: 2}`.
+    """Handle a `replicas` value that gives a count for each kind of replica ("part"), such as `{server: 3, spare: 2}`.
 
-    Return the entry with `replicas` set to the total, and the count per part. The counts are empty if all replicas are
-    servers.
+    Return the entry with `replicas` set to the total, and the count for each kind. The counts are empty if all replicas
+    are servers.
     """
     parts = entry.get("replicas")
     if isinstance(parts, list):
@@ -620,11 +625,10 @@ def _locate_systems(entry: dict[str, Any], directory: Path) -> dict[str, Any]:
 def _make_cases(
     campaign: str, entry: _CampaignEntry, own_keys: Mapping[str, Any], parts: Mapping[str, int], max_cases: int
 ) -> Iterator[RunSpec]:
-    """Yield a case for each combination of the entry's axes. Raise a validation error if there are more than
-    `max_cases`.
+    """Yield a case for each combination of the entry's systems, workloads, faults and seeds.
 
-    `own_keys` holds the entry's keys without those inherited from the top level. `parts` is the number of replicas per
-    part.
+    `own_keys` holds the entry's keys without the keys inherited from the top level. `parts` is the number of replicas
+    of each kind, such as `server` or `spare`. Raises a validation error if there are more than `max_cases` cases.
     """
     _check_entry(entry, own_keys)
     nemeses = entry.faults if entry.scenario is None else [NemesisSpec(name=entry.scenario.name)]
@@ -656,7 +660,9 @@ def _make_cases(
 
 
 def _check_entry(entry: _CampaignEntry, own_keys: Mapping[str, Any]) -> None:
-    """Reject mutually exclusive keys, kinds of clusters that a system does not support, and unknown checkers."""
+    """Reject an entry that has conflicting keys, too many replicas, a kind of cluster that a system does not support,
+    or an invalid checker.
+    """
     if entry.until_violation and entry.expect.verdict != "violation":
         raise validation_error("`until_violation` needs `expect: violation`", "until_violation")
     if (limit := CLUSTER_KINDS[entry.cluster].max_replicas) is not None and entry.replicas > limit:

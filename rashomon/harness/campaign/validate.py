@@ -1,4 +1,5 @@
-"""Validates the cases of a campaign before anything starts: names must exist, and options and parts must fit together.
+"""Validates the cases of a campaign before anything starts. Names must exist, options must be valid, and each system
+must support its workload and faults.
 
 Each `check_` function raises pydantic's `ValidationError` with a one-sentence message and the location of the error in
 the campaign.
@@ -282,8 +283,10 @@ def _required_functions(workload: str) -> list[str]:
 
 
 def _nearest_workloads(methods: Set[str]) -> list[str]:
-    """Return the workloads for which a client lacks the fewest methods. Of workloads that need the same methods, only
-    one is listed.
+    """Return the workloads for which a client lacks the fewest methods.
+
+    A workload is considered only if the client has at least one of its methods. If there is no such workload, the
+    result is `register`. If several workloads need the same methods, only the first is listed.
     """
     nearest: dict[frozenset[str], str] = {}
     for name in ["register", *WORKLOADS.paths]:

@@ -109,8 +109,9 @@ class Clients:
     def wait_for_replicas(
         self, operations: Sequence[FinalOperation], responsive: Collection[str], timeout_seconds: float
     ) -> list[FinalOperation]:
-        """Send each operation to its intended replica, retrying until that replica responds. Returns the operations
-        that succeeded.
+        """Send each operation to its intended replica, retrying until that replica responds or the timeout expires.
+
+        Returns the operations that succeeded.
         """
         reader = ReplicaReader(self._context, self._clients, operations, responsive, timeout_seconds)
         self._run_to_the_end([reader], timeout_seconds)

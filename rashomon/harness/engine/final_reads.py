@@ -74,8 +74,9 @@ class PatientFinalReads:
         return len(failed_ids)
 
     def _retry_until_any_succeeds(self, operations: Sequence[FinalOperation]) -> int:
-        """Repeat all final operations until at least one of them succeeds. Returns the number that failed in the last
-        round.
+        """Repeat all final operations until at least one succeeds or time runs out.
+
+        Returns the number of operations that failed in the last round.
         """
         while self._pause(_RETRY_PAUSE_SECONDS) and self._seconds_left:
             failed = self._clients.send_final_operations(operations, self._seconds_left).failed_count
@@ -163,12 +164,14 @@ class PatientFinalReads:
         return [FinalOperation(operation, replica) for operation in reads.values() for replica in replicas]
 
     def _settled_state(self) -> Hashable | None:
-        """Return the state digest of the replicas if they all agree and have committed their whole logs. Otherwise
-        return None.
+        """Return the replicas' state digest if they all report the same digest and have committed their whole logs, or
+        else None.
 
-        If this digest stays the same, a missing write can no longer appear, and waiting can stop. For transactions that
-        may read stale data, the length of the wait decides the verdict. The replicas' own reports are not trusted for
-        that, so the result is always None.
+        If this digest stays the same, a missing write can no longer appear, so the run can stop waiting for it.
+
+        The result is always None for transactions at an isolation level below strict serializability. Stale reads are
+        allowed there, so ending the wait early could change the verdict, which must not depend on the replicas' own
+        reports.
         """
         is_strict = self._spec.checks.options.get("isolation", {}).get("level") == "strict-serializable"
         if self._workload.has_transactions() and not is_strict:

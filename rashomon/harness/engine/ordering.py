@@ -47,8 +47,8 @@ class StepOrder:
         now: Callable[[], float],
         leaders: Callable[[], Sequence[str]],
     ) -> None:
-        """Prepare the order. `leaders` is a function, possibly slow, that returns the replicas that currently claim to
-        be leader.
+        """Start tracking the events in `steps`. `leaders` is a possibly slow function that returns the replicas that
+        currently claim to be leader.
         """
         self._steps = list(steps)
         self._index_by_event: dict[tuple[str, int], int] = {

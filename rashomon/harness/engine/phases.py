@@ -5,9 +5,9 @@
     recovering     the run waits for an operation to succeed that was sent after the healing
     final reads    the clients stop, and new clients read the data that the cluster has kept (`final_reads.py`)
 
-If the cluster does not recover, the final reads are tried only briefly. A run that is interrupted or stopped early ends
-after the healing phase. So does a scenario, because it lists all its reads itself, unless it was shrunk from a run that
-lost a write.
+If the cluster does not recover, the final reads are skipped or tried only briefly. A run that is interrupted or stopped
+early ends after the healing phase. A scenario also ends there, because it lists all its reads itself. The exception is
+a scenario that was shrunk from a run with a lost write, which keeps its final reads.
 """
 
 from __future__ import annotations
@@ -94,7 +94,9 @@ class Phases:
         self.seconds: dict[str, float | None] = {"work": None, "recovery": None}
         """The durations of the working and recovery phases in seconds. A value is None if that phase has not completed."""
         self.stalled_since: int | None = None
-        """If the cluster did not recover in time after healing, the time of the last successful operation. Otherwise None."""
+        """The time of the last successful operation, if a real cluster did not recover in time after healing. Otherwise
+        None.
+        """
         self._spec = spec
         self._workload = workload
         self._history = history
@@ -111,7 +113,9 @@ class Phases:
         self._unhealed: list[str] = []
         """An error message for each fault that could not be healed."""
         self._stall: tuple[int, LinkPings] | None = None
-        """If the cluster did not recover in time after healing, the time of the healing and the pings sent since then."""
+        """The time of the healing and the pings sent since then, if a real cluster did not recover in time. Otherwise
+        None.
+        """
         self.clients = Clients(
             workload,
             spec.clients,

@@ -91,7 +91,8 @@ class ScenarioClient(ClientProcess):
     def _end_seconds(self, index: int) -> float:
         """Return the time at which to stop retrying the operation at `index`.
 
-        That is the time of the client's next operation if it belongs to a new process, and infinity otherwise.
+        If the client's next operation belongs to a new process, the result is that operation's start time. Otherwise it
+        is infinity. It is always infinity if the scenario follows a recorded order of events instead of times.
         """
         if self._order is not None or index + 1 == len(self._operations):
             return math.inf

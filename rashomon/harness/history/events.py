@@ -229,7 +229,10 @@ class SavedHistory(Sequence[Event]):
 
 
 def read_history(path: Path) -> SavedHistory:
-    """Return the events of a `history.jsonl`. Raises `BadHistory` if a line other than the last is not a JSON object."""
+    """Return the events of a `history.jsonl`. Raises `BadHistory` if a line is not a JSON object.
+
+    An invalid last line is ignored if it has no line break.
+    """
     history = SavedHistory(path)
     if history.error is not None:
         raise BadHistory(history.error)

@@ -75,8 +75,8 @@ class RecordedInjection:
 
     @property
     def packets_sentence(self) -> str:
-        """A summary of the affected packets, such as `133 packets lost (n1->n2 70, n2->n1 63)`. Empty if none were
-        counted.
+        """A summary of the affected packets, such as `133 packets lost (n1->n2 70, n2->n1 63)`. Empty if packets were
+        not counted.
         """
         if self.packets is None:
             return ""
@@ -149,8 +149,8 @@ def _complete_injection(injection: RecordedInjection, event: Event, time: int) -
 
 
 def _add_packets(injection: RecordedInjection, packets: Any) -> None:
-    """Add packet counts to a fault's evidence. A fault that affected no packets is ineffective, even if pings saw an
-    effect.
+    """Add packet counts to a fault's evidence. A verified fault is changed to ineffective if it affected none of the
+    system's packets.
     """
     if not isinstance(packets, dict):
         return

@@ -11,9 +11,10 @@ _lock = threading.Lock()
 _pauses = 0
 _was_enabled = False
 _MANY_OBJECTS = 100_000
-"""The number of new objects above which they are moved to the oldest generation when a pause ends.
+"""If a pause has created more objects than this, all objects are moved to the oldest generation when the pause ends.
 
-Smaller numbers are left alone, because cycles in the oldest generation are rarely collected and would accumulate.
+After a smaller pause nothing is moved, because cycles in the oldest generation are rarely collected and would
+accumulate.
 """
 
 
@@ -35,7 +36,7 @@ def garbage_collection_paused() -> Iterator[None]:
         with _lock:
             _pauses -= 1
             if _pauses == 0 and _was_enabled:
-                # If any are frozen, the program uses gc.freeze itself.
+                # Skip this step if objects are already frozen, because the program then uses `gc.freeze` itself.
                 if gc.get_count()[0] > _MANY_OBJECTS and not gc.get_freeze_count():
                     # Move all objects to the oldest generation. Otherwise the collector would scan all the new objects
                     # immediately.

@@ -204,11 +204,12 @@ BYTES_PER_OPERATION = 400
 def pair_events_in_parts(
     events: Sequence[Event], partition: Callable[[HistoryOperation], str], max_operations: int
 ) -> Iterator[PairedOperations]:
-    """Yield the operations of a long history in batches, to limit memory. All operations of a partition are in one
-    batch.
+    """Yield the operations of a long history in batches, to limit memory use.
 
-    A batch has at most `max_operations` operations, unless a single partition has more. A short history is one batch.
-    The events are read once to count the partitions, and once more for each batch. Raises `BadHistory` like
+    `partition` maps an operation to a group, such as its key. All operations of a group are in the same batch. A batch
+    has at most `max_operations` operations, unless a single group has more. A short history is one batch.
+
+    The events are read once to count each group's operations, and once more for each batch. Raises `BadHistory` like
     `pair_events`.
     """
     if len(events) <= 2 * max_operations:

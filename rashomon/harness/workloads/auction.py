@@ -32,7 +32,8 @@ class Auction(KeyedWorkload):
 
     Each key is an auction house. Whether an operation is accepted depends on all earlier operations. For example, a bid
     must come from a registered user and must be the highest bid so far. Replicas that execute operations in different
-    orders therefore soon accept different operations. In a few auction houses, all bids are above 2^53.
+    orders therefore soon accept different operations. With `odd_values`, a few auction houses get only bids of 2^53 or
+    more.
     """
 
     name = "auction"

@@ -130,8 +130,10 @@ class ReplicaSelector:
         self._selected = replica
 
     def record(self, outcome: Outcome) -> None:
-        """Update the choice after an attempt. After a failure, follow the leader hint if there is a hint, or else try
-        the next replica.
+        """Update the choice of replica after an attempt.
+
+        If the attempt failed and the client may switch replicas, follow the response's leader hint. Without a hint,
+        switch to the next replica unless `is_sticky` returns True.
         """
         self._connect_failures = self._connect_failures + 1 if is_connect_failure(outcome.error) else 0
         if outcome.type == "ok":
@@ -151,11 +153,11 @@ class ReplicaSelector:
                 self.select(next((other for other in self._replicas[self._index :] if other in members), members[0]))
 
     def delay_seconds(self) -> float:
-        """Return the backoff before the next attempt. It grows with each failure, but is zero if the first failure
-        named the leader.
+        """Return the backoff before the next attempt. It doubles with each consecutive failure, up to a limit.
 
-        Connection failures get the longest and most widely randomized backoff, because a service may be overloaded if
-        all clients reconnect at once.
+        The backoff is zero after a success, and after a first failure that named the leader. Connection failures get
+        the longest and most widely randomized backoff, because a service may be overloaded if all clients reconnect at
+        once.
         """
         if self._connect_failures:
             backoff = _FIRST_CONNECT_BACKOFF_SECONDS * 2.0 ** min(self._connect_failures - 1, 8)
@@ -249,7 +251,8 @@ def send_with_retries(
     """Send one operation, making at most `attempts` attempts. A stop request prevents further attempts.
 
     If `resend_unknown` is false, an attempt with an unknown outcome is not retried, because a system without
-    deduplication could execute the operation twice.
+    deduplication could execute the operation twice. A client that cannot switch replicas does not retry a rejected
+    first attempt.
     """
     unknown: Outcome | None = None
     for attempt in range(1, attempts + 1):

@@ -49,10 +49,10 @@ class FinalReads:
         more timeouts.
         """
         self.responsive: set[str] = set()
-        """The replicas that gave a healthy response."""
+        """The replicas that gave a healthy response: a success, a redirect to the leader, or a standby's usual error."""
         self.failed: list[FinalOperation] = []
         self.diverted: list[FinalOperation] = []
-        """The operations that got no healthy response from their intended replica."""
+        """The operations whose intended replica gave no healthy response, such as a success or a redirect to the leader."""
         self._events: list[Event] = []
         first = _first_new_process(context, clients)
         self._append = context.append
@@ -91,7 +91,9 @@ class FinalReader(ClientProcess):
         self._round = round
         self._any_replica = ReplicaSelector(context.replicas, 0, True, rng_for(context.seed, "any replica", process))
         self._responded: set[str] = set()
-        """The replicas that gave a healthy response to the current operation."""
+        """The replicas that gave a healthy response to the current operation, such as a success or a redirect to the
+        leader.
+        """
 
     def run(self) -> Task[None]:
         while True:

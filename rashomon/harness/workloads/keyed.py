@@ -154,7 +154,9 @@ class KeyedWorkload(Workload):
         return key.rpartition(".")[2].startswith("r")
 
     def epoch(self, process: int, number: int) -> int:
-        """Return the index of the busy key that the process uses at operation `number`. The first busy key has index 0."""
+        """Return which of its group's successive main keys (`k0.0`, `k0.1`, ...) the process uses at operation
+        `number`, from 0.
+        """
         epoch = generation(process, self.clients)
         if (self.group(client_of(process, self.clients)) + self.seed) % 2:
             epoch //= self.processes_per_epoch
@@ -197,11 +199,11 @@ class KeyedWorkload(Workload):
         return unique if kind is None else odd_value(unique, kind)
 
     def near_number(self, process: int, number: int) -> int | None:
-        """Return the base number from which this operation derives a similar value, or None if it writes an ordinary
-        value.
+        """Return a base number if this operation writes a value similar to other values (see `near_values`), or else
+        None.
 
-        All operations of a group in one round get the same base number, so most of the similar values are written to
-        the same key.
+        The clients of a group share one base number for ten operations each, so most of the similar values are written
+        to the same key.
         """
         share = self.options.near_values
         if not share or random_share_for(self.seed, "is near", process, number) >= share:

@@ -30,7 +30,7 @@ from typing import NamedTuple
 from rashomon.faults.randomness import random_share_for
 
 _JITTER = 0.25
-"""The maximum random shift of a client's turn, as a fraction of the interval between its turns."""
+"""The maximum random shift of an operation's scheduled start, as a fraction of the interval between a client's operations."""
 
 _BURST_SECONDS = 0.5
 BURST_PERIOD_SECONDS = 3.0
@@ -74,7 +74,9 @@ class Pace:
         self._bursts_at = sorted(bursts_at)
 
     def turn(self, client: int, number: int) -> Turn:
-        """Return turn `number` (0, 1, ...) of a client."""
+        """Return a client's turn `number` (0, 1, ...). A turn is a scheduled time at which the client may start an
+        operation.
+        """
         jitter = _JITTER * (2.0 * random_share_for(self._seed, "pace", client, number) - 1.0)
         intervals = number + client / self._clients + jitter
         seconds = max(0.0, intervals * self._interval)
@@ -93,8 +95,9 @@ class Pace:
         return began if now < began + BURST_PERIOD_SECONDS else None
 
     def next_turn(self, client: int, last: int, now: float) -> Turn:
-        """Return the client's first turn after turn number `last` that is not earlier than `now`. Pass -1 for `last` at
-        the start.
+        """Return the next time ("turn") at which the client may start an operation. It is never earlier than `now`.
+
+        `last` is the number of the client's previous turn, or -1 at the start.
         """
         if not self._interval:
             return Turn(last + 1, now)

@@ -86,8 +86,8 @@ class RegisterOptions(KeyedOptions):
 
     @model_serializer(mode="wrap")
     def _leave_out_unused(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """Also omit `readers: 0` from the stored options if `shared_keys` is set, because `shared_keys` then decides
-        which clients read.
+        """Omit `readers: 0` from the stored options if `shared_keys` is set, because `shared_keys` then decides which
+        clients only read. The base class omits `near_values: 0`.
         """
         options = super()._leave_out_unused(serialize)
         if self.shared_keys and not self.readers:

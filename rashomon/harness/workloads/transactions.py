@@ -127,8 +127,10 @@ class TransactionWorkload(Workload):
 
     @abstractmethod
     def steps(self, rng: Random, is_read_only: bool) -> list[tuple[str, int]]:
-        """Return the function and the key slot of each step of a transaction. Slots are numbered from 0, with the
-        busiest slot first.
+        """Return the function and the slot of each step of a transaction.
+
+        A slot identifies one of the keys that are currently in use. Slots are numbered from 0, with the most frequently
+        used slot first.
         """
 
     def plan(self, process: int, number: int) -> Operation:
@@ -214,14 +216,16 @@ class TransactionWorkload(Workload):
         return [keys[first : first + _KEYS_PER_FINAL_READ] for first in range(0, len(keys), _KEYS_PER_FINAL_READ)]
 
     def epoch(self, slot: int, number: int) -> int:
-        """Return how many times the key in `slot` has been replaced by the time that the clients reach transaction
-        `number`.
+        """Return how many times the key at index `slot` has been replaced by a new key when the clients reach
+        transaction `number`.
         """
         return int(number * self._writes[slot] / self.options.writes_per_key)
 
     @cached_property
     def _writes(self) -> Sequence[float]:
-        """For each key slot, the expected number of writes while every client sends one transaction."""
+        """For each of the keys in use, the expected number of writes that it gets while every client sends one
+        transaction.
+        """
         samples = 1000
         writes = _count_writes(type(self), self.options.model_dump_json(), samples)
         return [writes[slot] * self.clients / samples for slot in range(self.options.keys)]

@@ -56,7 +56,7 @@ _OUTER = {"outer [": "[", "outer (": "("}
 _CHUNK = 1 << 18
 _CACHE_SIZE = 10_000
 _LONG = 1000
-"""A length in characters. Shorter numbers are safely below Python's limit on the digits of an integer."""
+"""The length, in characters, below which `loads` passes a number directly to `int`. Python rejects much longer integers."""
 _MAX_FLAT_DEPTH = 20
 
 _Frame = tuple[str, list[Any]]

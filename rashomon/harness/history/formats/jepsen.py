@@ -41,7 +41,7 @@ RESULT_ENTRY = "rashomon/result"
 KEYED = "rashomon/keyed"
 """The key of an extra entry in the first operation map, which states whether values are `[key value]` pairs.
 
-The entry is omitted if the first value is not a vector, since such a value cannot be a pair.
+The entry is omitted if the first value cannot be mistaken for a pair, because it is a transaction or is not a vector.
 """
 JEPSEN_FORMATS = ("edn", "edn-keyed", "jepsen-log")
 """The formats in which a read's value is its result, and in which `nil` may mean that the result is unknown."""

@@ -110,8 +110,9 @@ _ERROR_OF_READ = re.compile(
     r"time[sd]?[ _-]?out|error|failed|\w*(error|exception)\b.*|connection (refused|reset|closed).*",
     re.IGNORECASE | re.DOTALL,
 )
-"""Matches a whole result that looks like an error message. It is stricter, because a read may legitimately return a
-string.
+"""Matches a read result that consists entirely of an error message.
+
+This pattern is stricter than `_ERROR`, because a read may legitimately return a string.
 """
 
 NUMBER = "a number"
@@ -200,8 +201,9 @@ class Rows:
         """The row number of an operation that wrote NaN, or None if there is none."""
         self._has_read_nan = False
         self.ends_with_time = False
-        """Whether the table's last row has all of its cells, so that at most the final digits of its last time are
-        missing.
+        """Whether the table's last row has all of its cells, and ends with a time, a replica or an ignored column.
+
+        If the file was truncated in such a row, the operation's value and result are still intact.
         """
 
     def columns(self, names: tuple[str, ...], line: int) -> Columns:
@@ -436,8 +438,10 @@ def _position_of_steps(names: Sequence[str]) -> int:
 
 
 def unit_divisor(earliest_ns: int, latest_ns: int) -> int:
-    """Return the divisor that corrects times which were read as seconds but must be milliseconds or nanoseconds, or
-    else 1.
+    """Return the divisor that corrects times which were read as seconds but are too large to be seconds.
+
+    The divisor is 1,000 if the times are really milliseconds, 10^9 if they are nanoseconds, and 1 if they need no
+    correction.
     """
     first, last = earliest_ns // SECOND, latest_ns // SECOND
     if last < _MAX_TIME_SECONDS and last - first < _MAX_SPAN_SECONDS:
@@ -526,7 +530,10 @@ def make_operation(
     replica: str | None,
     error: str | None = None,
 ) -> HistoryOperation:
-    """Validate a row's fields and create an operation that has times in nanoseconds but no position yet. Raises `BadLine`."""
+    """Validate a row's fields and create an operation. Raises `BadLine` if a field is invalid.
+
+    Times are in nanoseconds. The operation's position in the history (`began` and `ended`) is set later.
+    """
     if isinstance(process, float) and process.is_integer():
         process = int(process)  # pandas stores integers as floats
     if not isinstance(process, int | str) or isinstance(process, bool):

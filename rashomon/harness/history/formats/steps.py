@@ -112,7 +112,9 @@ class StepParser:
 
 
 def _read_terms(text: str, start: int) -> tuple[list[_Term], int]:
-    """Return the terms of the step that begins at `start`, and the position of its end."""
+    """Parse the step that begins at `start`. Return its terms (function, key and value), and the position at which it
+    ends.
+    """
     terms: list[_Term] = []
     open_lists: list[list[Any]] = []
     position = start

@@ -168,9 +168,9 @@ class _Cells:
         self._first_time_by_mark: dict[str, tuple[int, str]] = {}
         """The line and text of the first time that uses each decimal mark (`.` or `,`)."""
         self._has_decimals = False
-        """Whether some time has a mark that is certainly a decimal mark rather than a thousands separator."""
+        """Whether some time contains a `.` or `,` that is certainly a decimal mark rather than a thousands separator."""
         self._min_ambiguous_time = Decimal("inf")
-        """The smallest time with exactly three digits after its mark, which could therefore be a thousands separator."""
+        """The smallest time, such as `1,250`, in which the `.` or `,` could be a decimal mark or a thousands separator."""
         self._largest_whole = Decimal(-1)
         self._written_word: tuple[int, str] | None = None
         """The line and text of the first written value that is a word for null, such as `None`, and so could also be a
@@ -272,7 +272,7 @@ class _Cells:
         return self._rows.nanoseconds_of_date(text, name, line)
 
     def _with_point(self, text: str, line: int) -> str:
-        """Return a time with its decimal comma replaced by a point, and record which marks the table uses."""
+        """Return a time with its decimal comma replaced by a point. Record whether the table's times use `.` or `,`."""
         match = re.fullmatch(r"(\d+)(?:([.,])(\d+))?", text)
         if match is None:
             return text

@@ -99,10 +99,11 @@ class Timestamps:
             self._origin = start // self._divisor
 
     def complete(self, event: Event, position: int) -> Event:
-        """Set an event's `index` and `time`, and return it. Raises `BadHistory` if its process or time is invalid.
+        """Set an event's `index` and `time`, and return the event. Raises `BadHistory` if its process or time is
+        invalid.
 
-        Unless the order is `sorted`, an event whose time is missing or slightly earlier gets the time of the previous
-        event.
+        If the history's `TimeOrder` is `jepsen` or `any`, an event's time may be missing or slightly earlier than the
+        latest time so far. The event then gets that latest time.
         """
         process = event.get("process")
         if type(process) is not int and type(process) is not str:
@@ -164,10 +165,10 @@ class Timestamps:
             raise BadHistory(f"event {position}: {error}") from error
 
     def _earliest_after_swap(self, process: int | str, is_invocation: bool, time: int) -> int:
-        """Record an event, and return the earliest timestamp for it that a delay in logging could explain.
+        """Record an event, and return the earliest timestamp that the event could have if it was merely logged late.
 
-        The delay may be at most one second. A second rule does not depend on the unit of time: if operation B was
-        logged after operation A completed, then B cannot have completed before A was invoked.
+        An event may be logged at most one second late. In addition, if the invocation of operation B was logged after
+        the completion of operation A, then B cannot have completed before A was invoked.
         """
         earliest = self._latest - _MAX_SWAP_NS
         if is_invocation:

@@ -73,10 +73,10 @@ def describe_missing_steps(value: Any) -> str:
 
 
 def with_defaults(events: Iterable[Event]) -> Iterator[Event]:
-    """Yield transaction events with a missing `f` or `process` filled in, and with keyed values flattened to lists of
-    steps.
+    """Yield transaction events with a missing `f` or `process` filled in.
 
-    A transaction without a process gets a new process. Its completion must be the next event that has no process.
+    A `[key steps]` value from `jepsen.independent` is converted to a plain list of steps. A transaction without a
+    process gets a new process. Its completion must be the next event that has no process.
     """
     anonymous_count = 0
     is_anonymous_open = False
