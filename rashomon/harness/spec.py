@@ -309,7 +309,7 @@ class ClientsSpec(ExtensibleSpec):
     bursts_at: tuple[Annotated[float, Field(ge=0)], ...] = Field(
         default=(),
         description="The times of request bursts, in seconds after the clients start, such as `[3, 9]`. At each time, two "
-        "thirds of the clients immediately send their operations for the next three seconds to the replica that they are "
+        "thirds of the clients send three seconds' worth of operations within half a second, to the replica that they are "
         "using. This loads a leader that has just been partitioned. Requires `rate_per_second`.",
     )
 
@@ -613,7 +613,7 @@ class ScenarioStep(Spec):
     )
     number: int = Field(
         default=0,
-        description="Which operation or fault the event belongs to. Each list is numbered from 1 in order of `at_seconds`.",
+        description="The number of the event's operation or fault. Each kind is numbered from 1 in order of `at_seconds`.",
     )
     replica: str = Field(default="", description="For a `lead` event, the replica that becomes the leader.")
     at_seconds: float = Field(description="The planned time of the event, in seconds after the clients start.")
@@ -633,7 +633,7 @@ class ScenarioSpec(Spec):
     operations: list[ScenarioOperation] = Field(
         default_factory=list,
         max_length=MAX_SCENARIO_OPERATIONS,
-        description="The operations that the clients send. No other operations are generated, and there are no final reads.",
+        description="The operations that the clients send. A scenario in a campaign has no other operations or final reads.",
     )
     faults: list[ScenarioFault] = Field(
         default_factory=list, max_length=10_000, description="The faults to inject, each with its start and end time."

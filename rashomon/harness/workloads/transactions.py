@@ -21,7 +21,7 @@ ahead.
 **Values.** No value is written twice to a key. Transaction 17 of process 3 writes 30000171 in its first write to a key,
 and 30000172 in its second write to the same key.
 
-**Reads.** Read-only transactions go to all replicas in turn, even if other transactions go to the leader.
+**Reads.** By default, clients that otherwise use the leader send read-only transactions to all replicas in turn.
 """
 
 from __future__ import annotations
@@ -96,8 +96,8 @@ class TransactionOptions(WorkloadOptions):
     )
     read_replicas: bool = Field(
         default=True,
-        description="If true, read-only transactions go to all replicas in turn, including followers and standbys, even when "
-        "clients otherwise use the leader. If false, they go to the same replica as the client's other transactions.",
+        description="If true, clients with `mode: leader` send read-only transactions to all replicas in turn, including "
+        "followers and standbys. Otherwise, a client sends them to the same replica as its other transactions.",
     )
     writes_per_key: int = Field(
         default=50,
