@@ -43,7 +43,8 @@ PacketsOrDisk = TypeVar("PacketsOrDisk", PacketFaults, DiskState)
 
 @dataclass(frozen=True)
 class FaultActivity:
-    """A snapshot of which faults affect a target, used to detect interference with a measurement.
+    """A snapshot of which faults affect a target, such as a link or a replica. It detects interference with a
+    measurement.
 
     If the snapshot is the same before and after a measurement, and `changing` is false, no fault changed the target in
     between.
@@ -84,8 +85,8 @@ class Claims(Generic[Target, State]):
         self._closed = False
 
     def claim(self, injection: int, states: Mapping[Target, State]) -> None:
-        """Claim states for the fault injection with this number. Returns once each target is in the state that its
-        claims require.
+        """Claim the given states of targets on behalf of a fault injection, which `injection` identifies by its number.
+        Returns once each target is in the state that results from all claims on it.
 
         If a target cannot be changed, the cluster's error is raised, and the claim remains until it is released. After
         `close`, this raises `ClusterError` and claims nothing.

@@ -27,7 +27,9 @@ class Link(NamedTuple):
     """
 
     source: str
+    """The replica that sends the requests, or `client` for all clients."""
     target: str
+    """The replica that receives the requests."""
 
     def __str__(self) -> str:
         return f"{self.source}->{self.target}"
@@ -40,37 +42,38 @@ def all_links(replicas: tuple[str, ...]) -> tuple[Link, ...]:
 
 
 class Mode(enum.Enum):
-    """The behavior of a link, ordered from weakest to strongest. Where faults overlap, the strongest mode wins. See
-    `Condition`.
+    """The behavior of a link in a `Condition`. The modes are ordered from weakest to strongest. Where faults overlap,
+    the strongest mode wins.
     """
 
     CLEAR = "clear"
+    """All data passes normally."""
     LATENCY = "latency"
+    """Each chunk of data is delayed by `Condition.latency_ms`."""
     SLOW = "slow"
+    """The bandwidth is limited to `Condition.rate_bytes_per_second`."""
     RESET = "reset"
+    """Connections are closed with a TCP reset (RST)."""
     DROP = "drop"
+    """All data is silently dropped."""
     REFUSE = "refuse"
+    """Connections are refused."""
 
 
 @dataclass(frozen=True)
 class Condition:
-    """The state of one link. `mode` is one of the following:
-
-    - `clear`: all data passes normally.
-    - `latency`: each chunk of data is delayed by `latency_ms`.
-    - `slow`: the bandwidth is limited to `rate_bytes_per_second`.
-    - `reset`: connections are closed with a TCP reset (RST).
-    - `drop`: all data is silently dropped.
-    - `refuse`: connections are refused.
-
-    `streams` selects the affected direction: `requests` (source to target), `responses` (target to source), or `both`.
-    The modes `reset` and `refuse` always affect both directions.
-    """
+    """The state of one link, such as clear, delayed or cut. A fault claims conditions through `FaultContext.links`."""
 
     mode: Mode = Mode.CLEAR
+    """The link's behavior, such as delaying or dropping data. See `Mode`."""
     streams: Literal["requests", "responses", "both"] = "both"
+    """The affected direction: `requests` (source to target), `responses` (target to source), or `both`. The modes
+    `reset` and `refuse` always affect both directions.
+    """
     latency_ms: int = 0
+    """In the mode `latency`, the delay of each chunk of data, in milliseconds."""
     rate_bytes_per_second: int = 0
+    """In the mode `slow`, the bandwidth limit of the link."""
     share: float = 1.0
     """In the mode `reset`, the fraction of requests that are reset, on networks that can reset individual requests."""
 
@@ -87,13 +90,13 @@ CLEAR = Condition()
 
 @dataclass(frozen=True)
 class PacketFaults:
-    """The probabilities that a message on a link is lost, duplicated or late. Each message is decided independently.
+    """The probabilities that a message on a link is lost, duplicated or late. They apply to each message independently.
 
     `lost`, `duplicated` and `late` range from 0 to 1. A duplicate arrives up to `late_ms` after the original. A late
     message is delayed by up to `late_ms`, so later messages may overtake it.
 
-    These faults apply equally to client requests, responses and messages between replicas. They come on top of the
-    link's condition and the cluster's `baseline_packet_faults`.
+    These faults apply equally to client requests, responses and messages between replicas. They apply in addition to
+    the link's condition and the cluster's `baseline_packet_faults`.
     """
 
     lost: float = 0.0
@@ -196,8 +199,8 @@ class MemberChange:
 
 
 PacketsHit = dict[str, dict[str, int]]
-"""The number of packets that faults affected, by link and effect, such as `{"n1->n2": {"lost": 38}}`. The other effects
-are `delayed`, `duplicated` and `reset`.
+"""The number of packets that faults affected, by link and effect, such as `{"n1->n2": {"lost": 38}}`. The effects are
+`lost`, `delayed`, `duplicated` and `reset`.
 """
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 MAX_DOCKER_REPLICAS = 9
-"""The number of replicas in the compose files."""
+"""The maximum number of replicas in a Docker cluster, which is the number that the compose files define."""
 
 
 @dataclass(frozen=True, kw_only=True)

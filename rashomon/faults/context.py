@@ -151,7 +151,8 @@ class Reservations:
 
 
 class ChangeFilter(Generic[Target, State]):
-    """Wraps the function `change` so that it receives only the targets whose state has changed, in a single call.
+    """Passes only the targets (such as links or disks) whose wanted state has changed to the function `change`, in one
+    call.
 
     If `change` fails, the next call of `apply` retries those targets.
     """
@@ -215,7 +216,9 @@ class ReplicaController:
 
 @dataclass(frozen=True)
 class ClockPrediction:
-    """Predicts the time that a replica's clock should show after it was skewed, and the time it would show otherwise."""
+    """Predicts the time that a replica's clock should show after it was set, and the time that it would show if setting
+    it had no effect.
+    """
 
     skew: Skew
     zero_seconds: float

@@ -34,7 +34,7 @@ ONLY_CLIENT_LINKS = (
     "the replicas of {} were not started by Rashomon, so faults can only affect their links with clients"
 )
 MEASURABLE_SECONDS = 0.02
-"""The shortest delay that can be verified. Shorter delays cannot be distinguished from those of a busy machine."""
+"""The shortest injected delay that can be verified. A busy machine can cause shorter delays by itself."""
 
 BUSY_PING_SECONDS = 0.25
 """How long a ping may take on a clear link while the machine is busy with the replicas."""
@@ -313,7 +313,8 @@ def _expect_longer(seconds: float) -> ExpectedPing:
 
 
 def _expect_shorter(seconds: float) -> ExpectedPing:
-    """Return the expectation that at least one of several pings takes less than `seconds`.
+    """Return the expectation that at least one of five pings takes less than `seconds` or `MEASURABLE_SECONDS`,
+    whichever is longer.
 
     If all pings are slower and the fault's delay is short, a busy machine could be the cause. The link is then skipped
     instead of being reported as still delayed.

@@ -9,8 +9,8 @@ A spare replica, or a replica that has left, keeps running but does not count to
 With `replace: {by: spare}`, n4 joins after n2 has left, and the two swap back when the fault is healed.
 
 The cluster must agree to each change, which takes time and requires a majority. So `join`, `leave` and `replace` retry
-a change until it is confirmed, for at most ten seconds. They do not remove a member unless a majority of the remaining
-members is up.
+a change until it is confirmed, for at most ten seconds. `leave` and `replace` choose a member as their target only if a
+majority of the other members is up.
 """
 
 from __future__ import annotations
@@ -52,8 +52,8 @@ class LeaveOptions(TargetOptions):
 
 
 class MembershipFault(Fault):
-    """The base class of membership faults. Each injection reserves its replica, so that other membership faults leave
-    it alone.
+    """The base class of membership faults. Each injection reserves its target replica, so that no other membership
+    fault chooses the same replica.
     """
 
     options: TargetOptions
@@ -112,7 +112,9 @@ class MembershipFault(Fault):
         return self._compare(context, injection, injection.details["changes"], injection.details["before"])
 
     def heal(self, context: FaultContext, injection: Injection) -> None:
-        """Do not undo the change yet, because the cluster may not have confirmed it. `finish_healing` waits and then
+        """Do nothing, except release the reservation of an injection that has no targets.
+
+        The cluster may not have confirmed the membership change yet, so `finish_healing` waits for the change and then
         undoes it.
         """
         if not injection.targets:
@@ -239,10 +241,10 @@ class Replace(MembershipFault):
 
 
 def rejoin(context: FaultContext, number: int, replicas: Sequence[str]) -> Iterator[float]:
-    """Make members that lost their data leave and join again, since the other members rely on promises that they
-    forgot.
+    """Make each of `replicas` that is a member leave the cluster and join again, after its data was erased.
 
-    This needs a majority. Without a majority, the replicas cannot rejoin.
+    A replica without its data has forgotten its promises, so it must not continue as the same member. Both membership
+    changes need a majority. If a replica cannot leave, the remaining replicas are skipped.
     """
     for replica in replicas:
         changes: list[MemberChange] = []

@@ -107,8 +107,9 @@ class MessageFault(Fault):
     def _measure(
         self, context: FaultContext, injection: Injection, as_expected: Callable[[float, float], bool]
     ) -> Measurements:
-        """Measure the fraction of affected test messages, and compare it with the midpoint of the rates with and
-        without the fault.
+        """Measure the fraction of affected test messages on a sample of the links, and compare it with a threshold.
+
+        The threshold is the midpoint of the rates with and without the fault, or 0 if the rate without the fault is 0.
         """
         measurements = Measurements()
         usual: float = getattr(context.cluster.baseline_packet_faults, self.kind)

@@ -147,7 +147,8 @@ class PartitionIsolation(TargetIsolation):
 
     def for_trigger(self, options: Mapping[str, Any], rng: random.Random) -> dict[str, Any]:
         shape = rng.choice(("isolate", "isolate", "isolate", "one-way"))
-        # `clients` is not randomized, because a replica that only clients can reach may give them stale results.
+        # Keep the campaign's value of `clients` instead of randomizing it. An isolated replica can return stale results
+        # only while clients still reach it.
         return {"clients": options["clients"], "shape": "isolate" if options["clients"] else shape}
 
     def for_real_network(self, is_long: bool, rng: random.Random) -> dict[str, Any]:

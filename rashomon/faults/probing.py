@@ -87,7 +87,9 @@ class ExpectedPing:
     every: bool = False
     """If true, every ping must meet the expectation. Otherwise a single ping that meets it is enough."""
     undecided: Callable[[Ping], bool] = lambda ping: False
-    """Returns whether a busy machine could explain a ping that missed the expectation. If so, the link is skipped."""
+    """A function that says whether a busy machine could explain a ping that missed the expectation. If it returns true,
+    the link is skipped.
+    """
 
 
 def expect_ok(attempts: int = 3) -> ExpectedPing:

@@ -1,8 +1,8 @@
 """Plans when each fault is injected. The plan depends only on the fault streams, the run's duration and the seed.
 
-A stream's random choices are seeded by the names of its faults instead of its position, so adding or moving a stream
-does not change the other streams' injections. Each injection also has its own seed, so its choices do not depend on
-earlier injections.
+A fault stream is a sequence of injections that a campaign defines. Its random choices are seeded by the names of its
+faults instead of its position, so adding or moving a stream does not change the injections of streams with other
+faults. Each injection also has its own seed, so its choices do not depend on earlier injections.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ INTERVAL_JITTER = 0.2
 """The fraction of `every_seconds` by which the interval between two injections varies at random."""
 
 MIN_INJECTION_SECONDS = 1.0
-"""An injection is skipped if the end of the run would cut it below this duration, unless it was planned to be that short."""
+"""An injection that the end of the run would cut short is skipped if it would last less than this many seconds."""
 
 
 class ChoiceLike(Protocol):
-    """One fault that a stream may inject; see `rashomon.harness.spec.FaultChoice`."""
+    """One of the faults that a sequence of injections chooses from. See `rashomon.harness.spec.FaultChoice`."""
 
     @property
     def fault(self) -> str: ...

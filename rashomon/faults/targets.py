@@ -124,7 +124,8 @@ def known_keywords(*roles: str | None) -> tuple[str, ...]:
 def names_role(target: str, replicas: Iterable[str], parts: Iterable[str]) -> bool:
     """Return whether a target refers to a role, such as `leader`, `leader of group 2` or one of the system's own roles.
 
-    Such a target depends on the statuses that the replicas report. All other targets are chosen from the seed.
+    Resolving a role requires the statuses that the replicas report. Any other target is a replica's name or is resolved
+    at random.
     """
     return target not in (*replicas, *parts) and _split(target)[0] not in _KEYWORDS_WITHOUT_ROLE
 
@@ -196,7 +197,11 @@ def reported_members(cluster: Cluster) -> tuple[str, ...] | None:
 
 
 def latest_members(statuses: Iterable[Status], leader_role: str | None) -> list[str] | None:
-    """Return the members according to the leader with the highest term, or else the replica with the highest commit index."""
+    """Return the members according to the leader with the highest term, or else the replica with the highest commit
+    index.
+
+    Statuses that list no members are ignored. Returns None if no status lists any.
+    """
 
     def rank(status: Status) -> tuple[bool, tuple[int, ...]]:
         if status.get("role") == leader_role is not None:

@@ -240,7 +240,7 @@ class ToxiproxyNetwork:
         self._server.close()
         self._watched_server.close()
 
-    # --- the contract of a network ------------------------------------------------------------------------------------
+    # --- the `Network` interface --------------------------------------------------------------------------------------
 
     def apply(self, changes: Mapping[Link, Condition]) -> None:
         """Set the conditions of links, and verify them. Raises `NetworkError`."""

@@ -36,8 +36,8 @@ class TargetIsolation:
     """
 
     placement_options: tuple[str, ...] = ("target",)
-    """The options that decide which links are cut. `rashomon explore` aims the fault at a replica only if the campaign
-    sets none of them.
+    """The names of the fault's options that decide which links are cut. `rashomon explore` aims the fault at a replica
+    only if the campaign sets none of these options.
     """
 
     def isolate(self, target: str) -> dict[str, Any]:
@@ -73,9 +73,11 @@ class TargetIsolation:
         return {}
 
     def minority_states(self, fixed_options: Mapping[str, Any]) -> Sequence[MinorityState]:
-        """Return the ways in which the fault can impair a minority, if all options except `fixed_options` may vary.
+        """Return the ways in which the fault can impair a minority of the replicas. `fixed_options` holds the options
+        that cannot change, and all other options may vary.
 
-        The states are `isolated` (cut off in both directions), `deaf` (cannot receive) and `mute` (cannot send).
+        The possible results are `isolated` (cut off in both directions), `deaf` (cannot receive) and `mute` (cannot
+        send).
         """
         return ("isolated",)
 
@@ -106,8 +108,8 @@ class FaultTraits:
     it for a fault that separates a replica from its peers but leaves its data intact.
     """
     isolation: TargetIsolation | None = None
-    """If the fault can cut off a single replica, an object that chooses the options for that. `rashomon explore` uses
-    it to isolate leaders.
+    """An object that chooses the options with which the fault cuts off a single replica, or None if the fault cannot do
+    that. `rashomon explore` uses the object to isolate leaders.
     """
     option_values: Mapping[str, Sequence[Any]] = field(default_factory=dict)
     """Maps option names to the values that `rashomon explore` chooses from, unless the campaign sets the option. A

@@ -20,6 +20,7 @@ class BadInput(RashomonError):
     """Raised for invalid input, such as a malformed campaign or history, an unknown name, or incompatible options."""
 
     exit_code = EXIT_BAD_INPUT
+    """The exit code of the `rashomon` command for invalid input, which is 3."""
 
 
 class RunFailed(RashomonError):

@@ -58,8 +58,8 @@ class ActionLog:
     def note(self, kind: str, value: Any) -> None:
         """Write an event of the given kind immediately.
 
-        The kinds are `start` (with the journal's records), `clock` (with whether the clock jumps, and its rate),
-        `wiped` and `newcomer`.
+        The kinds are `start` (`value` holds the journal's records), `clock` (`value` holds whether the clock has an
+        offset, and its rate), `wiped` and `newcomer`.
         """
         self._write_line(kind, _encode(value))
 

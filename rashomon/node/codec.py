@@ -34,8 +34,8 @@ def encode(value: Any) -> bytes:
 
 
 def encode_to_keep(value: Any) -> bytes:
-    """Like `encode`, for results that stay in memory. It copies the bytes, because `orjson` allocates at least 4 kB per
-    result.
+    """Encode a value like `encode`, for bytes that will stay in memory for long. It returns a compact copy, because
+    `orjson` allocates at least 4 kB for each encoded value.
     """
     text = encode(value)
     return type(text)(memoryview(text))
@@ -49,5 +49,5 @@ def _as_list(value: Any) -> list[Any]:
 
 
 def copy(value: Any) -> Any:
-    """Return an equal value that shares nothing with the original."""
+    """Return a deep copy of the value, made by encoding and decoding it. Tuples become lists, and keys become strings."""
     return decode(encode(value))

@@ -6,7 +6,7 @@ from enum import Enum
 
 
 class ConsistencyLevel(Enum):
-    """A level for which Rashomon runs additional checks.
+    """A consistency level for which Rashomon runs additional checks.
 
     The values are part of the public API, because users write them in their own protocols: do not reword them.
     """
@@ -17,5 +17,5 @@ class ConsistencyLevel(Enum):
 
     @classmethod
     def parse(cls, declared: str) -> ConsistencyLevel | None:
-        """Return the level with which `Protocol.consistency` begins; None for any other. Free text may follow the level."""
+        """Return the level that `declared`, a value of `Protocol.consistency`, starts with. Returns None if there is none."""
         return next((level for level in cls if declared.startswith(level.value)), None)

@@ -82,8 +82,8 @@ class Machine(ABC):
     def is_query(cls, operation: Operation) -> bool:
         """Return whether the operation is read-only in every state.
 
-        By default, this checks whether the operation's function is in `queries`. If it depends on the operation's
-        value, override this method and leave the function out of `queries`.
+        By default, this checks whether the operation's function is in `queries`. If a function is read-only only for
+        some arguments, override this method and leave the function out of `queries`.
         """
         return operation["f"] in cls.queries
 

@@ -46,8 +46,8 @@ class Agreed(NamedTuple):
 
 
 class NeverDecreases(NamedTuple):
-    """The observation of a value that must never decrease on this replica, even after a kill, such as its promised
-    ballot.
+    """The observation of a value, such as a promised ballot, that must never decrease on this replica, even after a
+    kill.
 
     Values are numbers or tuples of numbers. `place` distinguishes several values that belong to the same invariant.
     """
@@ -59,8 +59,8 @@ class NeverDecreases(NamedTuple):
 
 
 class Exclusive(NamedTuple):
-    """The observation that this replica owns `token`, such as a ballot. No other replica or incarnation may ever report
-    it.
+    """The observation that this replica owns `token`, such as a ballot. No other replica may ever report the same
+    token, and neither may this replica after a restart.
     """
 
     invariant: str
@@ -117,8 +117,8 @@ def is_state_compared(number: int) -> bool:
 class Observations(deque[Observation]):
     """A buffer in which a protocol collects observations until `observe` returns them.
 
-    Only the latest `LIMIT` observations are kept. That is more than occur between two calls, and it bounds the memory
-    of real replicas, which never call `observe`.
+    Only the latest `LIMIT` observations are kept. This bounds the memory of real replicas, which never call `observe`.
+    The simulator calls `observe` before the buffer fills up.
     """
 
     LIMIT = 1_024

@@ -86,35 +86,38 @@ class Request(NamedTuple):
     with the same pair, possibly at another replica and seconds later. If the request was already executed, the protocol
     must return the original result instead of executing it again. A client has one pending request at a time, and its
     sequence numbers only increase, so a replica only needs to remember each client's last request.
-
-    `token` identifies this particular delivery of the request. The host uses it to route the reply, and a protocol can
-    ignore it.
     """
 
     client: str
+    """The name of the client that sent the request, such as `p3`."""
     sequence: int
+    """The request's sequence number among the requests of its client. A retry has the same number."""
     operation: Operation
+    """The operation to execute on the state machine."""
     token: int
+    """A number that identifies this particular delivery of the request. Rashomon uses it to route the reply, and a
+    protocol can ignore it.
+    """
 
 
 class Outcome(NamedTuple):
     """A replica's reply to a client. Create it with `Outcome.ok`, `Outcome.fail` or `Outcome.info`.
 
-    - `ok`: the operation took effect and returned `result`.
-    - `fail`: this request had no effect, and will never have an effect on any replica. `error` gives the reason.
-    - `info`: the outcome is unknown. `error` gives the reason.
-
     `fail` refers only to this delivery of the request. The client knows that an earlier attempt with the same
     `(client, sequence)` may have been executed. So a replica may always reply `fail` to a request that it has neither
     stored nor forwarded.
-
-    `leader` optionally names the replica that the client should try next.
     """
 
     type: Literal["ok", "fail", "info"]
+    """`ok` if the operation took effect, `fail` if this request had no effect and will never have an effect on any
+    replica, and `info` if the outcome is unknown.
+    """
     result: Any = None
+    """The operation's result, as a JSON value, if `type` is `ok`."""
     error: str | None = None
+    """The reason why the request failed or its outcome is unknown. None if `type` is `ok`."""
     leader: str | None = None
+    """The name of the replica that the client should try next, or None if this replica has no suggestion."""
 
     @classmethod
     def ok(cls, result: Any) -> Outcome:
@@ -135,49 +138,47 @@ class Outcome(NamedTuple):
 class Status(TypedDict):
     """The dictionary that `Protocol.status` returns. It is shown to users, and selects fault targets such as `leader`.
 
-    A protocol's correctness must not depend on it. The keys are:
-
-    - `role`: one of the protocol's `roles`.
-    - `leader`: the name of the replica that this replica believes to be the leader, or None. A replica whose role is
-      the protocol's `leader_role` reports its own name.
-    - `term`: the current view, term or ballot, as a number or a readable string. None if the protocol has no terms.
-    - `log_index`: the index of the last entry in the replica's log.
-    - `commit_index`: the index of the last entry that the replica knows to be committed and has applied.
-    - `digest`: `self.machine.digest()`, the hash of the state after the entry at `commit_index`.
-    - `members` (optional): the current members, as far as this replica knows. If the key is missing, all replicas are
-      members.
-    - `details` (optional): a dictionary with any other information that helps to understand a run.
-      `rashomon availability` reads two of its keys. `waits_for_lease` is true while the replica is blocked only by
-      another replica's lease. `to_replay` is the number of updates that it must execute before it can lead.
-
-    A protocol without a log reports the number of applied changes as both indexes. A replica that restarts with the
-    same indexes must report the same digest.
+    A protocol's correctness must not depend on the status. A protocol without a log reports the number of applied
+    changes as both `log_index` and `commit_index`. A replica that restarts with the same indexes must report the same
+    digest.
     """
 
     role: str
+    """The replica's current role, which must be in `Protocol.roles`."""
     leader: str | None
+    """The name of the replica that this replica believes to be the leader, or None. A replica whose role is the
+    protocol's `leader_role` reports its own name.
+    """
     term: str | int | None
+    """The current view, term or ballot, as a number or a readable string. None if the protocol has no terms."""
     log_index: int
+    """The index of the last entry in the replica's log."""
     commit_index: int
+    """The index of the last log entry that the replica knows to be committed and has applied."""
     digest: str
+    """The hash of the state after the entry at `commit_index`, as returned by `self.machine.digest()`."""
     members: NotRequired[list[str]]
+    """The cluster's current members, as far as this replica knows. If this key is missing, all replicas are members."""
     details: NotRequired[dict[str, Any]]
+    """Any other information that helps to understand a run. `rashomon availability` reads two optional keys.
+    `waits_for_lease` is true while the replica is blocked only by another replica's lease. `to_replay` is the number of
+    updates that the replica must execute before it can lead.
+    """
 
 
 class Io(ABC):
     """The interface through which a protocol sends messages, replies to clients, sets timers and writes to disk.
 
     The real replica and the simulator each implement it, and a protocol accesses it as `self.io`. Messages, records and
-    results are copied when they are passed in. The attributes are:
-
-    - `id`: this replica's name, such as `n1`.
-    - `peers`: the names of all other replicas, in numeric order.
-    - `random`: a seeded `random.Random`, which must be the protocol's only source of randomness.
+    results are copied when they are passed in.
     """
 
     id: str
+    """This replica's name, such as `n1`."""
     peers: tuple[str, ...]
+    """The names of all other replicas, in numeric order."""
     random: random.Random
+    """A seeded random generator, which must be the protocol's only source of randomness."""
 
     @functools.cached_property
     def replicas(self) -> tuple[str, ...]:
@@ -221,8 +222,8 @@ class Io(ABC):
 
     @abstractmethod
     def compact(self, records: Sequence[Record]) -> None:
-        """Atomically replace the whole journal with `records`. After a kill, it holds either all the old or all the new
-        records.
+        """Atomically replace the whole journal with `records`. After a kill, the journal holds either all the old
+        records or all the new records.
         """
 
     @abstractmethod
@@ -250,8 +251,8 @@ class ProtocolOptions(BaseModel):
     promise_depends_on: ClassVar[frozenset[str] | None] = None
     """The names of the options that affect the protocol's guarantees.
 
-    `rashomon explore` leaves these options alone, and randomizes all other sizes, switches and choices. With the
-    default, None, it randomizes only the options in `ProtocolTraits.explored_values`.
+    `rashomon explore` randomizes every integer, boolean or enumerated option that is not in this set. With the default,
+    None, it randomizes only timeouts and the options in `ProtocolTraits.explored_values`.
     """
 
 
@@ -265,62 +266,66 @@ class _ClassName:
 class Protocol(ABC):
     """The base class of replication protocols. An instance implements the protocol on one replica.
 
-    A subclass should set `name` and `promises`, and must implement `recover`, `on_request`, `on_message`, `on_timer` and
-    `status`. The handlers execute operations on `self.machine`. They use `self.io` to send messages, reply, set timers
-    and write to disk: see `help(rashomon.Io)`. `help("rashomon.node.protocol")` lists the rules for handlers, and the
-    guarantees that they can rely on.
+    A subclass should set `name` and `promises`, and must implement `recover`, `on_request`, `on_message`, `on_timer`
+    and `status`. The handlers execute operations on `self.machine`. They use `self.io` to send messages, reply, set
+    timers and write to disk: see `help(rashomon.Io)`. `help("rashomon.node.protocol")` lists the rules for handlers,
+    and the guarantees that they can rely on.
 
     `self.machine` holds the state that clients see. A primary that also needs the state after uncommitted operations
     can create a second machine with `type(self.machine)()`, and initialize it with `restore(self.machine.snapshot())`.
-
-    These class attributes describe the protocol:
-
-    - `name`: the protocol's name in messages, such as `multi-paxos`. The default is the name of the class.
-    - `promises`: one sentence that says which consistency the protocol guarantees, and under which faults.
-    - `consistency`: the consistency level, in a word or two. `linearizable` and `causal` enable additional checks.
-    - `tolerates`: a phrase that says how many replicas may fail while the protocol stays available.
-    - `roles`: every role that `status()` can report.
-    - `leader_role`: the role of the leader, such as `head`, or None if the protocol has no leader. Faults can target
-      the replica with this role, and a run starts only when a replica has it.
-    - `progresses_with`: `majority` or `all`, the replicas that must be up and connected for operations to succeed. At
-      the end of a simulated run, an operation must succeed within `liveness_seconds`. With `majority`, a minority of
-      the replicas is killed before this check. If the value depends on options, override `needs_all`.
-    - `recognizes_repetitions`: whether the protocol deduplicates retried requests. If false, clients never retry a
-      request that may have been executed.
-    - `Options`: the subclass of `ProtocolOptions` that defines the options. `self.options` is an instance of it.
-    - `invariants_class`: the subclass of `rashomon.Invariants` that checks the replicas' records, messages and replies.
-      It can also be a path `package.module:Class`, which only the harness imports. With None, only the generic
-      invariants apply.
-    - `changes_members`: whether replicas can join and leave the cluster. See `on_change`.
-    - `known_parts`: the values that a campaign may assign to replicas in `Io.parts`. None allows any value.
-    - `machines`: maps the name of each supported state machine to its supported functions, as in
-      `{"kv": frozenset({"read", "write"})}`. None means that all machines and functions are supported.
-    - `machines_reason`: a clause for error messages that explains why the protocol supports only `machines`.
-    - `background_messages`: the types of routine messages, such as heartbeats, that traces omit.
-    - `message_templates`: maps each message or record type to the template that describes it in traces. See
-      `rashomon.node.describe`.
-    - `traits`: a `ProtocolTraits` with the message and record types that trigger faults in `rashomon explore`, the
-      option values to randomize, and the variants that `rashomon cost` and `rashomon availability` measure. Unlike the
-      other attributes, it is not inherited.
     """
 
     name: ClassVar[str] = cast(str, _ClassName())
+    """The protocol's name in error messages and reports, such as `multi-paxos`. The default is the name of the class."""
     promises: ClassVar[str] = "no guarantees are stated"
+    """One sentence that says which consistency the protocol guarantees, and under which faults."""
     consistency: ClassVar[str] = "linearizable"
+    """The protocol's consistency level, in a word or two. A value that starts with `linearizable`,
+    `strictly serializable` or `causal` enables additional checks.
+    """
     tolerates: ClassVar[str] = "f of 2f + 1 replicas"
+    """A phrase that says how many replicas may fail while the protocol stays available."""
     roles: ClassVar[tuple[str, ...]] = ("replica",)
+    """Every role that `status()` can report."""
     leader_role: ClassVar[str | None] = None
+    """The role of the leader, such as `head`, or None if the protocol has no leader. Faults can target the replica with
+    this role, and a run starts only when a replica has this role.
+    """
     progresses_with: ClassVar[Literal["majority", "all"]] = "majority"
+    """Whether a `majority` or `all` of the replicas must be up and connected for operations to succeed. At the end of a
+    simulated run, an operation must succeed within `liveness_seconds`. With `majority`, a minority of the replicas is
+    killed before this check. If the value depends on options, override `needs_all`.
+    """
     recognizes_repetitions: ClassVar[bool] = True
+    """Whether the protocol deduplicates retried requests. If false, clients never retry a request that may have been
+    executed.
+    """
     Options: ClassVar[type[ProtocolOptions]] = ProtocolOptions
+    """The subclass of `ProtocolOptions` that defines the protocol's options. `self.options` is an instance of it."""
     invariants_class: ClassVar[type | str | None] = None
+    """The subclass of `rashomon.Invariants` that checks the replicas' records, messages and replies. It can also be a
+    path `package.module:Class`, which only the harness imports. With None, only the generic invariants apply.
+    """
     changes_members: ClassVar[bool] = False
+    """Whether replicas can join and leave the cluster. See `on_change`."""
     known_parts: ClassVar[tuple[str, ...] | None] = (SERVER, SPARE)
+    """The purposes, such as `server` or `spare`, that a campaign may assign to replicas (see `Io.parts`). None allows
+    any value.
+    """
     machines: ClassVar[Mapping[str, frozenset[str]] | None] = None
+    """Maps the name of each supported state machine to its supported functions, as in
+    `{"kv": frozenset({"read", "write"})}`. None means that all machines and functions are supported.
+    """
     machines_reason: ClassVar[str] = ""
+    """A clause for error messages that explains why the protocol supports only the state machines in `machines`."""
     background_messages: ClassVar[frozenset[str]] = frozenset()
+    """The types of routine messages, such as heartbeats, that traces omit."""
     message_templates: ClassVar[MessageTemplates] = {}
+    """Maps each message or record type to the template that describes it in traces. See `rashomon.node.describe`."""
     traits: ClassVar[ProtocolTraits] = ProtocolTraits()
+    """The message and record types that trigger faults in `rashomon explore`, the option values to randomize, and the
+    variants that `rashomon cost` and `rashomon availability` measure. Subclasses do not inherit traits.
+    """
 
     def __init__(self, io: Io, machine: Machine, options: ProtocolOptions) -> None:
         self.io = io

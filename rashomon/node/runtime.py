@@ -49,11 +49,13 @@ EXIT_CORRUPT = 4
 EXIT_HANDLER_RAISED = 5
 EXIT_JOURNAL_FAILED = 6
 EXIT_SELF_CORRUPTED = 7
-"""The exit code for a corrupt journal that the replica itself synced in that state, so no other program damaged it."""
+"""The exit code for a journal that was already corrupt when the replica synced it, so the replica itself is to blame."""
 
 MAILBOX_LIMIT = 20_000
 TURN_LIMIT = 256
-"""The maximum number of events that one iteration of the event loop handles."""
+"""The maximum number of requests and messages that one iteration of the event loop handles. The same limit applies
+separately to expired timers.
+"""
 PENDING_REQUESTS_LIMIT = 224
 """The maximum number of pending client requests. It is below the server's thread count, so peers always get a thread."""
 MAX_WAIT_SECONDS = 30.0
@@ -106,7 +108,9 @@ class HostStatus(TypedDict):
     journal_records: int
     syncs: int
     role_seconds: float
-    """The time since the protocol's role, leader or term last changed."""
+    """The time since the protocol's role, leader or term last changed. A change is noticed only when the protocol
+    writes a log line.
+    """
     links: dict[str, LinkCounters]
 
 
@@ -320,7 +324,8 @@ class Runtime:
         self._mailbox.wake()
 
     def protocol_status(self) -> Status:
-        """Return a copy of the protocol's status. Raises `Busy` if it is unusable, or if handlers run for over two seconds.
+        """Return a copy of the protocol's status. Raises `Busy` if the status is unusable, or if running handlers block
+        access to the protocol for over two seconds.
 
         A replica that has no usable status within `FIRST_STATUS_SECONDS` exits, because its cluster could never start.
         """

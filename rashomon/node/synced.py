@@ -35,8 +35,8 @@ _ACTION_LOG_NAME = "acts.jsonl"  # the action log is evidence for the harness, s
 
 
 def record_syncs(directory: Path) -> None:
-    """Record every sync of this process from now on. Its files must be in `directory`, and be changed by one thread at
-    a time.
+    """Record every sync of this process from now on. The process must keep its files in `directory`, and change them
+    from only one thread at a time.
     """
     names, sizes = _record_directories(directory)
     names.mkdir(parents=True, exist_ok=True)

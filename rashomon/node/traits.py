@@ -24,8 +24,8 @@ COMMON_OPTION_VALUES: Mapping[str, Sequence[Any]] = {
     "snapshot_every": (2, 5, 20, 100),
     "window": (1, 2, 16),
 }
-"""The values that `rashomon explore` tries for any protocol option with one of these names. They do not affect a
-protocol's guarantees, as long as clocks drift less than `max_drift`.
+"""The values that `rashomon explore` tries for any protocol option with one of these names. None of these values
+affects a protocol's guarantees, as long as clocks drift less than `max_drift`.
 """
 
 
@@ -45,8 +45,8 @@ class ProtocolVariant:
     options.
     """
     cycle_seconds: int = 3
-    """The period, in seconds, after which the protocol's heartbeats and checkpoints repeat at one write per second.
-    `rashomon availability` uses it.
+    """The period, in seconds, with which the protocol's heartbeats and checkpoints repeat when clients write once per
+    second. `rashomon availability` skips failure-free time only in multiples of this period.
     """
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 
 class ApiError(Exception):
-    """An API request failed without changing anything. `status` is the HTTP status of the response."""
+    """An API request failed. `status` is the HTTP status of the error response."""
 
     def __init__(self, message: str, status: int) -> None:
         super().__init__(message)

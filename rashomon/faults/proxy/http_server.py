@@ -205,8 +205,10 @@ async def _read_line(reader: asyncio.StreamReader) -> str:
 
 
 def _parse_size(text: str, base: Literal[10, 16], before: int = 0) -> int:
-    """Parse the size of a body or chunk. Raises `ApiError` if it is malformed, or if it exceeds the limit together with
-    `before`.
+    """Parse the size of a request body, or of one chunk of it. `before` is the number of body bytes that were already
+    read.
+
+    Raises `ApiError` if the size is malformed, or if the whole body would exceed `MAX_BODY_BYTES`.
     """
     if not re.fullmatch("[0-9]+" if base == 10 else "[0-9A-Fa-f]+", text):
         raise ApiError("malformed Content-Length" if base == 10 else "malformed chunk", 400)

@@ -1,7 +1,7 @@
 """The table of a server's proxies, with all the changes that the API can make to them.
 
-Each request is fully validated before anything changes. After that, only listening on an address can fail, so a request
-that changes several proxies does that step first.
+The body of each request is validated before anything changes. A request can still fail halfway, for example if a proxy
+cannot listen on its address. Only `ProxyTable.apply` then undoes its earlier changes.
 """
 
 from __future__ import annotations
@@ -21,9 +21,7 @@ _DEFAULT_LISTEN = "127.0.0.1:0"
 
 
 class ProxyTable:
-    """Holds a server's proxies by name, and serializes changes to them. Methods return API response bodies or raise
-    `ApiError`.
-    """
+    """Holds a server's proxies by name, and makes changes to them one at a time. Methods raise `ApiError` on failure."""
 
     def __init__(self, seed: int) -> None:
         self._seed = seed
@@ -36,7 +34,7 @@ class ProxyTable:
             proxy.disable()
         self._proxies.clear()
 
-    # --- looking ------------------------------------------------------------------------------------------------------
+    # --- queries ------------------------------------------------------------------------------------------------------
 
     def describe(self) -> dict[str, Any]:
         return {name: proxy.describe() for name, proxy in self._proxies.items()}
@@ -146,7 +144,7 @@ class ProxyTable:
             proxy = self.proxy(proxy_name)
             proxy.set_toxics([toxic for toxic in proxy.toxics if toxic is not removed])
 
-    # --- many at once -------------------------------------------------------------------------------------------------
+    # --- atomic changes to several proxies ----------------------------------------------------------------------------
 
     async def apply(self, bodies: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
         """Change several proxies atomically, within one iteration of the event loop.

@@ -31,8 +31,8 @@ _SLICE_SECONDS = 0.1
 """The bandwidth toxic forwards data in pieces that take this long to send, so that a slow link flows evenly."""
 
 _CATCH_UP_SECONDS = 0.05
-"""How much unused time the bandwidth toxic may catch up on. It compensates for late timers, but is too short to allow
-bursts.
+"""The maximum idle time for which the bandwidth toxic may compensate by forwarding data sooner. It makes up for late
+timers, but is too short to allow bursts.
 """
 
 _MAX_ATTRIBUTE = 2**53
@@ -43,8 +43,8 @@ _numbers = itertools.count()
 
 @dataclass(eq=False)
 class Toxic:
-    """The configuration of one toxic (fault) on a proxy. Toxics compare by identity, because connections keep state for
-    each.
+    """The configuration of one toxic (fault) on a proxy. Toxics compare by identity, because each connection keeps
+    separate state for each toxic.
     """
 
     name: str
@@ -234,8 +234,8 @@ class ResetPeer(Effect):
 
 
 class Timeout(Effect):
-    """Drops all data, and closes the stream after `timeout` milliseconds without data. With a timeout of 0, it stays
-    open.
+    """Drops all data, and closes the stream after `timeout` milliseconds without data. With a timeout of 0, the stream
+    stays open.
 
     If one side closes the connection, the other side is still notified.
     """

@@ -154,6 +154,9 @@ class Checker(ABC):
     Options: ClassVar[type[CheckerOptions] | None] = None
     """The class of this checker's own options, which a campaign sets under `checks.options`. None if it has no options."""
     traits: ClassVar[CheckerTraits] = CheckerTraits()
+    """The properties of a run that `rashomon explore` and `rashomon shrink` must preserve for this checker. Subclasses
+    do not inherit traits.
+    """
 
     @cached_property
     def options(self) -> Any:

@@ -74,9 +74,19 @@ class Invariants:
     """
 
     messages: ClassVar[Set[str]] = frozenset()
+    """The message types that are passed to `on_message`. Local replicas do not record the protocol's
+    `background_messages`, so an invariant must not depend on seeing those messages.
+    """
     broadcasts: ClassVar[Set[str]] = frozenset()
+    """The types in `messages` that are passed to `on_message` only once when a replica sends equal copies to several
+    peers in a row.
+    """
     received_messages: ClassVar[Set[str]] = frozenset()
+    """The message types that are passed to `on_receive`."""
     catches_up: ClassVar[bool] = False
+    """If true, all replicas must reach the same `Protocol.position` soon after the faults of a simulated run have been
+    healed.
+    """
 
     def __init__(self, context: InvariantsContext) -> None:
         """Store the context and call `setup`. Subclasses should override `setup` instead of this method."""

@@ -45,8 +45,8 @@ class Bug(Protocol):
     shows_with: ClassVar[dict[str, Any]] = {}
     """A hint for the self-test: protocol options that expose the bug sooner, if it is rare with the defaults."""
     hint_reason: ClassVar[str | None] = None
-    """The reason why the self-test needs a hint to find this bug in 200 runs. If no other hint is set, it uses
-    `shows_under`.
+    """The reason why the self-test cannot find this bug in 200 runs without a hint. If neither `shows_at` nor
+    `shows_with` is set, the faults in `shows_under` serve as the hint.
     """
     harmless: ClassVar[str | None] = None
     """For the few bugs that a correct protocol survives, the reason why. Checkers must not report a violation for such

@@ -62,7 +62,7 @@ class TotalOrder(Paxos):
         return self._next_slot()
 
     def _is_query(self, request: Request) -> bool:
-        """Reads are multicast too."""
+        """Return False, so that reads are multicast in the same way as writes."""
         return False
 
     def _own_value(self, agreement: Agreement) -> Command | None:
