@@ -1,8 +1,9 @@
 """The action log of a real replica. After the run, the harness replays these logs to check the protocol's invariants.
 
-Journal records, messages and replies are written to this log before any of them leaves the replica. The file is not
-synced, because written data survives the kill of a process. It has one line for each incoming request, and one line for
-each iteration of the replica's event loop that has any actions::
+Journal records, messages and replies are written to this log before the messages and replies leave the replica. The
+protocol's `background_messages` are omitted. The file is not synced, because written data survives the kill of a
+process. It has one line for each incoming request, and one line for each iteration of the replica's event loop that has
+any actions::
 
     {"time":81230041,"request":["p3",7,{"f":"read","key":"x","value":null},12]}
     {"time":81231207,"acts":[["append","",{"type":"term","term":1,"voted":"n1"},null],["send","n2",{...},"vote"]]}

@@ -25,8 +25,8 @@ The host, which is the real replica or the simulator, guarantees the following:
 - A reply to a client that is no longer waiting is dropped. A request that gets no reply has the outcome `info` when the
   client's timeout expires. The client then retries it, unless `recognizes_repetitions` is false: see `Request`.
 
-`help(rashomon.Protocol)` describes the handlers and the class attributes. `help(rashomon.Io)` describes the operations
-that handlers can use.
+`help(rashomon.Protocol)` describes the handlers, and `help(rashomon.Io)` describes the operations that they can use.
+docs/reference/python-api.md also describes the attributes of both classes.
 
 This example is a protocol for a single replica that survives a kill. It omits `on_message`, `on_timer` and `status`,
 which every protocol must also define. docs/how-to/write-a-protocol.md has a complete example for three replicas::

@@ -12,8 +12,8 @@
 | `POST /rashomon/apply` | `{"changes": [{"name", "enabled", "toxics"}]}`: change several proxies atomically |
 | `GET /rashomon/traffic` | live counters of every proxy |
 
-An error response has the body `{"error", "status"}`. Its status is 400, 404, 405 or 409, or 500 if a proxy cannot
-listen on its address.
+An error response has the body `{"error", "status"}`. These endpoints fail with the status 400, 404, 405 or 409, or
+with 500 if a proxy cannot listen on its address or there are too many proxies.
 """
 
 from __future__ import annotations

@@ -52,17 +52,7 @@ class Invariants:
     Report a violation with `self.violated`. An exception, including a failed `assert`, counts as a bug in the
     invariants. The run then fails with an error that names the line, and the protocol is not blamed.
 
-    Class attributes, all optional:
-
-    - `messages`: the message types that are passed to `on_message`. Local replicas do not record the protocol's
-      `background_messages`, so an invariant must not depend on seeing them.
-    - `broadcasts`: the types in `messages` that are passed only once when a replica sends equal copies to several peers
-      in a row.
-    - `received_messages`: the message types that are passed to `on_receive`.
-    - `catches_up`: if true, all replicas must reach the same `Protocol.position` soon after the faults of a simulated
-      run have been healed.
-
-    Instance attributes, available from `setup` on:
+    All class attributes are optional. These instance attributes are available from `setup` on:
 
     - `replicas`: the names of all replicas.
     - `first_members`: the replicas that are members when the cluster starts.
