@@ -82,8 +82,8 @@ def _pairs_across(count: int) -> set[tuple[int, int]]:
 class PartitionOptions(FaultOptions):
     shape: Shape = Field(
         default="random-halves",
-        description="the shape of the network partition: `halves` or `random-halves` (a minority and a majority, "
-        "for split brain), `isolate` (the target is cut off), `bridge` (two halves joined by one "
+        description="the shape of the network partition: `halves` or `random-halves` (two sides whose sizes differ "
+        "by at most one, for split brain), `isolate` (the target is cut off), `bridge` (two halves joined by one "
         "replica), `ring` (overlapping majorities), `one-way` (asymmetric), or `clients` (clients "
         "cannot reach the target)",
     )

@@ -29,7 +29,7 @@ from rashomon.faults.parallel import in_parallel
 TARGETS = {
     "one": "one replica, chosen at random",
     "minority": "the most replicas that can fail while a majority remains, such as 2 of 5; applies to each part separately",
-    "majority": "the smallest majority, such as 3 of 5",
+    "majority": "the smallest majority, such as 3 of 5; applies to each part separately",
     "all": "every replica",
     "leader": "the replica that reports being the leader; if several do, the highest term wins, or else a random choice",
     "primary": "the same as `leader`; the system's own name for that role, such as `head`, also works",
