@@ -86,7 +86,10 @@ OTHER_ANOMALIES: tuple[str, ...] = (
     "no progress",
     "replica crashed",
 )
-"""Further anomaly names, used by the checkers for transactions and liveness. A campaign can expect any of them."""
+"""The names of further anomalies, which the `isolation`, `bank` and `liveness` checkers report.
+
+A campaign can list any of these names under `expect`.
+"""
 
 IGNORED_ON_MISSING_KEY = "the system ignored the expected value of a cas on a key that had no acknowledged write yet"
 """A phrase in a `value from nowhere` finding that marks it as a bug in the system and not in the client.

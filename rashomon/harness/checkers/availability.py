@@ -73,7 +73,7 @@ def _scan_history(history: Iterable[Event]) -> tuple[int, list[int], list[_Windo
     """Return the number of operations sent, the times of the successes, and the windows in which an operation was
     pending.
 
-    Windows that are separated by only a short pause are merged.
+    Windows that are less than a second apart are merged. The windows exclude the final reads.
     """
     operations, successes, windows = 0, list[int](), list[_Window]()
     waiting, begin, time = set[Any](), 0, 0

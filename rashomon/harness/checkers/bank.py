@@ -31,8 +31,11 @@ _WEAKEST_LEVEL_WITH_CORRECT_TOTALS = [level.name for level in LEVELS].index("par
 class Bank(Isolation):
     """Checks that every transaction that reads all bank accounts sees a total of 0, as in Jepsen's bank test.
 
-    Transfers move money between accounts, so the total never changes. If the option `level` is weaker than
-    `parallel-snapshot-isolation`, a wrong total is reported as an allowed anomaly and not as a violation.
+    Transfers move money between accounts, so the total never changes. Every successful read-only transaction with more
+    than one read is assumed to read all accounts.
+
+    If the option `level` is weaker than `parallel-snapshot-isolation`, a wrong total is reported as an allowed anomaly
+    and not as a violation.
     """
 
     name = "bank"

@@ -83,10 +83,10 @@ class Node:
     source: Node | None = None
     """The write whose value this operation read."""
     clock: list[int] = field(default_factory=list)
-    """The vector clock: for each other session that writes, the number of its operations that causally precede this
-    one.
+    """The vector clock of this operation.
 
-    Consecutive nodes with equal clocks share one list, so it must not be modified in place.
+    For each other session that writes, it holds the number of that session's operations that causally precede this
+    operation. Consecutive nodes with equal clocks share one list, so the list must not be modified in place.
     """
 
     @property
@@ -225,8 +225,9 @@ class CausalGraph:
         return node.clock[self._columns[write.session]] >= write.number
 
     def other_writes(self, node: Node) -> list[Node]:
-        """Return each session's last write to the node's key in the node's causal past, except the write that the node
-        read.
+        """Return each session's last write to the node's key within the node's causal past.
+
+        The write whose value the node read is omitted.
         """
         last_writes = []
         for session, writes in self._writes.get(node.key, {}).items():
@@ -241,7 +242,8 @@ class Causal(Checker):
     """Checks a history of register operations for causal consistency: no client may see an effect without its cause.
 
     A read must not return a value that a write in its causal past has overwritten. Clients may disagree on the order of
-    concurrent writes. Keys to which the same value is written twice are skipped.
+    concurrent writes. A key is skipped if the same value is written to it twice, if null is written to it, or if it has
+    operations other than reads, writes and compare-and-sets.
     """
 
     name = "causal"
@@ -520,7 +522,7 @@ def _path_from(steps: dict[Node, _Step], end: Node) -> list[Node]:
 
 
 def _without_detours(path: Sequence[Node]) -> list[Node]:
-    """Return the path with only the first and last node of each session that it passes through."""
+    """Shorten a causal path by keeping only the first and last node of each consecutive run of nodes in one session."""
     inner = zip(path, path[1:], path[2:], strict=False)
     ends = [node for before, node, after in inner if not before.session == node.session == after.session]
     return [path[0], *ends, *path[-1:]] if len(path) > 1 else list(path)

@@ -21,7 +21,10 @@ class MissingCausalWrite(NamedTuple):
     reads: Sequence[HistoryOperation]
     """The last final read of the key on each replica."""
     earlier: Sequence[HistoryOperation]
-    """The operations in which the writing process had earlier read or written the values that the final reads returned."""
+    """The earlier operations in which the writing process had read or written the values that the final reads returned.
+
+    They prove that these values are older than the missing write.
+    """
 
     def describe(self) -> str:
         write = self.write
@@ -49,7 +52,7 @@ def find_missing_writes(operations: Sequence[HistoryOperation], final_from: floa
             final_reads.setdefault(operation.key, []).append(operation)
     final_values = {key: {canonical(read.result) for read in reads} - {None} for key, reads in final_reads.items()}
     known: dict[tuple[int | str, str], dict[Hashable, HistoryOperation]] = {}
-    """For each process and key, the values returned by the final reads that the process has already read or written."""
+    """For each process and key, the values that the process has read or written so far and that a final read returned."""
     for operation in acknowledged:
         if operation.key not in final_reads or operation.began > final_from:
             continue

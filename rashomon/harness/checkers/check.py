@@ -236,7 +236,11 @@ def _suggest_initial_value(result: Result, record: PairedOperations, model: type
 
 
 def _explain_nil(result: Result, nil_reads: int, is_unknown: bool) -> Result:
-    """Add a note on how many reads of `nil` were ignored, or a warning that such reads may have caused the violation."""
+    """Add a note to the result about the reads of `nil` in a Jepsen history.
+
+    If `is_unknown` is true, these reads were ignored, and the summary says how many there were. Otherwise, a violation
+    that involves such a read gets a warning that suggests `--nil-is-unknown`.
+    """
     reads = f"{nil_reads:,} reads" if nil_reads > 1 else "1 read"
     if is_unknown:
         return replace(result, sentence=f"{result.sentence}; {reads} of nil ignored")
@@ -336,7 +340,11 @@ def _choose_model(
     initial_of_format: Any,
     locate: _Locate,
 ) -> Model:
-    """Return the model object for the `model` argument of `check`. If `initial` is None, the format's default is used."""
+    """Return the model object for the `model` argument of `check`.
+
+    If `initial` is None and the model has an initial value, that value is `initial_of_format`, the default of the file
+    format.
+    """
     if isinstance(model, Model):
         return model
     if isinstance(model, str):

@@ -86,7 +86,10 @@ class Limits:
     time_seconds: float = 60.0
     """The time limit of the check, in seconds. Keys that are not decided within this time get the verdict `unknown`."""
     memory_mb: int = 1024
-    """The memory limit in MB: how much all processes of the check may grow in total, including the operations of a run."""
+    """The memory limit in MB. It applies to the total growth in memory use of all processes of the check.
+
+    When a run is checked, the memory for loading its operations counts too.
+    """
     cancelled: Callable[[], bool] = field(default=lambda: False)
     """A function that the checker calls frequently. The check is canceled when it returns True."""
     jobs: int | None = None
@@ -115,7 +118,7 @@ class CheckOptions:
     limits: Limits = field(default_factory=Limits)
     """The time, memory and processes that each check may use."""
     model: Model | None = None
-    """The sequential specification of the service, used by the `linearizable` checker."""
+    """The sequential specification of the service, used by the `linearizable`, `sequential` and `consistency` checkers."""
     staleness_limit_ms: float | None = None
     """The staleness above which the `staleness` checker reports a violation, in ms. If None, staleness is only measured."""
     faults_expected: bool = False
@@ -130,12 +133,16 @@ class CheckOptions:
 
 
 class CheckerTraits(NamedTuple):
-    """The properties of a run that the explorer and the shrinker must preserve for a checker. Subclasses do not inherit
-    them.
+    """What a checker needs from a run, so that randomly generated runs and shrunk runs can still be checked with it.
+
+    A subclass of a checker does not inherit its parent's traits.
     """
 
     needs_distinct_values: bool = False
-    """Whether the checker skips keys on which a value is written twice. An exploration then generates no such values."""
+    """Whether the checker skips keys to which the same value is written twice.
+
+    If so, randomly generated workloads do not enable the option `near_values`, which repeats values.
+    """
     shown_by_final_reads: tuple[str, ...] = ()
     """The anomalies that this checker can detect only through repeated final reads.
 

@@ -17,7 +17,11 @@ _REJECTION = (
 )
 _REJECTION_IN_HTTP = "does a status below 300 always mean success, or can the response body report an error?"
 _RETRY = "does the client or its library resend operations, for example after an error response from a follower?"
-"""The hint about retries. It also applies to a client that passed `rashomon check-client`, which runs without followers."""
+"""The hint about retries.
+
+It is also given for a client that has passed `rashomon check-client`. That command uses a single replica, so it cannot
+test how the client reacts to an error from a follower.
+"""
 _RETURNS_FALSE = (
     "does `cas` return False only if the system compared the values, and never for an error response from a follower?"
 )
@@ -38,8 +42,8 @@ class _ClientQuestion(NamedTuple):
     if_checked: str
     """The question for a client that has passed `rashomon check-client`, or that is defined by `http` requests.
 
-    That command uses a single replica, so it cannot test how the client handles rejections by followers or stale
-    replicas. For `http` clients, Rashomon sends the requests itself and never repeats them.
+    `rashomon check-client` uses a single replica, so it cannot test how the client handles rejections by followers or
+    stale replicas. For `http` clients, Rashomon sends the requests itself and never repeats them.
     """
 
 
@@ -160,7 +164,10 @@ def question_of_client(
 
 
 def _empty_result(operations: Sequence[Mapping[str, Any]]) -> str | None:
-    """Return the result of a finding's last read as JSON, if it was empty although a write had already been acknowledged."""
+    """Return the result of a finding's last read as JSON, if that result is empty although a write preceded the read.
+
+    An empty result is a value such as null, 0 or an empty list. Returns None in all other cases.
+    """
     reads = [
         operation
         for operation in operations

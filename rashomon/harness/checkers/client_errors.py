@@ -65,15 +65,19 @@ _MAX_OVERRUNS = 4
 _MAX_OPERATIONS_PER_REQUEST = 2
 """The average number of operations that may share one packet, as happens if clients share a connection."""
 _NEVER_REJECTED = frozenset({"write", "append", "enqueue", "send"})
-"""The operations that a correct client never returns False for. The exception is `write` in the model `write-once`."""
+"""The operations for which a correct client never returns False. The exception is `write` in the model `write-once`."""
 
 
 class ClientErrors(Checker):
-    """Checks for bugs in your client that could hide the system's responses, and with them a violation.
+    """Checks for bugs in your client that could hide the system's responses, and therefore hide a violation.
 
-    The verdict is `unknown` if the client raises an exception that indicates a bug while no fault is active, if it
-    cannot read a missing key, or if it returns results while no replica is reachable. This checker never reports a
-    violation.
+    This checker never reports a violation. Its verdict is `unknown` in these cases:
+
+    - The client raises an exception that indicates a bug while no fault is active.
+    - The client cannot read a key that has not been written yet.
+    - The client returns results while no replica is reachable.
+    - The client leaves a response unread.
+    - The run stalls after the faults are healed, and errors in the client's own code could be the cause.
     """
 
     name = "client"
@@ -234,10 +238,10 @@ def _outages(history: Sequence[Event]) -> list[_Outage]:
 
 
 def _successes_while_unreachable(history: Sequence[Event]) -> tuple[int, Counter[str]]:
-    """Count the operations that were called and succeeded during an outage.
+    """Count the operations that were called and succeeded while replicas were down or partitioned from the clients.
 
-    Returns the number for which all replicas were unreachable, and the number of the others for each unreachable target
-    replica.
+    Returns two counts. The first is the number of operations that succeeded while all replicas were unreachable. The
+    second counts, by replica, the other operations that succeeded while their target replica was unreachable.
     """
     waiting = _outages(history)[::-1]
     if not waiting:
@@ -268,7 +272,11 @@ def _successes_while_unreachable(history: Sequence[Event]) -> tuple[int, Counter
 
 
 def _rejected_operations(history: Iterable[Event], model: Model | None) -> Counter[str]:
-    """Count the operations that returned False, by function. A function that always returned False is ignored."""
+    """Count, by function, the `ok` operations that returned False although a correct client would have raised an
+    exception.
+
+    Only the functions in `_NEVER_REJECTED` are considered. A function that always returned False is ignored.
+    """
     write_may_be_rejected = model is not None and traits_by_name(model.name).write_may_be_rejected
     functions = _NEVER_REJECTED - {"write"} if write_may_be_rejected else _NEVER_REJECTED
     rejected, done = Counter[str](), set[str]()
@@ -282,7 +290,10 @@ def _rejected_operations(history: Iterable[Event], model: Model | None) -> Count
 
 
 def _successes_without_request(history: Iterable[Event]) -> Counter[str]:
-    """Count, by replica, the operations that succeeded without a request to that replica, if they are the majority there."""
+    """Count, by replica, the successful operations in excess of the requests that were sent to the replica.
+
+    A replica is included only if its successful operations outnumber its requests by more than two to one.
+    """
     succeeded, requests = Counter[str](), dict[str, int]()
     for event in history:
         if event.get("process") == HARNESS:

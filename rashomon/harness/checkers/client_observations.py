@@ -36,7 +36,11 @@ def contacted_replicas(f: str, meant_for: str, replicas: Sequence[str]) -> Event
 
 
 def repeated_reads(f: str, without: int, found: int) -> Event:
-    """Return an event that says that a read sends `without` requests if it finds nothing, but `found` requests otherwise."""
+    """Return an event that reports that the client retries a read that finds no value.
+
+    `without` is the number of requests that the client sends if the read finds no value, and `found` is the number if
+    it finds one.
+    """
     text = f"a {f} that finds nothing sends {without} requests instead of {found}"
     return {"type": "info", "process": HARNESS, "f": REPEATED_READS, "value": text}
 

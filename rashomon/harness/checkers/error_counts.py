@@ -1,7 +1,7 @@
 """Groups the errors of the operations in a history, and counts the errors that no fault explains.
 
-A fault can still cause errors for a while after it is healed. So errors are attributed to the fault until the replica
-has completed another operation with the same function.
+A fault can still cause errors for a while after it is healed. So errors are attributed to the fault until an operation
+with the same function has succeeded on the same replica.
 """
 
 from __future__ import annotations
@@ -36,9 +36,11 @@ class ErrorCount:
     """Whether the error occurred while connecting, so that the operation was never sent."""
     count: int = 0
     without_fault: int = 0
-    """The number of these errors that occurred while no fault was active."""
+    """The number of these errors that no fault explains: no fault was active, and the replica had recovered from the
+    last fault.
+    """
     of_missing_keys: int = 0
-    """The number of errors that occurred with no fault active in a read of an unwritten key. Network errors are excluded."""
+    """The number of errors in `without_fault` that occurred while reading an unwritten key. Network errors are excluded."""
     messages: Counter[str] = field(default_factory=Counter)
     """The number of occurrences of each error message."""
 
@@ -82,7 +84,9 @@ def scan_errors(history: Iterable[Event]) -> tuple[list[ErrorCount], set[str]]:
     """The number of nemesis events so far."""
     start_phase_by_process: dict[Any, int] = {}
     works: set[tuple[Any, Any]] = set()
-    """The pairs of a function and a replica that have succeeded since the last nemesis event."""
+    """The (function, replica) pairs for which an operation has succeeded since the last nemesis event, with no fault
+    active.
+    """
     written: set[str] = set()
     for event in history:
         process, kind, f = event.get("process"), event.get("type"), event.get("f")

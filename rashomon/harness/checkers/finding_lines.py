@@ -33,7 +33,7 @@ class FindingLines(NamedTuple):
         return self.label if is_invariant(self.checker) else f"{self.checker}: {self.label}"
 
     def has_headline(self, sentence: str) -> bool:
-        """Return whether the finding's headline is this sentence, or its part after an introduction and a colon."""
+        """Return whether the finding's headline equals `sentence`, or equals the text after the first colon in `sentence`."""
         return any(is_same_sentence(self.headline, part) for part in (sentence, sentence.partition(": ")[2]))
 
 

@@ -18,7 +18,10 @@ from rashomon.harness.history.operations import BYTES_PER_OPERATION
 
 _STATM = Path("/proc/self/statm")
 _SECONDS_PER_MEASUREMENT = 0.01
-"""The minimum interval between memory measurements. One takes tens of microseconds, which is too slow for every check."""
+"""The minimum interval between memory measurements.
+
+A measurement takes tens of microseconds, which is too slow for every call of `Budget.check`.
+"""
 SECONDS_PER_REPORT = 0.1
 _MIN_MB = 16  # memory reserved for checking, however large the history is
 _ITEMS_PER_CHECK = 1024
@@ -128,8 +131,9 @@ class Budget:
             raise Stopped("memory", sentence, "raise the memory limit")
 
     def remaining(self, seconds_used: float) -> Limits:
-        """Return limits with the remaining memory and time. The caller supplies `seconds_used`, so that reading is not
-        counted.
+        """Return a copy of the limits, reduced by the memory used so far and by `seconds_used`.
+
+        The caller measures `seconds_used` itself, so that it can exclude the time spent reading the history.
         """
         left_mb = max(_MIN_MB, self.limits.memory_mb - round(max(0.0, self.grown_mb())))
         left_seconds = max(0.0, self.limits.time_seconds - seconds_used)

@@ -10,7 +10,7 @@ Clients cannot distinguish a crashed replica from a slow one, so the harness mon
 
 A crash or a stall is a violation, unless its event has a `doubt` field that says why the system may not be at fault.
 For example, the SIGKILL may have come from outside, or the harness's own pings may have been slower than the clients'
-timeout. The verdict is then `unknown`.
+timeout. The verdict is then `unknown`. It is also `unknown` if an earlier fault destroyed a replica's data.
 
 There are three more kinds of events:
 

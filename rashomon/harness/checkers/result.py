@@ -28,8 +28,9 @@ class Finding:
     checker: str
     """The name of the checker that found the violation."""
     anomaly: str
-    """The name of the anomaly, such as `stale read` or `lost write`. `rashomon.harness.checkers.anomalies` lists the
-    names.
+    """The name of the anomaly, such as `stale read` or `lost write`.
+
+    For a violated invariant of a protocol, this is the name of the invariant.
     """
     sentence: str
     """The explanation of the violation, in one or more lines.
@@ -44,8 +45,11 @@ class Finding:
 
     Each operation is a dictionary with the keys `process`, `f`, `key`, `value`, `result`, `type`, `replica`, `call`,
     `return` and `index`. `call` and `return` are nanoseconds since the start of the run, and `return` is None if the
-    outcome is unknown. `index` is the index of the invocation in the history. A transaction also has `name`, its name
-    in the explanation, and `before`, the names of the transactions that it must precede.
+    outcome is unknown. `index` is the index of the invocation in the history.
+
+    In findings of the `isolation` checker, each transaction has two more keys. `name` is its name in the explanation,
+    and `before` lists the names of the transactions that it must precede. If the transactions come from a file or a
+    list, `index` is the transaction's line number or position there.
     """
     prefix_end: int | None = None
     """The time, in nanoseconds, at which the violation becomes evident.
@@ -56,8 +60,8 @@ class Finding:
     """Whether `operations` is known to be a minimal proof of the violation.
 
     In a minimal proof, the operations contradict each other regardless of the rest of the history. Each operation is
-    either needed for the contradiction, or wrote a value that another operation observed. If this is False, the checker
-    reached a limit first, and the operations are only a hint.
+    either needed for the contradiction, or wrote a value that another operation observed. If this is False, the
+    operations are only a hint, usually because the checker reached a limit first.
     """
     suggests_initial_value: bool = field(default=False, repr=False, compare=False, kw_only=True)
     """Whether the explanation already suggests the option `--initial`, so that `check` does not repeat the hint.
@@ -116,7 +120,10 @@ class CheckResult:
     sentence: str
     """A one-line summary of the check. For the verdict `unknown`, it gives the reason and says what to change."""
     findings: list[Finding] = field(default_factory=list)
-    """The violations that the checker found."""
+    """The violations that the checker found.
+
+    If `check` finds a history of transactions to be valid, this list repeats the anomalies in `allowed`.
+    """
     statistics: dict[str, Any] = field(default_factory=dict)
     """The checker's statistics, as a mapping from names to JSON values."""
     linearization: dict[str, list[HistoryOperation]] | None = None
@@ -135,7 +142,7 @@ class CheckResult:
         object.__setattr__(self, "sentence", round_times(self.sentence, are_compared=False))
 
     def __bool__(self) -> bool:
-        """Return whether the verdict is `valid` and the history has at least one successful (`ok`) operation."""
+        """Return whether the verdict is `valid`, except that a statistic `ok` of 0 (no successful operation) gives False."""
         return self.verdict == "valid" and self.statistics.get("ok") != 0
 
     def assert_valid(self) -> None:

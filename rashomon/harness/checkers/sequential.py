@@ -43,8 +43,8 @@ from rashomon.harness.history.operations import NEVER, HistoryOperation, PairedO
 from rashomon.harness.history.values import canonical, single_line
 
 MAX_OPERATIONS = 300
-# A few seconds of work. The limit applies separately to checking all keys, checking pairs of keys, and minimizing a
-# proof.
+# This many model steps take a few seconds. The limit applies separately to checking all keys, checking pairs of keys,
+# and minimizing a proof.
 MAX_STEPS = 100_000
 _MAX_DESCRIBED_OPERATIONS = 12
 
@@ -58,10 +58,11 @@ class _Position(NamedTuple):
     done: int
     states: _States
     part: int | None
-    """If the last operation was optional, its partition, and otherwise None.
+    """The partition of the most recently ordered operation if that operation is treated as indeterminate, and otherwise
+    None.
 
-    The next operation must be in the same partition. If it were not, the optional operation could just as well come
-    later.
+    The next operation must be in the same partition. Otherwise the indeterminate operation could just as well be
+    ordered later.
     """
 
 
@@ -93,8 +94,9 @@ class Sequential(OperationsChecker):
     """Checks for sequential consistency: a single order of all operations must explain every result and preserve each
     process's order.
 
-    Unlike linearizability, this ignores real-time order between processes. Keys cannot be checked separately, so the
-    verdict is `unknown` for histories with more than 300 operations.
+    Unlike linearizability, this ignores real-time order between processes. Keys cannot be checked separately, so only
+    short histories can be checked. The verdict is `unknown` if the history has more than 300 operations, or if the
+    search takes more than 100,000 steps.
     """
 
     name = "sequential"
@@ -203,7 +205,10 @@ class _SequentialSearch:
         """For each operation, a bit mask of the earlier operations of the same process."""
 
     def has_order(self, completed: Collection[HistoryOperation]) -> bool:
-        """Return whether the given operations can be ordered, if all others have an unknown outcome. May raise `Stopped`."""
+        """Return whether the `completed` operations have a sequentially consistent order.
+
+        All other operations are treated as having an unknown outcome. Raises `Stopped` if a limit is reached.
+        """
         chosen = set(completed)
         required = [i for i, operation in enumerate(self.operations) if operation in chosen]
         parts = {self._part[i] for i in required}
@@ -231,7 +236,9 @@ class _SequentialSearch:
     def _next(
         self, required: Sequence[int], optional: Sequence[int], position: _Position, left: int
     ) -> list[_Position]:
-        """Return the positions that can follow, in order of invocation, which is usually the correct order."""
+        """Return the search nodes that result from ordering one more operation. Acknowledged operations come first, in
+        call order.
+        """
         self._budget.check()
         if self.steps > MAX_STEPS:
             raise Stopped("steps", f"no verdict after {MAX_STEPS:,} steps", "use fewer processes or operations")
@@ -259,7 +266,10 @@ class _SequentialSearch:
 
 
 def _is_earlier(first: HistoryOperation, second: HistoryOperation) -> bool:
-    """Return whether the same process ran `first` before `second`. In a table, the return and call times may be equal."""
+    """Return whether the same process ran `first` before `second`.
+
+    The return time of `first` may equal the call time of `second`, as happens in CSV files.
+    """
     if first.process != second.process or first.return_ns is None:
         return False
     return first.began < second.began and first.return_ns <= second.call_ns

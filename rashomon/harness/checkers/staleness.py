@@ -80,7 +80,9 @@ class _Values:
         self._calls = [_Instant(value.write.began, value.write.call_ns) for value in ordered]
         self._positions = [value.write.began for value in ordered]
         self._first_written_from = list(accumulate((value.written_by for value in reversed(ordered)), min))[::-1]
-        """For each write in call order, the earliest instant by which it or any later write had certainly taken effect."""
+        """For each write in call order, the earliest instant by which that write or a later one had certainly taken
+        effect.
+        """
         self._all_written_up_to = list(accumulate((value.written_by.position for value in ordered), max))
         """For each write in call order, the position by which it and all earlier writes had certainly taken effect."""
 
@@ -122,8 +124,11 @@ class Staleness(SinglePassChecker):
     """Measures how stale reads were, in milliseconds, and counts violations of monotonic reads and read-your-writes.
 
     Staleness (replication lag) is a violation only if the campaign sets `checks.staleness_limit_ms` and a read
-    certainly exceeded that limit. Reading a value that was never successfully written is always a violation. Keys to
-    which the same value is written twice are skipped.
+    certainly exceeded that limit. A read is always a violation if its value was never written, if the write failed, or
+    if the write was called after the read returned.
+
+    A key is skipped if the same value is written to it twice, if null is written to it, or if it has operations other
+    than reads, writes and compare-and-sets.
     """
 
     name = "staleness"

@@ -10,17 +10,25 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import HistoryReader
 
 NEEDS_WHOLE_HISTORY = "needs_whole_history"
-"""The name of a statistic that is true if more operations could refute the violation, such as a read that finds the write."""
+"""The name of a statistic that is true if operations missing from a truncated file could refute the violation.
+
+For example, a later read could find a write that appears to be lost.
+"""
 _EXPLAINED_BY_MISSING_ROWS = ("value from nowhere", "aborted read", "lost write")
-"""The transaction anomalies that a missing write or read could explain. In contrast, more rows never remove a cycle."""
+"""The transaction anomalies that could be caused by a write or read that is missing from the file.
+
+Dependency cycles are not listed, because adding transactions never removes a cycle.
+"""
 _LEVEL_STATISTICS = ("strongest", "broken", "undecided")
 
 
 def check_truncated_file(reader: HistoryReader, check: Callable[[bool], CheckResult]) -> CheckResult:
     """Check a file that may be truncated. `check(True)` checks the whole file, and `check(False)` omits its last line.
 
-    A violation counts only if it also occurs without the last line. A truncated table may lack any operation, because
-    its rows can be in any order. So a violation in a table counts only if no missing operation could explain it.
+    Unless the last line is recognizably complete, a violation counts only if it also occurs without that line.
+
+    A file with one row per operation, such as a CSV file, can list its rows in any order, so truncation may have
+    removed any operation. A violation in such a file counts only if no missing operation could explain it.
     """
     whole = None
     with suppress(BadInput):  # raised again below, unless the last line caused it

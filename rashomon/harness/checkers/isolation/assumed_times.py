@@ -1,8 +1,9 @@
-"""Uses times as a heuristic for models that ignore real time, in histories with too many unordered writes to try all pairs.
+"""A heuristic for isolation levels that ignore real time, used if there are too many unordered pairs of writes to try
+them all.
 
-An order of the writes that satisfies a model together with additional time constraints also satisfies the model alone, so any
-times may be assumed when searching for such an order. A failed search proves nothing. It points to a few transactions, whose
-times are then relaxed for the next attempt.
+The heuristic assumes a call and a return time for each transaction, which fixes the order of most writes. An order of
+the writes that satisfies the level under these extra constraints also satisfies the level without them. A failed search
+proves nothing, but it identifies a few transactions whose times are relaxed for the next attempt.
 """
 
 from __future__ import annotations
@@ -16,13 +17,21 @@ from rashomon.harness.checkers.isolation.registers import Registers
 from rashomon.harness.checkers.isolation.transactions import APPEND, NOWHERE, WRITE, Flags, TransactionHistory
 
 _DEFAULT_DURATION = 64
-"""The assumed duration of a transaction in rows, if the history has no times and no row of the same process bounds it."""
+"""How many rows an assumed call or return lies from the transaction's own row, in a history without times.
+
+This applies only if the transaction has no predecessor or no successor in its process.
+"""
 _MAX_EARLY_READS = 0.01
-"""The maximum fraction of reads that return before their value is written, for assumed times to count as plausible."""
+"""The assumed times are rejected if they make more than this fraction of reads return before the write that they read
+is called.
+"""
 
 
 def initial_times(history: TransactionHistory) -> Times:
-    """Return the real times as ranks. Without times, a transaction spans the rows between its neighbors in its process."""
+    """Return the call and return times to assume first: the recorded times, converted to ranks.
+
+    If the history has no times, a transaction is assumed to last from the previous to the next row of the same process.
+    """
     if history.has_times:
         return Times(history.called, history.returned).ranks()
     row = np.argsort(np.argsort(history.called, kind="stable"))
@@ -35,8 +44,10 @@ def initial_times(history: TransactionHistory) -> Times:
 
 
 def are_plausible(times: Times, registers: Registers) -> bool:
-    """Return whether few reads contradict the assumed times. Many do if the rows of a history are not in chronological
-    order.
+    """Return whether the assumed times agree with almost all reads, so that few reads return before their value is
+    written.
+
+    This is usually false if the rows of a history are not in chronological order.
     """
     transaction, has_source = registers.history.step_transaction, registers.source != NOWHERE
     readers, writers = transaction[registers.reads[has_source]], transaction[registers.source[has_source]]
@@ -49,7 +60,10 @@ def with_stale_reads(history: TransactionHistory, times: Times) -> Times:
 
 
 def relax(history: TransactionHistory, times: Times, conflicts: Sequence[Sequence[int]], margin: int) -> Times:
-    """Return times in which the writers in each conflict overlap each other and `margin` events on both sides."""
+    """Return times in which the writing transactions of each conflict are concurrent with each other.
+
+    Their intervals are also extended by `margin` at both ends.
+    """
     called, returned = times.called.copy(), times.returned.copy()
     is_read_only = _is_read_only(history)
     for conflict in conflicts:

@@ -43,9 +43,9 @@ def renumber(edges: Edges) -> tuple[Edges, Numbers]:
 
 
 def split_components(edges: Edges, nodes: int, size: int) -> Iterator[tuple[Edges, Numbers]]:
-    """Yield the edges that lie on cycles, as `renumber` returns them, in batches of whole components.
+    """Yield the edges that lie on cycles, in batches of whole strongly connected components.
 
-    A batch has fewer than twice `size` nodes, unless it is a single component.
+    Each batch is a result of `renumber`. It has fewer than twice `size` nodes, unless it is a single component.
     """
     if not len(edges.source):
         return
@@ -61,7 +61,11 @@ def split_components(edges: Edges, nodes: int, size: int) -> Iterator[tuple[Edge
 
 
 def unfold(edges: Edges, shape: Shape, budget: Budget) -> Edges:
-    """Return the product of the graph and the shape's automaton. Its nodes are numbered `node * states + state`."""
+    """Return the product of the graph and the automaton of `shape`, in which cycles of that shape can be found by a
+    plain search.
+
+    The nodes of the product are numbered `node * states + state`.
+    """
     states = len(shape.next_state)
     budget.reserve(len(edges.source) * states * _BYTES_PER_UNFOLDED_EDGE)
     parts = []
@@ -83,7 +87,10 @@ def has_cycle(edges: Edges, nodes: int, shape: Shape, budget: Budget) -> bool:
 
 
 def _has_cycle_with_one_rw(edges: Edges, nodes: int, budget: Budget) -> bool:
-    """Return whether there is a cycle with at most one rw edge: a path of other edges from its target back to its source."""
+    """Return whether the graph has a cycle with at most one rw edge.
+
+    An rw edge lies on such a cycle if a path without rw edges leads from its target back to its source.
+    """
     is_rw = edges.kind == RW
     others = edges.where(~is_rw)  # only rw edges lead to the source of an onward edge
     if inside_components(others.source, others.target, nodes).any():

@@ -30,7 +30,9 @@ class ContradictingSteps(NamedTuple):
 
 
 def find_in_lists(lists: Lists, writers: Writers) -> Iterator[ContradictingSteps]:
-    """Yield the first contradiction of each kind, if there is one."""
+    """Yield the anomalies in list reads that are not dependency cycles. Only the first occurrences of each kind are
+    yielded.
+    """
     yield from _elements(lists)
     yield from _other_lists(lists, writers)
     yield from _within_transactions(lists)
@@ -45,8 +47,9 @@ def _reader_of(lists: Lists, element: int) -> int:
 
 
 def _elements(lists: Lists) -> Iterator[ContradictingSteps]:
-    """Yield elements of the longest lists that were never appended, were appended by an aborted transaction, or occur
-    twice.
+    """Yield the anomalies among the elements of each key's longest list.
+
+    An element is anomalous if it was never appended, was appended by an aborted transaction, or occurs twice.
     """
     outcome = np.where(lists.writer == NOWHERE, NOWHERE, lists.history.outcome[lists.writer])
     is_first = (lists.step == NOWHERE) | (lists.element_of[lists.step] == np.arange(len(lists.step)))
@@ -91,7 +94,10 @@ def _other_lists(lists: Lists, writers: Writers) -> Iterator[ContradictingSteps]
 
 
 def previous_writes(groups: Numbers, is_write: Flags) -> Numbers:
-    """Return for each position the position of the latest write in the same group, or `NOWHERE`. `groups` is sorted."""
+    """Return, for each position, the position of the latest write in its group up to that position, or `NOWHERE`.
+
+    `groups` gives the group of each position, and must be sorted.
+    """
     latest = np.maximum.accumulate(np.where(is_write, np.arange(len(groups)), NOWHERE))
     return np.where((latest != NOWHERE) & (groups[latest] == groups), latest, NOWHERE)
 

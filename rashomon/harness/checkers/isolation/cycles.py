@@ -30,10 +30,11 @@ class CycleEdge(NamedTuple):
 def shortest_cycle(
     edges: Edges, transactions: int, called: Numbers, shape: Shape, budget: Budget, through: int = 0
 ) -> list[CycleEdge]:
-    """Return the shortest cycle that a bounded search finds, or an empty list if there is no cycle.
+    """Return the shortest cycle of the shape that a bounded search finds, or an empty list if there is no such cycle.
 
     Nodes with an index of `transactions` or higher are helper nodes, and do not count toward the length. `called` gives
-    the call time of each transaction. `through` is a choice that every cycle is known to use, or 0.
+    the call time of each transaction. If every cycle is known to depend on one order of two writes, `through` is the
+    `Edges.choice` of that order. Otherwise it is 0.
     """
     states = len(shape.next_state)
     unfolded = unfold(edges, shape, budget)
@@ -89,8 +90,8 @@ def _starts(
 ) -> list[int]:
     """Return the nodes of the product graph from which to search for cycles.
 
-    It is enough to start at certain edges. Every cycle has an edge to a transaction that was called no later than the
-    edge's source, or an edge to a helper node.
+    Every cycle has an edge to a transaction that was called no later than the edge's source, or an rw edge to a helper
+    node. So it is enough to start at the sources of these edges.
     """
     source, target = unfolded.source // states, unfolded.target // states
     is_plain = (source < transactions) & (target < transactions)
@@ -106,8 +107,10 @@ def _starts(
 def _shortest_from(
     start: int, last_state: int, after: dict[int, list[tuple[int, int]]], end: int, states: int, limit: float
 ) -> tuple[list[int], int]:
-    """Return the edge indexes of the shortest cycle through `start` that is shorter than `limit`, and the number of
-    visits.
+    """Find the shortest cycle through `start` that is shorter than `limit`.
+
+    Returns the indexes of its edges, which are empty if there is no such cycle, and the number of edges that the search
+    visited.
     """
     goal = start + last_state
     parents: dict[int, tuple[int, int]] = {}

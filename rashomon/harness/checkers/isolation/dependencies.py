@@ -1,4 +1,4 @@
-"""Builds the dependency graph that a model needs from the edges of lists, registers, sessions and real time."""
+"""Builds the dependency graph for an isolation level from the edges of lists, registers, sessions and real time."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from rashomon.harness.checkers.isolation.visibility import Visibility, find_read
 from rashomon.harness.checkers.limits import Budget
 
 FIRST_WITH_CHOICES = CAUSAL + 1
-"""The weakest level that needs a search for the order of writes.
+"""The index in `LEVELS` of the weakest isolation level that needs a search for the order of writes.
 
 Weaker levels ignore rw edges, so writes without a known order can always be ordered without creating a cycle.
 """
@@ -64,7 +64,9 @@ class Dependencies:
         return self._graph_by_level[level].with_order(model.order)
 
     def visibility(self, model: IsolationModel) -> Visibility:
-        """Return the checker of read atomic and causal consistency for the model's order."""
+        """Return the `Visibility` checker for read atomic and causal consistency, with the model's session or real-time
+        edges.
+        """
         if model.order not in self._visibility_by_order:
             reads = find_reads(self._lists, self._registers, self._happened(READ_ATOMIC))
             self._visibility_by_order[model.order] = Visibility(self.known(model), self._lists, reads, self._budget)

@@ -116,7 +116,9 @@ def find_missing_writes(history: Sequence[Event]) -> list[MissingWrite]:
 def keys_with_unseen_appends(history: Iterable[Event]) -> list[str]:
     """Return the keys with an acknowledged append that a later read lacked, and that no read has returned since."""
     unseen: dict[str, dict[Hashable, bool]] = {}
-    """For each key, maps each append that has not been read since its acknowledgment to whether a read has missed it."""
+    """For each key, the acknowledged appends that no read has returned yet, each with a flag that says whether a read
+    missed it.
+    """
     for event in filter(_is_acknowledged, history):
         for f, key, value in event["result"]:
             if f == "append":

@@ -56,7 +56,10 @@ class Edges(NamedTuple):
     target: Numbers
     kind: Numbers
     step: Numbers
-    """The write step behind each edge, or -1. For `wr` this is the write that was read, and otherwise the target's write."""
+    """The index of the write step that causes each edge, or -1 if there is none.
+
+    For a wr edge, this is the write that was read. For other edges, it is the write of the target transaction.
+    """
     choice: Numbers
     """The choice that each edge depends on, or 0 if the edge always exists.
 
@@ -84,8 +87,10 @@ def join(parts: list[Edges]) -> Edges:
 
 
 def expand_ranges(starts: Numbers, ends: Numbers) -> tuple[Numbers, Numbers]:
-    """Expand half-open ranges into two arrays, which hold the index of the range and the value for each member of each
-    range.
+    """List the values in the half-open ranges from `starts` to `ends`.
+
+    Returns two parallel arrays: the index of the range that each value belongs to, and the value. For the ranges [3, 5)
+    and [7, 8), they are [0, 0, 1] and [3, 4, 7].
     """
     sizes = ends - starts
     index = np.repeat(np.arange(len(sizes)), sizes)
@@ -93,7 +98,10 @@ def expand_ranges(starts: Numbers, ends: Numbers) -> tuple[Numbers, Numbers]:
 
 
 def reserve_choices(budget: Budget, pairs: int, edges: int) -> None:
-    """Raise `Stopped` if the edges for both orders of `pairs` pairs of writes are too many."""
+    """Raise `Stopped` if `edges` edges for unknown write orders exceed the size limit or the memory limit.
+
+    `pairs` is the number of unordered pairs of writes, and is used only in the error message.
+    """
     hint = "make transactions read a key before they write it"
     if edges > _MAX_CHOICE_EDGES:
         raise Stopped("size", "too many writes have no known order", hint)
@@ -156,9 +164,11 @@ def _edges_to_unread_appends(
     count.
 
     A transaction can be both such a reader and such an appender, and must not get an edge to itself. Each key therefore
-    has two helper nodes. The first leads from all readers to the appenders that did not read the key. The second leads
-    from the pure readers to the other appenders. In a valid history, at most one transaction is on both sides. If there
-    are more, adjacent ones get edges to each other, which is enough to form a cycle.
+    has two helper nodes. The first leads from all readers to the appenders that are not readers. The second leads from
+    the readers that are not appenders to the appenders that are readers.
+
+    If several transactions are both reader and appender, consecutive pairs of them get direct edges in both directions,
+    which is enough to form a cycle.
     """
     keys = len(history.key_names)
     codes_of_reads = history.step_transaction[reads] * keys + history.step_key[reads]
@@ -184,7 +194,9 @@ def _edges_to_unread_appends(
 
 
 def session_edges(history: TransactionHistory, happened: Flags) -> Edges:
-    """Return the session edges: to each committed transaction from the previous acknowledged transaction of its process."""
+    """Return the session edges. Each committed transaction gets an edge from the previous acknowledged transaction of
+    its process.
+    """
     present = np.flatnonzero(happened)
     present = present[np.lexsort((history.called[present], history.process[present]))]
     is_ok = history.outcome[present] == OK

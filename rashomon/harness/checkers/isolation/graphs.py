@@ -54,14 +54,18 @@ class Graph:
         return self.where(self.edges.choice == 0)
 
     def with_order(self, order: int) -> Graph:
-        """Return the graph without the session and real-time edges that the given variant of a level (see `ORDERS`)
-        ignores.
+        """Return the graph without the session and real-time edges that a variant of an isolation level ignores.
+
+        `order` is the index of the variant in `ORDERS`.
         """
         ignored = [kind for kind in (SESSION, TIME) if kind not in ORDER_KINDS[order]]
         return self.where(~np.isin(self.edges.kind, ignored)) if ignored else self
 
     def split(self, size: int) -> Iterator[Graph]:
-        """Yield groups of whole components with about `size` nodes each. A larger component forms its own group."""
+        """Yield subgraphs of about `size` nodes that consist of whole strongly connected components.
+
+        A larger component is yielded on its own.
+        """
         self.budget.reserve(len(self.edges.source) * _BYTES_PER_EDGE)
         for edges, nodes in split_components(self.edges, len(self.nodes), size):
             yield replace(self, edges=edges, nodes=self.nodes[nodes])
@@ -71,8 +75,10 @@ class Graph:
         return has_cycle(self.edges, len(self.nodes), shape, self.budget)
 
     def find_cycle(self, edges: Edges, shape: Shape, through: int = 0) -> list[CycleEdge]:
-        """Return a short forbidden cycle in `edges`, which must contain one. `through` is a choice that every cycle
-        uses, or 0.
+        """Return a short forbidden cycle in `edges`, which must contain one.
+
+        If every cycle is known to depend on one order of two writes, `through` is the `Edges.choice` of that order.
+        Otherwise it is 0.
         """
         called = self.history.called[self.nodes[: self.transactions]]
         cycle = shortest_cycle(edges, self.transactions, called, shape, self.budget, through)

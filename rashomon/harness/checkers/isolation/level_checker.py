@@ -39,13 +39,18 @@ _MANY_PAIRS = 500_000
 _MAX_RELAXATIONS = 6
 _EXCERPTS_PER_RELAXATION = 8
 _MARGIN = 16
-"""The initial distance around a conflict within which times are relaxed and excerpts are taken. It doubles on each
-attempt.
+"""The initial number of neighboring transactions or events by which a conflict is widened when relaxing times or taking
+excerpts.
+
+It doubles on each attempt.
 """
 _MAX_EXCERPT = 2000
 """The maximum number of transactions in an excerpt that is searched for a violation."""
 _MAX_EXPLAINED = 200
-"""The maximum number of transactions in a proof that explains each write order that follows from real time."""
+"""The maximum number of transactions for which a proof explains the write orders that follow from real time.
+
+It also limits the number of witnesses in a proof that could not be minimized.
+"""
 _MAX_PROOF_SECONDS = 10.0
 _BYTES_PER_STEP = 90
 
@@ -68,7 +73,11 @@ class LevelChecker:
         self._lists.forget_contradictory_keys()
         is_other_list = (history.step_kind == READ_LIST) & (history.step_value == OTHER_LIST)
         self._unchecked_lists = int(is_other_list.sum()) - len(history.other_lists)
-        """The number of contradictory lists whose elements were not kept. Only read uncommitted depends on them."""
+        """The number of list reads that contradict their key's longest list and whose elements were not stored.
+
+        They affect only the verdict for read uncommitted, because contradictory lists already violate every stronger
+        level.
+        """
         self._dependencies = Dependencies(self._lists, self._registers, budget)
         self._witnesses = Witnesses(self._lists, self._registers, writers)
         self._conflicts_by_model: dict[IsolationModel, list[Conflict]] = {}
@@ -105,12 +114,15 @@ class LevelChecker:
         return replace(proof, other_writers=self.other_writers(proof.transactions(self.history)))
 
     def other_writers(self, transactions: Iterable[int]) -> list[int]:
-        """Return the writers of the values that these transactions read, to show with them. Empty if there are too many."""
+        """Return the writers of the values that these transactions read, for display in a finding. Empty if there are
+        too many.
+        """
         return self._witnesses.other_writers(transactions)
 
     def _conflicts(self, model: IsolationModel) -> list[Conflict]:
-        """Return the conflicts that violate the model, if any. The history must have no non-cycle anomaly that the
-        model forbids.
+        """Return the subgraphs (`Conflict`) that violate the model, or an empty list if the model holds.
+
+        The caller must first check that `contradiction(model)` is None.
         """
         if model not in self._conflicts_by_model:
             try:
@@ -163,10 +175,11 @@ class LevelChecker:
         return False
 
     def _decide_with_assumed_times(self, model: IsolationModel) -> list[Conflict] | None:
-        """Return the conflicts for a model that ignores real time, or None if only the complete search can decide.
+        """Try to decide a model that ignores real time, by assuming call and return times for the transactions.
 
-        An order of the writes that is valid under assumed times proves that the model holds. A violation in an excerpt
-        refutes it.
+        Returns an empty list if an order of the writes is valid under the assumed times, which proves that the model
+        holds. Returns conflicts if an excerpt of the history or a weaker level is violated. Returns None if only the
+        complete search can decide.
         """
         has_many_pairs = self._dependencies.versions.unordered_pairs > _MANY_PAIRS
         if has_many_pairs and (conflicts := self._conflicts(model._replace(level=CAUSAL))):
@@ -203,7 +216,10 @@ class LevelChecker:
         return [lambda: checker._explain(model).renumbered(excerpt.transactions, excerpt.steps)]
 
     def _explain(self, model: IsolationModel) -> IsolationProof:
-        """Return the first proof of a violation. In a small history, it also explains the orders that follow from real time."""
+        """Return a proof that the history violates the model, without minimizing it.
+
+        In a small history, the proof also explains the write orders that follow from real time.
+        """
         if (contradiction := self.contradiction(model)) is not None:
             return IsolationProof(contradiction)
         is_timed_search = model.level >= FIRST_WITH_CHOICES and TIME in ORDER_KINDS[model.order]
@@ -213,7 +229,10 @@ class LevelChecker:
         return self._conflicts(model)[0]()
 
     def _complete(self, proof: IsolationProof, model: IsolationModel) -> IsolationProof:
-        """Return a proof whose transactions violate the model on their own, if such a set can be found and reduced in time."""
+        """Extend and minimize a proof, so that its transactions violate the model without the rest of the history.
+
+        Returns the original proof if no such set of transactions is found in time.
+        """
 
         def violates(members: set[int]) -> bool:
             return not self._excerpt(model, members)[0].satisfies(model)

@@ -41,11 +41,16 @@ class Lists:
         """The keys whose lists contradict each other."""
 
     def forget_contradictory_keys(self) -> None:
-        """Forget who wrote the elements of keys whose lists contradict each other: their order cannot be trusted."""
+        """Forget the writers of the list elements of each key whose reads contradict each other.
+
+        The order of these elements cannot be trusted, so no edges may be derived from it.
+        """
         self.writer[np.isin(self.key, self.contradictory_keys)] = NOWHERE
 
     def happened(self) -> Flags:
-        """Return whether each transaction committed, meaning that it was acknowledged or that one of its appends was read."""
+        """Return whether each transaction committed: it was acknowledged, or its outcome is unknown and one of its
+        appends was read.
+        """
         happened: Flags = self.history.outcome == OK
         seen = self.writer[self.writer != NOWHERE]
         happened[seen[self.history.outcome[seen] == INFO]] = True

@@ -47,13 +47,22 @@ class LostWrite(NamedTuple):
     read: int
     """The read step that misses the write."""
     other_write: int = NOWHERE
-    """The later append that the list contains, or the older write whose value the read returned."""
+    """For a skipped append, the later append that the list contains. For a missed own write, the older write that was
+    read.
+    """
     earlier_read: int = NOWHERE
-    """A read that proves that the returned value is older than the lost write. Set only if the writers' order does not."""
+    """A read that proves that the returned value is older than the lost write.
+
+    It is `NOWHERE` if no such read is needed, for example because the older write returned before the lost write was
+    called.
+    """
 
 
 class _Order(NamedTuple):
-    """A partial order of transactions: A precedes B if both are in the same domain and A ended before B began."""
+    """A partial order of transactions: A precedes B if both have the same `domain` and A ended before B began.
+
+    For session order, the domain is the process. For real-time order, all transactions have the same domain.
+    """
 
     domain: Numbers
     begin: Numbers
@@ -71,14 +80,19 @@ class _EarliestReads:
         self._orders.append(_Order(transaction_by_step, steps, steps))
         self._domains = len(history)
         self._earliest: list[tuple[Numbers, Numbers]] = []
-        """For each order, the sorted (write, domain) codes, and for each code the read that ended first."""
+        """For each partial order, two parallel arrays: sorted integers that encode (write, `_Order.domain`) pairs, and
+        the earliest read for each pair.
+        """
         for order in self._orders:
             by_end = reads[np.argsort(order.end[reads], kind="stable")]
             codes, first = np.unique(source[by_end] * self._domains + order.domain[by_end], return_index=True)
             self._earliest.append((codes, by_end[first]))
 
     def before(self, older_writes: Numbers, writes: Numbers | int) -> Numbers:
-        """Return for each pair a read of the first write's value that precedes the second write, or `NOWHERE`."""
+        """For each pair of an older write and a write, return a read that saw the older write and precedes the write.
+
+        The result is `NOWHERE` for a pair without such a read.
+        """
         result = np.full(len(older_writes), NOWHERE)
         for order, (codes, reads) in zip(self._orders, self._earliest, strict=True):
             if len(codes):
@@ -112,7 +126,11 @@ class LostWrites:
             self._orders.append(_Order(np.zeros(len(history), np.int64), begin, end))
 
     def skipped_append(self) -> LostWrite | None:
-        """Return an append that a list skips, preferably one that no list contains. Raises `Stopped` at a limit."""
+        """Find an acknowledged append that is missing from a list that contains a later append. Returns None if there
+        is none.
+
+        An append that no list contains is preferred. Raises `Stopped` if a limit is reached.
+        """
         candidates = [lost for order in self._orders if (lost := self._skipped_in(order)) is not None]
         return min(candidates, key=lambda lost: self._lists.element_of[lost.write] != NOWHERE, default=None)
 
@@ -210,7 +228,7 @@ class LostWrites:
     def _with_last_own_read(self, kind: int, reads: Numbers) -> tuple[Numbers, Numbers]:
         """Return the acknowledged writes whose process later reads the same key, and the last such read for each write.
 
-        Checking the last read is enough, because it also misses any write that never reappears.
+        Checking the last read is enough. If a write is missed and never reappears, the last read misses it too.
         """
         history = self._history
         writes = np.flatnonzero((history.step_kind == kind) & self._is_acknowledged)
@@ -229,8 +247,10 @@ class LostWrites:
         return writes[has_later_read], last[has_later_read]
 
     def _suspects(self, writes: Numbers, misses: Numbers, reads: Numbers) -> Iterator[tuple[int, int, Numbers]]:
-        """Yield a tuple for each read in `misses`: the newest write it missed, the read, and the key's reads that do
-        not precede it.
+        """Yield the candidates for a lost write, one for each distinct read in `misses`.
+
+        Each is a tuple of the newest write that the read missed, the read itself, and all reads of the key that do not
+        precede that read.
 
         `writes` must be sorted from oldest to newest. A read that finds the newest write shows that the older writes
         survived too.

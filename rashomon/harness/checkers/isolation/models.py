@@ -50,7 +50,7 @@ class Shape(NamedTuple):
     next_state: tuple[tuple[int, ...], ...]
     """The transition table, indexed by state and edge kind (ww, wr, rw, session, time, onward). -1 rejects the edge."""
     last_state: int
-    """The state in which the automaton must be when the cycle closes. It starts in state 0."""
+    """The state in which the automaton must be after it has read all edges of the cycle, starting from state 0."""
 
 
 WRITES_ONLY: Final = Shape(((0, -1, -1, 0, 0, 0),), 0)
@@ -148,7 +148,10 @@ SUFFICIENT_MODEL_OF: Final = {
     "monotonic-atomic-view": MODEL_OF["read-atomic"],
     "cursor-stability": MODEL_OF["parallel-snapshot-isolation"],
 }
-"""Maps each Elle level that is not checked directly to a model that implies it. Each of them implies read committed."""
+"""Maps each Elle level that is not checked directly to a stronger model that is checked instead.
+
+Each of these Elle levels implies read committed.
+"""
 
 
 def implied_verdict(verdicts: Mapping[IsolationModel, bool | None], model: IsolationModel) -> bool | None:

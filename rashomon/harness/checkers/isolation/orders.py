@@ -1,4 +1,4 @@
-"""Uses a SAT solver to search for an order of the writes whose order the history does not determine.
+"""Uses a SAT solver to order the writes that the history leaves unordered.
 
 The solver proposes an order, and each forbidden cycle in that order becomes a new clause. This repeats until an order
 has no forbidden cycle or the clauses are unsatisfiable.
@@ -42,7 +42,9 @@ def order_without_cycle(
     is_made[0] = True
     is_made[probable] = True
     variable_of: dict[int, int] = {}
-    """The solver variable for each choice that occurs in a clause. True selects the more probable side of the choice."""
+    """The SAT variable for each pair of writes (choice) that occurs in a clause. True selects the pair's more probable
+    order.
+    """
     budget.reserve(len(conflicts) * _BYTES_PER_CLAUSE)
     clauses: list[list[int]] = (-conflicts).tolist()
     with Solver(name="cadical195") as solver:
@@ -76,10 +78,10 @@ def order_without_cycle(
 
 
 def topological_positions(edges: Edges, nodes: int, transactions: int, budget: Budget) -> Numbers:
-    """Return the position of each node in a topological order of the fixed edges. Only edges on cycles may point
-    backwards.
+    """Return the position of each node in a topological order of the edges that exist in every order of the writes.
 
-    Ties favor transactions with low indexes, because they returned first.
+    If these edges have cycles, some edges point backwards. Ties favor transactions with low indexes, because they
+    returned first.
     """
     certain = edges.where(edges.choice == 0)
     budget.reserve((len(certain.source) + nodes) * BYTES_PER_PYTHON_EDGE)
@@ -105,7 +107,10 @@ def topological_positions(edges: Edges, nodes: int, transactions: int, budget: B
 
 
 def _probable_sides(edges: Edges, nodes: int, transactions: int, budget: Budget) -> Numbers:
-    """Return, for each choice starting at 1, the side that has fewer backward edges in a topological order of the graph."""
+    """Guess the order of each unordered pair of writes. Returns +n or -n for each choice n (see `Edges.choice`).
+
+    The guess is the alternative that has fewer backward edges in a topological order of the graph.
+    """
     position = topological_positions(edges, nodes, transactions, budget)
     is_back = position[edges.source] > position[edges.target]
     size = int(np.abs(edges.choice).max(initial=0))

@@ -16,7 +16,7 @@ from rashomon.harness.checkers.isolation.transactions import NOWHERE, Numbers, T
 
 _MAX_EXCLUDED_ORDERS = 8
 _MAX_TRACED_CHOICES = 40
-"""How many forced choices are traced back to find the transactions that a proof depends on."""
+"""The maximum number of inferred write orders that are traced back to find the transactions that a proof depends on."""
 
 
 class ExcludedOrder(NamedTuple):
@@ -45,7 +45,9 @@ class IsolationProof:
     other_writers: list[int] = field(default_factory=list)
     """Transactions that are shown only because they wrote a value that a shown transaction read."""
     is_minimal: bool = False
-    """Whether the proof's transactions and witnesses are known to violate the level on their own, and to all be needed."""
+    """Whether the proof's transactions are known to violate the level on their own, and every one of them is needed for
+    that.
+    """
 
     def transactions(self, history: TransactionHistory) -> list[int]:
         """Return the transactions that the proof needs: those in its cycles or contradicting steps, followed by the
@@ -91,8 +93,9 @@ class IsolationProof:
 def prove_by_cycles(
     edges: Edges, made: Mapping[int, int], find_cycle: Callable[[Edges, int], list[CycleEdge]]
 ) -> IsolationProof:
-    """Build a proof from the write orders that constraint propagation forced. `made` maps each forced side to its
-    round.
+    """Build a proof from the write orders that constraint propagation forced.
+
+    `made` maps each forced write order, written as an `Edges.choice`, to the round of propagation that forced it.
 
     `find_cycle` must return a shortest cycle in the given edges. Its second argument is a choice that every cycle uses,
     or 0.

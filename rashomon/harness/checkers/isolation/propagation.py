@@ -1,4 +1,6 @@
-"""Constraint propagation for write orders: fixes each choice for which one side would create a forbidden cycle."""
+"""Constraint propagation for write orders. It fixes the order of two writes if the opposite order would create a
+forbidden cycle.
+"""
 
 from __future__ import annotations
 
@@ -23,14 +25,14 @@ _ROWS_PER_COPY = 1024
 
 class PropagationResult(NamedTuple):
     made: dict[int, int]
-    """Maps each forced side of a choice to the round of propagation in which it was forced.
+    """Maps each forced write order, written as an `Edges.choice`, to the round of propagation in which it was forced.
 
-    A side follows from the fixed edges and from the sides that were forced in earlier rounds.
+    A forced order follows from the fixed edges and from the orders that were forced in earlier rounds.
     """
     may_be_satisfiable: bool
     """Whether a valid order of the writes may still exist. If not, the fixed and forced edges form a forbidden cycle."""
     conflicts: Numbers = np.zeros((0, 2), np.int64)
-    """Pairs of undecided choices that would form a cycle together. The list is truncated if there are many."""
+    """Pairs of undecided write orders (`Edges.choice`) that would form a cycle together. Truncated if there are many."""
 
 
 def propagation_bytes(edges: Edges, nodes: int, shape: Shape) -> int:
@@ -75,7 +77,11 @@ def propagate(edges: Edges, nodes: int, shape: Shape, budget: Budget, with_confl
 
 
 def _conflicts(graph: TransitiveClosure, edges: Edges) -> Numbers:
-    """Return the pairs of choices for which an edge of the first and an edge of the second would form a cycle together."""
+    """Return the pairs of write orders (`Edges.choice`) that would form a cycle together, with one edge from each
+    order.
+
+    For a large graph, only some of the pairs are returned.
+    """
     compared = edges.where(np.arange(len(edges.source)) < _MAX_COMPARED_EDGES)
     first, second = np.nonzero(np.triu(graph.close_together(compared.source, compared.target)))
     pairs: Numbers = np.stack([compared.choice[first], compared.choice[second]], axis=1)
@@ -85,7 +91,7 @@ def _conflicts(graph: TransitiveClosure, edges: Edges) -> Numbers:
 
 
 def with_choices(edges: Edges, made: Iterable[int]) -> Edges:
-    """Apply the chosen sides in `made`: their edges become fixed, and the edges of the opposite sides are removed."""
+    """Apply the write orders in `made`: their edges become fixed, and the edges of the opposite orders are removed."""
     size = int(np.abs(edges.choice).max(initial=0))
     is_made = np.zeros(2 * size + 1, np.bool_)
     is_made[list(made)] = True  # negative sides index from the end

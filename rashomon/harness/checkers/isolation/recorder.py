@@ -72,7 +72,9 @@ class Recorder:
         self._longest: list[list[Any]] = []
         """The longest list that was read of each key."""
         self._lookalikes: list[list[int]] = []
-        """For each key, the positions in its longest list where `==` may differ from equality in JSON, as in `0 == False`."""
+        """For each key, the positions in its longest list where Python's `==` may differ from JSON equality, as in
+        `0 == False`.
+        """
         self._other_lists: dict[int, list[Any]] = {}
         self._versions: dict[int, int] = {}
         self._codes: dict[Hashable, int] = {}
@@ -112,7 +114,10 @@ class Recorder:
         self._numbers.append(number)
 
     def _compare_with_invocation(self, requested: Any, completed: Sequence[Any]) -> None:
-        """Raise `BadHistory` if a completion lacks a write of its invocation, or changes its value unless that was null."""
+        """Raise `BadHistory` if a completion omits a write of its invocation, or changes the value of such a write.
+
+        A null value in the invocation is a placeholder, and may be changed.
+        """
         if not isinstance(requested, list | tuple) or _differ_only_in_results(requested, completed):
             return  # a value that is not a list is a client-specific argument
         invoked, done = _count_writes(requested), _count_writes(completed)

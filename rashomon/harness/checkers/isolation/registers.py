@@ -86,7 +86,7 @@ class Registers:
         return transactions
 
     def contradictions(self) -> Iterator[ContradictingSteps]:
-        """Yield the first contradiction of each kind, if there is one."""
+        """Yield the first occurrence of each register anomaly that is not a dependency cycle, such as an aborted read."""
         history, reads, source = self.history, self.reads, self.source
         has_source = source != NOWHERE
         reader, writer = (

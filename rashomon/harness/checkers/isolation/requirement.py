@@ -22,7 +22,7 @@ class RequiredLevel(NamedTuple):
 
     @property
     def model(self) -> IsolationModel:
-        """The necessary model: a history that does not satisfy it violates the required level."""
+        """The model that is necessary for the required level. A history that violates this model also violates the level."""
         return MODEL_OF[self.name] if self.name else DEFAULT_MODEL
 
     @property

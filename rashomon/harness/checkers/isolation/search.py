@@ -34,9 +34,9 @@ Conflict = Callable[[], IsolationProof]
 
 
 def find_conflicts(graph: Graph, shape: Shape) -> list[Conflict]:
-    """Return up to `_MAX_CONFLICTS` conflicts, or none if some order of the writes avoids all cycles of the shape.
+    """Return up to `_MAX_CONFLICTS` subgraphs that have a cycle of the shape in every order of their writes.
 
-    Raises `Stopped` if a limit was reached.
+    Returns an empty list if some order of the writes avoids all such cycles. Raises `Stopped` if a limit was reached.
     """
     if conflicts := _certain_conflicts(graph, shape):
         return conflicts
@@ -76,7 +76,10 @@ def _search_large_component(graph: Graph, shape: Shape) -> list[Conflict]:
 
 
 def _windows(graph: Graph) -> Iterator[Graph]:
-    """Yield the subgraphs of overlapping ranges of a topological order."""
+    """Yield windows of the graph: subgraphs whose nodes form overlapping ranges of a topological order.
+
+    Windows without unordered writes are skipped.
+    """
     position = topological_positions(graph.edges, len(graph.nodes), graph.transactions, graph.budget)
     source, target = position[graph.edges.source], position[graph.edges.target]
     lower, upper = np.minimum(source, target), np.maximum(source, target)
@@ -87,8 +90,9 @@ def _windows(graph: Graph) -> Iterator[Graph]:
 
 
 def _search(graph: Graph, shape: Shape) -> list[Conflict]:
-    """Search for a write order in a graph whose fixed edges have no forbidden cycle. Returns the conflicts if there is
-    none.
+    """Search for an order of the writes that has no forbidden cycle. The graph's fixed edges must have no such cycle.
+
+    Returns an empty list if such an order exists, and otherwise the conflicts that rule it out.
     """
     if not graph.edges.choice.any():
         return []

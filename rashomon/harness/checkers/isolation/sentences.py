@@ -61,7 +61,10 @@ _CONTRADICTIONS: Final[dict[Contradiction, tuple[str, ...]]] = {
         "{reader} read {seen} in {key} and then {value}, without writing that key in between.",
     ),
 }
-"""The lines of the finding for each anomaly that is not a cycle. `seen` is the first step's value, and `value` the last's."""
+"""The templates for the lines of a finding, for each anomaly that is not a cycle.
+
+`{seen}` is the value of the first contradicting step, and `{value}` is the value of the last.
+"""
 _CYCLE_HEADLINES: Final = {
     "lost write": "An acknowledged append was missing from every read.",
     "stale read": "A transaction missed a write that precedes it.",
@@ -76,7 +79,9 @@ _CYCLE_HEADLINES: Final = {
 }
 _ACTIONS: Final = {"r": "read {value} in {key}", "w": "wrote {value} to {key}", "append": "appended {value} to {key}"}
 _MAX_DESCRIBED = 3
-"""The maximum number of witness transactions that a finding describes, and of steps for each witness."""
+"""The maximum number of witness transactions that a finding describes. It also limits the steps described for each
+witness.
+"""
 
 
 def proof_name(history: TransactionHistory, proof: IsolationProof) -> str:

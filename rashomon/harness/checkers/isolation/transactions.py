@@ -136,11 +136,12 @@ class TransactionHistory:
         return code if code < FIRST_CODE else self.coded_values[code - FIRST_CODE]
 
     def set_initial(self, value: Any) -> None:
-        """Set the initial value of the registers. Raises `BadHistory` if it is also written, which would make reads
-        ambiguous.
+        """Set the initial value of the registers.
 
         Reads of that value become `READ_NULL` steps. If the value is not null, a read of null becomes a read of an
         ordinary value.
+
+        Raises `BadHistory` if a transaction writes the initial value, because reads of it would be ambiguous.
         """
         has_value = self.step_value == self._code_of(value)
         for step in np.flatnonzero(has_value & (self.step_kind == WRITE)).tolist():

@@ -1,9 +1,9 @@
-"""Determines what is known about the version order of each register, and which choices remain.
+"""Determines what is known about the version order of each register, and which orders remain undecided.
 
-A read shows which transaction wrote a value, but not which values came before and after it. If a transaction reads a
-version and then writes the key, no other write can come between the two versions. Such versions form a *chain*. Two
-chains can be in either order, unless one of them starts with the initial value. This decision is a *choice*, and the
-edges of both orders are labeled with its number.
+A read shows which transaction wrote a value, but not which values came before and after it. Suppose that a transaction
+reads a version and then writes the key. If lost updates are forbidden, no other write can come between the two
+versions. Such versions form a *chain*. Two chains can be in either order, unless one of them starts with the initial
+value. This decision is a *choice*, and the edges of both orders are labeled with its number.
 
 For models with real-time order, the times decide most choices. If a transaction that wrote or read a version of chain A
 returned before a transaction that wrote or read a version of chain B was called, then A comes first. The other order
@@ -27,7 +27,7 @@ from rashomon.harness.checkers.limits import Budget
 _INITIAL = -1
 """A transaction index that stands for the writer of the initial value."""
 _MAX_DIRECT_EDGES = 64
-"""If connecting a version's readers to its successors takes more edges, they are connected through a helper node."""
+"""The maximum number of direct edges from a version's readers to its successors. Above it, a helper node is used."""
 _BYTES_PER_STEP = 400
 
 
@@ -54,7 +54,7 @@ class VersionOrders:
         self.nodes = len(history)
         """The number of transactions and helper nodes."""
         self.unordered_pairs = 0
-        """The number of pairs of chains whose order is a choice if times are ignored."""
+        """The number of pairs of version chains whose order is unknown if real time is ignored."""
         self._rows: list[tuple[int, int, int, int]] = []
         self._chains: list[_Chain] = []
         """The version chains of all keys whose version order is not fully known, sorted by key."""
@@ -134,10 +134,10 @@ class VersionOrders:
         }
 
     def choices(self, times: Times | None) -> Edges:
-        """Return the edges between version chains: for both orders of each pair, or for the only order that `times`
-        allow.
+        """Return the edges that order the version chains of each key.
 
-        There must be at least one unordered pair. Raises `Stopped` if the edges would exceed the memory limit.
+        A pair of chains gets edges for both orders, unless `times` allow only one order. There must be at least one
+        unordered pair. Raises `Stopped` if the edges would exceed the memory limit.
         """
         keys = np.array([chain.key for chain in self._chains], np.int64)
         is_numbered = np.array([chain.is_numbered for chain in self._chains], np.bool_)
@@ -160,7 +160,11 @@ class VersionOrders:
         )
 
     def _order_by_time(self, keys: Numbers, times: Times) -> tuple[Numbers, Numbers, Numbers, Numbers]:
-        """Return the pairs of chains that overlap in time, and the ordered pairs from which all other orders follow."""
+        """Compare the version chains of each key by time. Returns four arrays of chain indexes.
+
+        The first two hold the pairs that overlap in time. The last two hold (earlier, later) pairs, from which the
+        order of all other pairs follows by transitivity.
+        """
         called, returned = times.ranks()
         span = 2 * len(called) + 1
         members = np.array([member for chain in self._chains for member in chain.members], np.int64)

@@ -48,7 +48,9 @@ _UNREAD = 1 << 62
 _Read = tuple[int, int, int, int]
 """A row of `Reads`."""
 _Writes = dict[int, dict[int, tuple[int, int]]]
-"""Maps a key and a transaction to the transaction's last write step on that key and the element that it appended."""
+"""Maps a key and a transaction to a pair: the transaction's last write step on the key, and the index of the appended
+element.
+"""
 
 
 class Reads(NamedTuple):
@@ -68,7 +70,7 @@ class Reads(NamedTuple):
 
 
 def find_reads(lists: Lists, registers: Registers, happened: Flags) -> Reads:
-    """Return the reads of all lists and registers."""
+    """Return the external reads of all lists and registers, that is, the reads of versions that the reader did not write."""
     history = lists.history
     steps = np.flatnonzero(lists.is_read)
     known = np.flatnonzero((lists.writer != NOWHERE) & happened[lists.writer])
@@ -132,8 +134,9 @@ class Visibility:
             self._edges, len(self._graph.nodes), self._graph.transactions, is_causal, self._budget
         )
         forced: dict[tuple[int, int], tuple[int, int, int]] = {}
-        """Maps each forced pair (earlier writer, later writer) to the reader that forces the order, and the two write
-        steps.
+        """The write orders that reads force.
+
+        Maps each pair (earlier writer, later writer) to the reader that forces this order, and to the two write steps.
         """
         for (reader, key, writer, end), other in visibility_graph.latest_writers(reads, writes):
             step, element = writes[key][other]
@@ -185,8 +188,10 @@ class Visibility:
         return writes
 
     def _prove_directly(self, reads: list[_Read], writes_by_key: _Writes) -> IsolationProof | None:
-        """Return a two-transaction proof of a fractured read, in which one reads a write of the other but misses
-        another write.
+        """Look for a fractured read: a transaction reads one write of another transaction, but misses another of its
+        writes.
+
+        Returns a proof with these two transactions, or None if none was found.
         """
         sources: dict[int, set[int]] = {}
         for reader, _, writer, _ in self._budget.checking(reads):
@@ -281,7 +286,9 @@ class _VisibilityGraph:
                 others ^= others & past[latest]
 
     def shortest_path(self, first: int, last: int) -> list[CycleEdge]:
-        """Return the path with the fewest transactions from the node `first` to the node `last`, which must see it."""
+        """Return the path with the fewest transactions from the node `first` to the node `last`. `first` must be
+        visible to `last`.
+        """
         direct = next((edge for edge in self._before[last] if edge.source == first), None)
         if direct is not None:
             return [direct]

@@ -38,7 +38,9 @@ class Witnesses:
         self._lists, self._registers, self._writers = lists, registers, writers
 
     def of_contradiction(self, anomaly: ContradictingSteps) -> set[int]:
-        """Return the transactions without which the steps would not contradict each other."""
+        """Return the transactions that a finding must show to prove an anomaly that is not a cycle, such as the values'
+        writers.
+        """
         history, lists = self._history, self._lists
         if anomaly.kind == "appends out of order":
             return {self._list_reader(int(lists.element_of[list(anomaly.steps)].max()))}
@@ -65,8 +67,10 @@ class Witnesses:
             radius *= 4
 
     def with_related(self, members: set[int]) -> set[int]:
-        """Return the given transactions, one reader of each of their writes, and the writers of all versions that these
-        read.
+        """Return the given transactions together with the transactions that their edges may depend on.
+
+        This adds a reader for each write that was read, and then the writer of each version that any of these
+        transactions read.
         """
         history, lists, registers = self._history, self._lists, self._registers
         steps = self._steps_of(members)
@@ -98,7 +102,10 @@ class Witnesses:
         return members | set(order[is_near].tolist())
 
     def other_writers(self, members: Iterable[int]) -> list[int]:
-        """Return the transactions to add so that every value that is read has its writer, or none if there are many."""
+        """Return the additional transactions that wrote the values that `members` read, transitively.
+
+        Returns an empty list if there are more than `_MAX_OTHER_WRITERS`.
+        """
         known = set(members)
         added: set[int] = set()
         pending = set(known)

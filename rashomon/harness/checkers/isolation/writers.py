@@ -24,15 +24,18 @@ class Writers:
     """The writes and appends of a history, sorted by key and value."""
 
     def __init__(self, history: TransactionHistory) -> None:
-        """Raises `BadHistory` if a value was written twice to one key, or if a key is used both as a list and as a
-        register.
+        """Raises `BadHistory` if a key is used both as a list and as a register, or if a value was written twice to one
+        key.
+
+        Writes of failed transactions do not count as duplicates.
         """
         _reject_mixed_keys(history)
         steps = np.flatnonzero((history.step_kind == APPEND) | (history.step_kind == WRITE))
         values = history.step_value[steps]
         self._values = np.unique(values)
         codes = self._join(history.step_key[steps], np.searchsorted(self._values, values))
-        # Sort a failed write after other writes of the same value. It was retried with that value, and is dropped.
+        # Sort a failed write after other writes of the same value, so that it is dropped. The client retried it with
+        # the same value.
         has_failed = history.outcome[history.step_transaction[steps]] == FAIL
         order = np.lexsort((has_failed, codes))
         codes, steps, has_failed = codes[order], steps[order], has_failed[order]

@@ -79,6 +79,10 @@ def algorithms_of(model: Model) -> ModelAlgorithms[Any]:
 def search_both_ways(
     operations: Sequence[HistoryOperation], model: Model, budget: Budget, progress: SearchProgress, *specialized: Turns
 ) -> SearchResult:
-    """Run the exact and the relaxed generic search in turns, with the `specialized` searches between the two."""
+    """Alternate between searches until one has a result: the exact search, the `specialized` searches, and the relaxed
+    search.
+
+    The relaxed search lets indeterminate operations take effect any number of times, so it can only prove violations.
+    """
     exact, relaxed = (search_any(operations, model, budget, progress, is_relaxed) for is_relaxed in (False, True))
     return take_turns(exact, *specialized, relaxed)

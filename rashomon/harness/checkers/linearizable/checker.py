@@ -173,7 +173,9 @@ class _Part:
 
 
 def _join_statistics(parts: Sequence[dict[str, Any]]) -> dict[str, Any]:
-    """Merge the statistics of all parts by adding numbers, concatenating lists, and keeping the highest concurrency."""
+    """Merge the statistics of several subsets of the keys: add numbers, concatenate lists, and keep the highest
+    concurrency.
+    """
     joined = dict(parts[0])
     for part in parts[1:]:
         joined["most_open_at_once"], joined["most_open_key"] = max(

@@ -57,9 +57,7 @@ class Undecided(Exception):
 
 
 class Contradiction(Exception):
-    """Raised when a history is not linearizable. The proof is `operations` plus the writes of the values that they
-    observed.
-    """
+    """Raised by a fast algorithm when a history is not linearizable. `operations` holds the operations that prove this."""
 
     def __init__(self, reason: str, operations: Iterable[HistoryOperation], is_minimal: bool = False) -> None:
         super().__init__(reason)

@@ -1,14 +1,16 @@
 """Schedules the checking of keys: in which process, in which order, and with how much time and memory.
 
-1. The fast algorithms check all keys sequentially in the current process.
-2. Keys that need a search share half a second, starting with the smallest key. This is enough for most keys.
-3. The remaining keys go to a pool of worker processes, or are searched in the current process if only one process is
-   allowed. Each key gets a share of the remaining time and memory.
-4. Keys that ran out of time are searched again, as long as time remains.
-5. Keys that ran out of memory are searched once more, one at a time, with the whole memory limit.
+- The fast algorithms first check all keys sequentially in the current process.
+- If several keys need a search and several processes are allowed, these keys share half a second in the current
+  process, starting with the smallest key. This is enough for most keys.
+- The remaining keys go to a pool of worker processes. They are searched in the current process instead if only one key
+  is left, only one process is allowed, or time is nearly up. Each key gets a share of the remaining time.
+- Keys that ran out of time are searched again, as long as time remains.
+- Keys that ran out of memory while sharing it with other workers are searched once more, one at a time, with the whole
+  memory limit.
 
-A user's model runs in a worker process, which can be killed if a step never returns. The exception is a model class
-that a worker cannot import, because it is defined in a function or in the main program.
+A user's model is always searched in a worker process, which can be killed if a step never returns. The exception is a
+model that cannot be sent to a worker, for example because its class is defined in a function or in the main program.
 """
 
 from __future__ import annotations

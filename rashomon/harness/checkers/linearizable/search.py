@@ -45,7 +45,7 @@ CONFIGURATIONS_PER_BUDGET_CHECK = 256
 _MAX_STATES_AHEAD = 100
 _CONFIGURATIONS_PER_TURN = 2_000
 _CONFIGURATIONS_PER_OPERATION = 4
-"""The number of configurations added to a search's turn per operation, so that one turn suffices for most valid histories."""
+"""A search's turn grows by this many configurations per operation, so that one turn suffices for most valid histories."""
 
 
 @dataclass
@@ -93,10 +93,10 @@ class SearchTurn:
         self._size = self._left = configurations + _CONFIGURATIONS_PER_OPERATION * len(operations)
 
     def is_over(self, position: float) -> bool:
-        """Return whether the turn is over, and if so reset it. Call this every `CONFIGURATIONS_PER_BUDGET_CHECK`
-        configurations.
+        """Return whether the turn is over, and if so start counting the next turn.
 
-        `position` is passed to `SearchProgress.locate`. Raises `Stopped` if the budget is exhausted.
+        Call this every `CONFIGURATIONS_PER_BUDGET_CHECK` configurations. `position` is passed to
+        `SearchProgress.locate`. Raises `Stopped` if the budget is exhausted.
         """
         self._progress.check(self._budget, self._operations, position)
         self._left -= CONFIGURATIONS_PER_BUDGET_CHECK
@@ -441,9 +441,9 @@ class _Search:
         return False
 
     def _choices(self, configuration: _Configuration) -> list[_Choice]:
-        """Return the possible next steps, most promising last, except the default step of taking the first operation to
-        return.
+        """Return the possible next steps, with the most promising last.
 
+        The result omits the default step, which linearizes the first operation to return, because `turns` has tried it.
         This also records the configuration as failed, which is correct unless one of the steps leads to a
         linearization.
         """
@@ -495,8 +495,10 @@ class _Search:
         ]
 
     def _may_follow(self, state: int, kind: int, others: frozenset[int]) -> bool:
-        """Return whether an operation of `kind` is possible after applying operations of the `others` kinds any number
-        of times.
+        """Return whether an operation of `kind` is possible after operations of the `others` kinds take effect
+        repeatedly.
+
+        Also returns True if there are too many reachable states to check.
         """
         known = self.may_follow.get((state, kind, others))
         if known is None:

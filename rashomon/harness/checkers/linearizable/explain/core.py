@@ -46,7 +46,7 @@ _FEW_OPERATIONS = 10
 """For histories with at most this many operations, `find_core` runs only the exact test."""
 _FIRST_WIDTH = 4
 _MAX_STARTS = 2000
-"""A test can start at the first event, or at one of this many events at the end of the history."""
+"""Limits where a test for a core can start: at the first event, or within this many events of the end of the history."""
 _STEPS_PER_BUDGET_CHECK = 256
 
 _Configuration = tuple[State, int]
@@ -66,7 +66,10 @@ class Core:
     is_minimal: bool
     """Whether every operation is needed for the contradiction. Also False if there were too many configurations to decide."""
     possible_states: list[State]
-    """The possible model states just before the core's last operation takes effect. The model rejects it in all of them."""
+    """The possible model states just before the core's last operation takes effect.
+
+    The model rejects that operation in each of these states.
+    """
 
 
 def find_core(
@@ -247,7 +250,9 @@ class _Test:
         self.repeats = repeats
         self._starts: list[_Start] = []
         self._has_given_up = False
-        """Whether repeating operations has produced too many configurations, for example in a queue that only grows."""
+        """Whether this test was abandoned because repeating operations produced too many configurations, as in a
+        growing queue.
+        """
         self.was_inconclusive = False
         """Whether any call of `fails` had too many configurations to decide."""
 
@@ -320,10 +325,11 @@ class _Sweep:
         self.pure_bits = 0
         self.last_states: list[State] = []
         self._known: dict[_Configuration, list[int]] = {}
-        """The masks of the current configurations, grouped by state and by the required writers that have taken effect.
+        """The bit masks of the current configurations, grouped by state and by the required writers that have taken
+        effect.
 
-        A mask is dropped if another mask in its group dominates it, by using no additional optional operations and
-        including all of its read-only operations.
+        A mask is dropped if another mask in its group dominates it. Mask A dominates mask B if A's optional operations
+        are a subset of B's, and A's read-only operations are a superset of B's.
         """
         self._size = 0
         self._steps = 0

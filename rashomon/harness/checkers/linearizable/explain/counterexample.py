@@ -31,7 +31,10 @@ from rashomon.harness.history.operations import HistoryOperation
 _MAX_UNSPLIT_OPERATIONS = 200
 """A history with at most this many operations is searched as a whole. Longer histories are searched in parts."""
 _MAX_PART_OPERATIONS = 200
-"""The maximum size of a part that is searched for the first violation. A tenth of the history is allowed if that is more."""
+"""The maximum number of operations in a part of the history that is searched for the first violation.
+
+If a tenth of the history is larger than this, that is the limit instead.
+"""
 
 
 @dataclass
@@ -72,7 +75,9 @@ class _ViolationSearch:
         self.budget = budget
         self.end = max(max(operation.began, return_of(operation)) for operation in operations)
         self.weakened: dict[int, HistoryOperation | None] = {}
-        """The weakened replacement of each failing operation found so far, by operation index. None means that it was
+        """The replacement for each operation that caused a violation found so far, by operation index.
+
+        The replacement is less constrained, so that the violation is not found again. None means that the operation was
         removed.
         """
         self.recorded: dict[int, HistoryOperation] = {}

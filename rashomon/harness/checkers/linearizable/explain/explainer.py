@@ -30,7 +30,10 @@ from rashomon.harness.history.values import canonical
 MAX_SMALL_PROOF = 5
 """If an algorithm's proof has more operations than this, we look for a smaller proof, even if the proof is minimal."""
 MAX_REPORTED_OPERATIONS = 30
-"""The maximum size of an algorithm's proof within which we look for the core. Otherwise we search the whole history."""
+"""The maximum size of an algorithm's proof that is searched for the core of a violation.
+
+If the proof is larger, the core is searched for in the history instead.
+"""
 
 
 @dataclass
@@ -58,8 +61,9 @@ class ModelExplainer(Generic[ModelType]):
     """Explains the violations of one model."""
 
     write_function: ClassVar[str | None] = None
-    """The name of the operation that adds a value. A finding mentions its failed calls if they would explain the
-    violation.
+    """The name of the operation that adds a value, such as `enqueue`.
+
+    A finding mentions failed calls of this operation if their taking effect would explain the violation.
     """
     is_container: ClassVar[bool] = False
     """Whether a linearizable history stays linearizable when the operations on some values are removed (see `values`)."""
@@ -132,7 +136,8 @@ class ModelExplainer(Generic[ModelType]):
         return len(named) <= MAX_SMALL_PROOF
 
     def saw_too_many(self, operation: HistoryOperation, operations: Sequence[HistoryOperation]) -> bool:
-        """Return whether an acknowledged operation observed more than can have been written by the time it returned.
+        """Return whether an acknowledged operation observed more writes than can have taken effect by the time it
+        returned.
 
         Such an operation proves a violation on its own.
         """
@@ -141,7 +146,10 @@ class ModelExplainer(Generic[ModelType]):
     def parts_to_project(
         self, named: Sequence[HistoryOperation], operations: Sequence[HistoryOperation]
     ) -> list[Sequence[HistoryOperation]]:
-        """Return the parts of a container's history to search, in order, for a few values that prove the violation."""
+        """Return the subsets of a container's history in which to look for a few values that prove the violation.
+
+        The caller tries the subsets in order, and stops at the first that contains such values.
+        """
         return [named, operations]
 
     def rank_candidate(

@@ -41,10 +41,10 @@ EXTRA_TIME_SHARE = 0.1
 The extra time is capped at `MAX_EXTRA_SECONDS`.
 """
 _MIN_ISOLATED_SECONDS = 6.0
-"""The minimum of the time cap for explaining violations of a user's model, in seconds.
+"""The lower bound, in seconds, on the timeout for explaining the violations of a user's model.
 
-The cap is `EXTRA_TIME_SHARE` of the time limit, or this value if it is larger. Without a cap, a model step that never
-returns would use up all the remaining time.
+The timeout is the larger of this value and `EXTRA_TIME_SHARE` of the time limit. Without a timeout, a model step that
+never returns would use up all the remaining time.
 """
 _NOT_MINIMAL = "\nThe checker reached a limit while reducing this proof, so some of its operations may be irrelevant."
 
@@ -146,7 +146,7 @@ def _explain_here(
 def _findings_of_partition(
     partition: KeyPartition, model: Model, budget: Budget, final_reads: int | None
 ) -> list[Finding]:
-    """Return the findings for one partition, without duplicates that have the same subject or the same text."""
+    """Return the findings for one partition. Findings with the same text, or about the same writes and values, are merged."""
     view = _view(partition, model, budget)
     view.final_reads = final_reads
     by_subject: dict[frozenset[object], Finding] = {}
@@ -160,9 +160,10 @@ def _findings_of_partition(
 
 
 def _subject(counterexample: Counterexample) -> frozenset[object]:
-    """Return a key for detecting duplicate findings: the writes in the proof, and the values that were read.
+    """Return a value that is equal for duplicate findings: the proof's operations, with each read replaced by its
+    result.
 
-    The key ignores which operation read a value, because many reads can observe the same lost write.
+    It does not matter which read returned a value, because many reads can observe the same lost write.
     """
     return frozenset(
         canonical(operation.result) if operation.f == "read" else operation for operation in counterexample.proof.shown

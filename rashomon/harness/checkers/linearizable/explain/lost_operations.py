@@ -30,8 +30,9 @@ class LostOperations(NamedTuple):
     key: str
     lost_count: int
     candidates: list[HistoryOperation]
-    """The operations that may have been lost. There are more than `lost_count` if the history does not identify them
-    exactly.
+    """The operations that may have been lost.
+
+    If the history does not show exactly which operations were lost, this list has more than `lost_count` entries.
     """
 
 

@@ -25,8 +25,9 @@ _READ_ALL = ("read", "list")
 
 
 def values_read(operation: HistoryOperation) -> list[Any]:
-    """Return the values that a read of the whole container returned. For a mailbox, return the messages without their
-    marks.
+    """Return the values that a read of the whole container returned.
+
+    For a mailbox, whose entries are (message, mark) pairs, only the messages are returned.
     """
     values = operation.result or []
     return [entry[0] for entry in values] if operation.f == "list" else list(values)

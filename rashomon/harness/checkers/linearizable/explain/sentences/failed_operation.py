@@ -20,8 +20,9 @@ from rashomon.harness.history.operations import HistoryOperation
 
 _EXPLAINED_ALREADY = ("value from nowhere", "value from the future", "failed write seen")
 _COUNTING_ANOMALIES = ("no such place", "no such sum", "counter too high")
-"""Anomalies whose explanations count operations. They mention failed operations even if these do not explain the
-violation.
+"""The anomalies whose explanations count operations.
+
+These explanations mention failed operations even if the failed operations would not explain the violation.
 """
 _MAX_TRIED = 8
 _MAX_LISTED = 3
@@ -62,10 +63,10 @@ def _related_failed_writes(violation: Violation, are_counted: bool) -> list[Hist
 
 
 def find_explaining(violation: Violation, operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:
-    """Return a smallest set of the given operations whose taking effect one extra time would explain the violation.
+    """Return a few of the given operations that would explain the violation if each took effect one extra time.
 
-    Only single operations and the whole set are tried. Returns an empty list if neither works, or if the test is
-    inconclusive.
+    Each single operation is tried, and then all of them together if there are at most `_MAX_LISTED`. Returns an empty
+    list if no attempt works, if the test is inconclusive, or if more than `_MAX_TRIED` operations are given.
     """
     if len(operations) > _MAX_TRIED or _is_violation_with(violation, []) is not True:
         return []

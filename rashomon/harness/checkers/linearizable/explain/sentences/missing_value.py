@@ -31,7 +31,8 @@ def lost_or_stale(
     found_newer: bool,
     final_reads: int | None,
 ) -> Anomaly:
-    """Return the anomaly name `lost` if a value was lost, and "stale read" otherwise.
+    """Classify a missed value: return the argument `lost`, an anomaly name, if the value was lost, and otherwise "stale
+    read".
 
     The operation `early` shows that the value existed, and the operation `late` did not find it.
 
