@@ -738,3 +738,8 @@ def test_reads_that_were_called_with_their_result(tmp_path: Path) -> None:
     for called, returned, code in ((4, 4, 0), ("nil", 4, 0), (5, 5, 1), (4, 5, 3)):
         history.write_text(write + read.format(called, returned))
         assert rashomon("check", history).exit_code == code, (called, returned)
+
+
+def test_the_suggested_initial_value_can_be_pasted_into_a_shell() -> None:
+    result = check([{"process": 0, "f": "read", "result": "a b", "call": 0, "return": 1}], "register")
+    assert """--initial '"a b"'""" in result.findings[0].sentence

@@ -207,7 +207,7 @@ class _Explainer:
             if any(is_writer(write) and precedes(write, observer) for write in self.history):
                 return Explanation("value from nowhere", sentence)
             hints = [
-                f"If new keys start with this value, use `rashomon check --initial {shown}`.",
+                f"If new keys start with this value, use `rashomon check --initial {shlex.quote(shown)}`.",
                 "In a run, make the client return null for new keys instead.",
             ]
             if observer.f == "cas" and self.original(observer).f == "cas":
