@@ -287,3 +287,16 @@ def test_the_option_space_has_every_fault_and_only_options_that_exist() -> None:
     for workload in WORKLOADS:
         options = {**WORKLOADS[workload].traits.option_values, **WORKLOADS[workload].traits.more_option_values}
         assert set(options) <= set(WORKLOADS[workload].Options.model_fields), workload
+
+
+def test_clocks_drift_less_than_a_very_small_bound() -> None:
+    case = case_with(
+        "kill", system={"name": "leased-primary", "options": {"max_drift": 0.0005}, "stated": ["max_drift"]}
+    )
+    assert 0 < max(generate_run(case, seed).simulation.clock_drift for seed in range(40)) < 0.0005
+
+
+@pytest.mark.parametrize("checker", ["causal", "convergent"])
+def test_values_are_distinct_for_a_checker_that_skips_repeated_values(checker: str) -> None:
+    case = case_with("kill", checks={"checkers": [checker]})
+    assert not any(generate_run(case, seed).workload.options.get("near_values") for seed in range(40))

@@ -396,7 +396,7 @@ class Convergent(Causal):
     name = "convergent"
     question = "Do all clients agree on the order of concurrent writes?"
     valid_sentence = "a single order of all writes explains every read"
-    traits = CheckerTraits(shown_by_final_reads=("lost write",))
+    traits = CheckerTraits(needs_distinct_values=True, shown_by_final_reads=("lost write",))
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         result = super().check(history, options)

@@ -419,8 +419,8 @@ def _minorities(fault: FaultChoice) -> Sequence[str]:
 
 
 def _possible_drifts(protocol: Named) -> Sequence[float]:
-    """Return the clock drifts to choose from. If the protocol's `max_drift` option is above 0, they are 0.001, and 50%
-    and 95% of that option.
+    """Return the clock drifts to choose from. If the protocol's `max_drift` option is above 0, all of them are below
+    that option.
     """
     bound = protocol.options.get("max_drift")
-    return (0.001, 0.5 * bound, 0.95 * bound, 0.95 * bound) if bound else (0.001, 0.05, 0.2)
+    return (min(0.001, 0.95 * bound), 0.5 * bound, 0.95 * bound, 0.95 * bound) if bound else (0.001, 0.05, 0.2)
