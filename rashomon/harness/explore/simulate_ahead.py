@@ -27,15 +27,19 @@ class SimulateAhead:
     def __call__(self, spec: RunSpec, progress: ProgressDisplay, interrupt: threading.Event) -> SimulationResult:
         """Return the result of simulating `spec`. After an interrupt, return the result of a run that stopped immediately."""
         show_phase(progress, "simulating")
-        while self._unsubmitted and len(self._running) < 2 * self._executor.jobs:
-            case = self._unsubmitted.popleft()
-            self._running.append((case, self._executor.submit(simulate, case)))
-        case, future = self._running.popleft()
+        case, future = self._next_case()
         while case is not spec:  # the campaign skipped this case
-            case, future = self._running.popleft()
+            case, future = self._next_case()
         while not interrupt.is_set():
             if wait([future], POLL_SECONDS).done:
                 if (error := future.exception()) is not None:
                     raise as_rashomon_error(error)
                 return future.result()
         return simulate(spec, interrupt=interrupt)
+
+    def _next_case(self) -> tuple[RunSpec, Future[SimulationResult]]:
+        """Submit cases until the workers are busy, then remove and return the oldest submitted case with its future."""
+        while self._unsubmitted and len(self._running) < 2 * self._executor.jobs:
+            case = self._unsubmitted.popleft()
+            self._running.append((case, self._executor.submit(simulate, case)))
+        return self._running.popleft()
