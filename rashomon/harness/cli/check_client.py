@@ -64,7 +64,7 @@ def check_client_command(system: str, results: Path) -> None:
 
     The command starts a single replica and sends operations to it while the clients' connections are reset, delayed and
     refused. The replica is never stopped, so a violation usually points to a bug in the client. `rashomon run` performs
-    this check automatically before the first run of a new or changed system.
+    this check automatically before the first run of a new or changed system, unless the system needs several replicas.
 
     Example (Redis and its Python client must be installed):
 

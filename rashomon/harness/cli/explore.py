@@ -71,7 +71,7 @@ _DELIVERIES = ("sent", "lost", "late", "duplicated")
 @first_seed_option
 @only_option
 @click.option("--keep-going", is_flag=True,
-              help="Keep exploring a case after its first finding. By default, the case stops there.")  # fmt: skip
+              help="Keep exploring a simulated case after its first finding. By default, the case stops there.")  # fmt: skip
 @results_option
 @click.option("--json", "print_json", is_flag=True, help="Print only the summary, as JSON.")
 @click.option("--dry-run", is_flag=True, help="Print the settings of each case's first run, without running anything.")
