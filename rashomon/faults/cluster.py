@@ -62,7 +62,9 @@ class Mode(enum.Enum):
 
 @dataclass(frozen=True)
 class Condition:
-    """The state of one link, such as clear, delayed or cut. A fault claims conditions through `FaultContext.links`."""
+    """The state of one link, such as clear, delayed or cut. A fault sets the condition of a link through
+    `FaultContext.links`.
+    """
 
     mode: Mode = Mode.CLEAR
     """The link's behavior, such as delaying or dropping data. See `Mode`."""

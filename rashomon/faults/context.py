@@ -39,7 +39,8 @@ State = TypeVar("State")
 class FaultContext:
     """Gives a fault access to the cluster. It is passed to the fault's methods, such as `inject` and `heal`.
 
-    A fault measures the cluster through `cluster`, and changes it by making claims. For example,
+    A fault measures the cluster through the attribute `cluster`. To change the cluster, it makes a claim, which is a
+    request that a link or a replica stay in some state until the claim is released. For example,
     `context.links.claim(number, {link: Condition(Mode.DROP)})` cuts a link, and `context.links.release(number)` undoes
     that. Where faults overlap, the strongest claim on each target wins, so faults cannot hide or heal each other.
     """
@@ -63,7 +64,7 @@ class FaultContext:
 
     @classmethod
     def for_cluster(cls, cluster: Cluster) -> Self:
-        """Create a context for the cluster, with no claims yet."""
+        """Create a context for the cluster, in which no fault is active yet."""
         clock_setter = ClockSetter(cluster)
         clocks = Claims(combine_skews, clock_setter.apply)
 
@@ -92,7 +93,7 @@ class FaultContext:
         )
 
     def close(self) -> list[str]:
-        """Heal all faults, and reject new claims.
+        """Heal all faults, and reject any further changes (claims) that faults request.
 
         Returns an error message for each step that failed. Call it again to retry.
         """

@@ -119,9 +119,10 @@ class Fault(ABC):
     """The base class of faults. A fault injects one kind of failure into a cluster, heals it, and verifies both by
     measurement.
 
-    A subclass sets `name` and `summary`, and implements `inject`, `verify`, `heal` and `verify_healed`. It should
-    change the cluster only through the claims of the `FaultContext`, so that overlapping faults do not interfere.
-    `heal` is called for every injection, even if `inject` raised an exception, and may be called twice.
+    A subclass sets `name` and `summary`, and implements `inject`, `verify`, `heal` and `verify_healed`. It should not
+    change the cluster directly. Instead, it registers each change with the `FaultContext` as a claim, so that
+    overlapping faults do not interfere. `heal` is called for every injection, even if `inject` raised an exception, and
+    may be called twice.
     """
 
     name: ClassVar[str]
@@ -146,7 +147,8 @@ class Fault(ABC):
 
     @abstractmethod
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
-        """Inject the fault, and return a record of what it affected. Make claims under the injection's `number`.
+        """Inject the fault, and return a record of what it affected. `number` identifies this injection. Pass it with
+        each change (claim) that you make through `context`.
 
         All choices must depend only on `random` and the state of the cluster, so that the run can be replayed.
         """

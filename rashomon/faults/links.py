@@ -116,8 +116,9 @@ class LatencyOptions(LinkFaultOptions):
 class Latency(LinkFault):
     """Adds network latency: every request on the affected links is delayed.
 
-    Each link's delay is chosen from the seed once per injection, because the proxies' own jitter would not be
-    reproducible. The fault is verified by timing pings. Delays below 20 ms cannot be verified.
+    Each injection chooses a fixed delay for each link, using the run's seed. The proxies that carry the traffic add no
+    random jitter of their own, because a run could then not be reproduced. The fault is verified by timing pings.
+    Delays below 20 ms cannot be verified.
     """
 
     name = "latency"

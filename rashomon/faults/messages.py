@@ -1,8 +1,8 @@
 """Faults that affect individual messages: loss (`message-loss`), duplication (`duplicate`) and delay (`reorder`).
 
-Every protocol must tolerate lost, duplicated and reordered messages, because links are fair-loss. These faults need a
-simulated cluster, which delivers messages individually. A real cluster's network sees only packets or byte streams, and
-not message boundaries.
+Every protocol must tolerate lost, duplicated and reordered messages, because the network does not guarantee delivery or
+order. `message-loss`, `duplicate` and `reorder` need a simulated cluster, which delivers messages individually. A real
+cluster's network sees only packets or byte streams, and not message boundaries.
 """
 
 from __future__ import annotations

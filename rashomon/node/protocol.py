@@ -103,9 +103,9 @@ class Request(NamedTuple):
 class Outcome(NamedTuple):
     """A replica's reply to a client. Create it with `Outcome.ok`, `Outcome.fail` or `Outcome.info`.
 
-    `fail` refers only to this delivery of the request. The client knows that an earlier attempt with the same
-    `(client, sequence)` may have been executed. So a replica may always reply `fail` to a request that it has neither
-    stored nor forwarded.
+    A client may send the same request, identified by `(client, sequence)`, several times. `fail` means only that the
+    current attempt had no effect, and the client knows that an earlier attempt may have been executed. So a replica may
+    always reply `fail` to a request that it has neither stored nor forwarded.
     """
 
     type: Literal["ok", "fail", "info"]
@@ -228,7 +228,9 @@ class Io(ABC):
 
     @abstractmethod
     def reply(self, request: Request, outcome: Outcome) -> None:
-        """Reply to a client's request. Further replies to the same delivery of the request are ignored."""
+        """Reply to a client's request. Only the first reply is sent. If the client retries the request, the retry can
+        get its own reply.
+        """
 
     @abstractmethod
     def set_timer(self, name: str, seconds: float) -> None:
@@ -271,8 +273,9 @@ class Protocol(ABC):
     timers and write to disk: see `help(rashomon.Io)`. `help("rashomon.node.protocol")` lists the rules for handlers,
     and the guarantees that they can rely on.
 
-    `self.machine` holds the state that clients see. A primary that also needs the state after uncommitted operations
-    can create a second machine with `type(self.machine)()`, and initialize it with `restore(self.machine.snapshot())`.
+    `self.machine` holds the state that clients see. A primary may also need a copy of the state that includes
+    operations that are not committed yet. It can create a second machine with `type(self.machine)()`, and initialize it
+    with `restore(self.machine.snapshot())`.
     """
 
     name: ClassVar[str] = cast(str, _ClassName())

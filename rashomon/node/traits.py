@@ -31,7 +31,9 @@ affects a protocol's guarantees, as long as clocks drift less than `max_drift`.
 
 @dataclass(frozen=True)
 class ProtocolVariant:
-    """A configuration of a protocol that is one row in the table of `rashomon cost` or `rashomon availability`."""
+    """A protocol configuration to measure. It appears as one row in the table that `rashomon cost` or `rashomon
+    availability` prints.
+    """
 
     options: Mapping[str, Any] = field(default_factory=dict)
     """The options that differ from the defaults."""
@@ -52,7 +54,9 @@ class ProtocolVariant:
 
 @dataclass(frozen=True, kw_only=True)
 class ProtocolTraits:
-    """How to explore and measure a protocol. Assign it to the class attribute `traits`; subclasses do not inherit it."""
+    """Settings that tell Rashomon how to explore and measure a protocol. Assign an instance to the protocol's class
+    attribute `traits`. Subclasses of the protocol do not inherit it.
+    """
 
     trigger_messages: Sequence[str] = ()
     """The message types whose sending or delivery may trigger a fault in `rashomon explore`. If empty, any message may."""
@@ -86,5 +90,7 @@ class ProtocolTraits:
 
     @property
     def explored_values(self) -> Mapping[str, Sequence[Any]]:
-        """`option_values` together with the values that are common to all protocols."""
+        """The values that exploration tries for each option: `option_values`, plus the values for options that all
+        protocols have.
+        """
         return {**COMMON_OPTION_VALUES, **self.option_values}

@@ -17,10 +17,11 @@ patterns (Bouajjani, Enea, Guerraoui and Hamza, "On verifying causal consistency
 - **causal cycle**: an operation causally precedes itself.
 - A read returned a value that was never written, whose write failed, or whose write was called after the read returned.
 
-**Convergence** also requires that all clients agree on the order of concurrent writes. If a read returns one value
-while another write of the key is in its causal past, that other write must be ordered first. If these constraints and
-the causal order form a cycle, the **replicas disagree**, even after all writes stop. In a run, convergence also
-requires that no acknowledged write is lost.
+**Convergence** also requires that all clients agree on the order of concurrent writes. Suppose that a read returns the
+value of write A, and that write B of the same key causally precedes the read. Then B must be ordered before A. If these
+constraints and the causal order form a cycle, no single order of the writes explains all reads. This anomaly is called
+**replicas disagree**. If the history comes from a Rashomon run, the final reads must also show that no acknowledged
+write was lost.
 
 Each process is one session, even if it moves to another replica. Each final read is a separate session, because the
 final reads deliberately query all replicas.
@@ -241,9 +242,9 @@ class CausalGraph:
 class Causal(Checker):
     """Checks a history of register operations for causal consistency: no client may see an effect without its cause.
 
-    A read must not return a value that a write in its causal past has overwritten. Clients may disagree on the order of
-    concurrent writes. A key is skipped if the same value is written to it twice, if null is written to it, or if it has
-    operations other than reads, writes and compare-and-sets.
+    A read must not return a value if a write that overwrote the value causally precedes the read. Clients may disagree
+    on the order of concurrent writes. A key is skipped if the same value is written to it twice, if null is written to
+    it, or if it has operations other than reads, writes and compare-and-sets.
     """
 
     name = "causal"

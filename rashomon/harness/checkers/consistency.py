@@ -6,7 +6,8 @@ The models are, from the strongest to the weakest:
     sequential      a single order of all operations that respects the order of each process
     causal          each read is consistent with its causal past; processes may disagree on the order of other writes
 
-This checker runs the checkers with these names in this order, until a checker returns `valid`.
+This checker runs the checkers `linearizable`, `sequential` and `causal` in that order, and stops at the first `valid`
+verdict.
 
 The statistic `strongest` is a list that contains the strongest model proved to hold, and is empty if there is none.
 `models` gives the verdict for each model that was checked.

@@ -20,7 +20,8 @@ There are three more kinds of events:
 - `stall in logs` is recorded after a stall, and summarizes what the replicas' logs say about it. It can also have a
   `doubt`.
 
-Simulated runs are stricter than real runs: they also require a fault-free majority to make progress on its own.
+Simulated runs are stricter than real runs. They also require the cluster to make progress when only a majority of the
+replicas is free of faults.
 """
 
 from __future__ import annotations

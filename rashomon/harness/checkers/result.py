@@ -142,7 +142,9 @@ class CheckResult:
         object.__setattr__(self, "sentence", round_times(self.sentence, are_compared=False))
 
     def __bool__(self) -> bool:
-        """Return whether the verdict is `valid`, except that a statistic `ok` of 0 (no successful operation) gives False."""
+        """Return True if the verdict is `valid`. However, return False if the statistic `ok` is 0, which means that no
+        operation succeeded.
+        """
         return self.verdict == "valid" and self.statistics.get("ok") != 0
 
     def assert_valid(self) -> None:

@@ -19,8 +19,8 @@ class ScenarioChecker(Checker):
     """Checks that each operation of a scripted scenario had the `outcome` and one of the `results` that the scenario
     expects.
 
-    A difference makes the verdict `unknown` and not `violation`, because timing on real replicas can make a step
-    happen too early or too late.
+    If an operation does not end as the scenario expects, the verdict is `unknown` and not `violation`, because timing
+    on real replicas can make a step happen too early or too late.
     """
 
     name = "scenario"

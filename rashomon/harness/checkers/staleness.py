@@ -26,7 +26,7 @@ campaign sets `checks.staleness_limit_ms`, a read whose lower bound exceeds the 
 violation if its value was never written, if the write failed, or if the write was called after the read returned.
 
 A key is skipped if a value was written to it twice, or if it has operations other than reads, writes and
-compare-and-sets. The writer of a value would be ambiguous in these cases.
+compare-and-sets. In these cases, the checker could not tell which write produced the value that a read returned.
 
 Statistics: `reads`, `stale`, `back_in_time` and `missed_own` count reads. `median_ms`, `p95_ms` and `most_ms` summarize
 the lower bounds of the stale reads. `at_most_ms` is the highest upper bound. `skipped` counts keys.

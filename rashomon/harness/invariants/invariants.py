@@ -46,8 +46,8 @@ class Invariants:
     you need. They are called in the order in which the replicas acted. In a simulation this happens during the run. On
     local processes it happens after the run, and only if the campaign lists the checker `invariants`.
 
-    The methods have no access to the protocol's objects, whose fields would share the protocol's bugs. They must be
-    deterministic, so that a run can be replayed.
+    The `on_...` methods cannot read the protocol's own fields, because a bug in the protocol could make those fields
+    wrong too. The methods must be deterministic, so that a run can be replayed.
 
     Report a violation with `self.violated`. An exception, including a failed `assert`, counts as a bug in the
     invariants. The run then fails with an error that names the line, and the protocol is not blamed.
@@ -123,7 +123,8 @@ class Invariants:
         """Called when the replica handles a message whose type is listed in `received_messages`. Only simulated runs
         call this.
 
-        `sent_at` is the time on the receiving replica's clock when the message was sent.
+        `sent_at` is the time at which the message was sent, measured on the clock of the receiver and not of the
+        sender.
         """
 
     def on_request(self, replica: str, request: Request) -> None:

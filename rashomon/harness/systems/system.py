@@ -263,8 +263,8 @@ class System(ABC):
 
     @property
     def client_interface(self) -> ClientInterface | None:
-        """A description of the client's methods if the client may implement only some operations, or None otherwise.
-        Workloads leave out the operations that the client lacks.
+        """Describes which operations the client implements, so that workloads can leave out the other operations. It is
+        None if the client always implements all operations.
         """
         return None
 
@@ -274,7 +274,8 @@ class System(ABC):
     def enable_sync_tracing(self) -> bool:
         """Prepare for a simulated power loss, before the replicas start.
 
-        Returns whether their system calls are traced for that purpose, which makes restarts slower.
+        Returns True if the replicas' system calls will be traced to find out which writes were synced. Tracing makes
+        restarts slower.
         """
         return False
 
@@ -399,10 +400,11 @@ class System(ABC):
         return True
 
     def shared_by_clients(self) -> Sequence[str]:
-        """Return the names of variables that all clients share and that hold data of operations. Called after the
-        clients have finished.
+        """Return the names of variables that all client instances share and in which they store data from operations,
+        such as written values. Called after the clients have finished.
 
-        Such shared state can hide lost writes.
+        State that clients share can hide lost writes, because a client may return a value from that state and not from
+        the system.
         """
         return ()
 
@@ -420,8 +422,8 @@ class System(ABC):
         return ""
 
     def facts_for_commands(self, places: Sequence[Place]) -> dict[str, Any]:
-        """Return the JSON values that later commands, such as `rashomon exec`, need from this system when `rashomon up`
-        leaves its cluster running.
+        """Return information about this system as JSON values. `rashomon up` saves it when it leaves a cluster running,
+        so that later commands such as `rashomon exec` can use it.
         """
         return {}
 

@@ -36,9 +36,10 @@ class CausalWorkloadOptions(KeyedOptions):
 class Causal(KeyedWorkload):
     """Clients read and write several shared keys, which creates causal dependencies between keys.
 
-    A group of clients shares `keys_at_once` keys, and each operation picks one of these keys at random. A write to one
-    key therefore often depends on an earlier read of another key. A client that sees the write but not its dependency
-    reveals a violation of causal consistency. Most operations are reads, because reads create these dependencies.
+    A group of clients shares `keys_at_once` keys, and each operation picks one of these keys at random. A client
+    therefore often reads a value from one key and then writes another key. Causal consistency requires that any client
+    that sees this write also sees the value that was read, or a newer value. Most operations are reads, because reads
+    create these causal dependencies.
 
     By default, the history is checked for causal consistency and for replicas that never converge. With the
     `linearizable` checker, this workload also finds lost writes and stale reads, like `register`.

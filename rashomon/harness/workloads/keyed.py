@@ -11,14 +11,14 @@ keys, `<prefix><group>.r<number>`::
 Busy keys reveal stale reads, because they are read soon after each write. Resting keys reveal lost writes, because no
 later write hides the loss. They are read at the end of the run, and occasionally long after they were written.
 
-After an unknown outcome, clients in half of the groups stay on their busy key, where they can still contradict the
-other clients. In the remaining groups, the client moves on to the next busy key, which preserves the state that the
-failure left behind.
+After an operation with an unknown outcome, a client either keeps its busy key or moves on to the next. In half of the
+groups it keeps the key, so that its results can still be compared with those of the other clients. In the other groups
+it moves on, so that it does not overwrite the state that the failure left behind.
 
 **Values.** Every value is unique in a run: `<process> * 1,000,000 + <operation number> + 1`. For example, 3000018 was
 written by operation 17 of process 3. A small fraction of values are edge cases instead (see
-`rashomon.harness.workloads.odd_values`). No key gets the same edge case twice, except that a group may repeat an empty
-value when it returns to a resting key after 120 operations.
+`rashomon.harness.workloads.odd_values`). The same edge case is not written to a key twice. The only exception is an
+empty value, which may be written to a resting key again when the group returns to that key after 120 operations.
 
 With the option `near_values`, some values are deliberately similar to other values of the same key: equal, off by one,
 or an object with a renamed or missing field.

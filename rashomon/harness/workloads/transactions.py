@@ -1,6 +1,6 @@
 """The `list-append` and `rw-register` workloads, which send short transactions on shared keys.
 
-Their transactions look like this:
+The transactions of `list-append` and `rw-register` look like this:
 
     [["r", "x0_3", null], ["append", "x4_0", 30000171], ["r", "x4_0", null]]        list-append
     [["r", "x0_3", null], ["w", "x0_3", 30000171]]                                  rw-register
@@ -10,18 +10,19 @@ Zipf distribution with the exponent `skew`: by default, the second slot is used 
 third a third as often. Some transactions therefore conflict, while others run concurrently on different keys. After
 about `writes_per_key` writes, a key is replaced (`x0_3` by `x0_4`), which keeps lists short.
 
-**Resting keys.** Overwriting a register hides the loss of its previous value. By default, half of the writing
-transactions of `rw-register` therefore also write a fresh key, such as `x10_30000171`, which only the final reads read
-again.
+**Resting keys.** Overwriting a register hides the loss of its previous value. In `rw-register`, half of the
+transactions that write therefore also write a new key by default, such as `x10_30000171`. This key is never
+overwritten, so the final reads can detect whether the write was lost.
 
-**Catching up.** The active key of a slot depends on the client's transaction number. A client that was delayed would be
-left alone on old keys. Clients therefore infer from the values that they read how far the other clients are, and skip
-ahead.
+**Catching up.** Each client moves on to new keys according to how many transactions it has run. A delayed client would
+thus keep using old keys that no other client uses. To avoid this, a client skips ahead when the values that it reads
+show that other clients have run more transactions.
 
 **Values.** No value is written twice to a key. Transaction 17 of process 3 writes 30000171 in its first write to a key,
 and 30000172 in its second write to the same key.
 
-**Reads.** By default, clients that otherwise use the leader send read-only transactions to all replicas in turn.
+**Reads.** By default, a client sends its read-only transactions to each replica in turn, even if it sends its other
+transactions to the leader.
 """
 
 from __future__ import annotations

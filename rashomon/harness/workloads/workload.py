@@ -143,8 +143,8 @@ class Workload(ABC):
         return cls.machine in ("", Transactions.name)
 
     def planned_part(self, operation: Operation) -> Any:
-        """Return the part of an operation that `plan` determines and `bind` never changes. It is used to compare runs
-        with the same seed.
+        """Return the fields of an operation that `plan` chooses and `bind` never changes. They do not depend on earlier
+        results, so they are used to compare runs with the same seed.
         """
         return operation
 
@@ -168,7 +168,8 @@ class Workload(ABC):
         return []
 
     def keys_with_missing_writes(self, history: Sequence[Event], since: int) -> Collection[str]:
-        """Return the keys whose final reads do not show an acknowledged write. These keys are read again.
+        """Return the keys for which a write was acknowledged but is missing from the final reads. These keys are read
+        again.
 
         `since` is the index in `history` at which the latest round of final reads began.
         """

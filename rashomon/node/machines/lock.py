@@ -12,8 +12,8 @@ owner::
     {"f": "release", "key": "l", "value": "p1"}     -> true
     {"f": "acquire", "key": "l", "value": "p2"}     -> 2
 
-Locks are not reentrant: a second `acquire` by the same owner returns false. Recognizing a retry of the same request is
-the protocol's job.
+Locks are not reentrant: a second `acquire` by the same owner returns false. The state machine cannot tell a retried
+`acquire` from a new request, so the replication protocol must filter out retries.
 """
 
 from __future__ import annotations

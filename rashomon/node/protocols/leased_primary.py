@@ -30,22 +30,24 @@ primary     sent |--------- lease ---------|
 backup       responded |--------- votes for no other replica ---------|
 ```
 
-A response follows its request, so the primary's interval starts first. It also ends first in real time, provided that
-no clock drifts by more than the fraction d. Every majority that could elect another primary includes a replica that
-granted the lease. A restarted replica does not remember its grants, so it does not vote during one full interval. A
-primary resigns if its lease expires before a majority has responded.
+A backup responds after the primary has sent its request, so the primary's lease starts before the period in which the
+backup refuses to vote. The lease also ends first in real time, provided that no clock drifts by more than `max_drift`.
+Every majority that could elect another primary includes a replica that granted the lease. A restarted replica does not
+remember whether it granted a lease, so it does not vote until any such lease must have expired. A primary resigns if
+its lease expires before a majority has responded.
 
 ## Messages, log, snapshots and clients
 
-These are the same as in Raft. A read that arrives while the primary has no lease waits until a majority has renewed the
-lease.
+Messages, the log, snapshots and the handling of clients are the same as in Raft. A read that arrives while the primary
+has no lease waits until a majority has renewed the lease.
 
 ## Membership changes
 
-These also work as in Raft. A lease needs responses from a majority of the latest configuration in the primary's log.
-Another primary needs votes from a majority of the same configuration, or of a configuration that differs by one
-replica. Either majority includes a replica that granted the lease. A replica that has lost its disk has forgotten its
-grants, but it no longer votes as its former self.
+Membership changes work as in Raft. A lease needs responses from a majority of the latest configuration in the primary's
+log. Another primary needs votes from a majority of the same configuration, or of a configuration that differs by one
+replica. Either majority includes a replica that granted the lease. A replica that has lost its disk has forgotten which
+leases it granted. This is safe, because it counts as a new replica and cannot vote in place of the member that it used
+to be.
 
 ## Guarantees and limits
 

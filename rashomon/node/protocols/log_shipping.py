@@ -33,8 +33,9 @@ survives the crash of all replicas but one. A partition or a long pause leads to
 `replication: async`, updates that the primary had not yet sent are lost when it crashes. With `reads: any`, active
 backups also serve reads, from a state that is up to `apply_seconds` old.
 
-Log shipping allows one additional bug: a new primary that serves clients before it has replayed its log. The
-acknowledged writes are then on its disk but not in its state, and it sends that incomplete state to the other replicas.
+An implementation of log shipping can have one bug that primary-backup cannot: a new primary that serves clients before
+it has replayed its log. The acknowledged writes are then on its disk but not in its state, and it sends that incomplete
+state to the other replicas.
 
 Sources: the lectures on primary-backup ("stream the log to the backup: they don't have to actually apply the changes
 before replying, just make the log durable"); Gray and Reuter, "Transaction processing", 1993, on hot and cold standby.

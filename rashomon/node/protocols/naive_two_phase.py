@@ -25,8 +25,8 @@ and tries the next slot. Without failures, an operation takes three messages per
 
 ## How it fails
 
-The proposals of two coordinators are indistinguishable, and a new coordinator never checks for earlier commits.
-This causes two failures.
+A replica cannot tell which of two competing coordinators is the current coordinator, and a new coordinator never checks
+for earlier commits. This causes two failures.
 
 **Two coordinators.** The link between n1 and n2 is cut, so n2 suspects n1, but both can reach n3. For slot 5, n1
 proposes A and n2 proposes B. n3 acknowledges both. Each coordinator has a majority and tells its client that the

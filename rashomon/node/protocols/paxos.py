@@ -8,8 +8,8 @@ proposer first queries a majority, so it finds a replica that accepted the value
 replica is a proposer, an acceptor and a learner. There is no leader, and any replica serves any client.
 
 Each key is a separate Paxos instance. The protocol is meant for the state machine `write-once`, in which the first
-write to a key wins. Later requests are served from that decision. A request that would change the key a second time,
-which other state machines allow, fails.
+write to a key wins. Later requests for the key are executed against the chosen value. Other state machines allow a key
+to change more than once, but with this protocol a second change fails.
 
 ## State for each key
 
@@ -20,8 +20,8 @@ The variable names follow the lectures:
 - `my_n`: the number of this replica's own proposal.
 
 A proposal number is a pair `(count, replica number)`, so numbers are totally ordered and unique. A replica writes
-`n_h`, `n_a` and `v_a` to disk before it responds. A proposer's own number also updates `n_h`, so it never reuses a
-number after a restart.
+`n_h`, `n_a` and `v_a` to disk before it responds. A proposer also stores its own proposal number in `n_h`, so it never
+reuses a number after a restart.
 
 ## Messages
 
@@ -44,8 +44,9 @@ proposal, because the first proposer may have crashed.
 ## Reads
 
 A replica that knows the decision serves reads from it, because the decision never changes. Otherwise it starts a
-proposal without a value of its own. If no replica in a majority has accepted anything, no value was chosen when the
-read began, and the read returns that. Otherwise the read completes the agreement on the accepted value.
+proposal without a value of its own. If no replica in a majority has accepted anything, no value had been chosen when
+the read began, so the read returns null. If a replica has accepted a value, the read runs the rest of Paxos for that
+value and returns the decision.
 
 ## Dueling proposers
 

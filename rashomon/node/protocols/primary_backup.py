@@ -25,10 +25,10 @@ already in the table gets the stored result.
 ## Views and failover
 
 A view consists of a number, a primary, and the members whose acknowledgments are required. A new view begins whenever
-the primary or the members change. Its number is higher than any that its primary has seen. If two views have the same
-number, the view with the higher-numbered primary ranks higher. An epoch is the sequence of views from when a primary
-takes over until it is replaced. Within an epoch, updates are numbered without gaps. Views and updates are written to
-the journal before any message mentions them.
+the primary or the members change. The primary gives the new view a higher number than any view that it has seen. If two
+views have the same number, the view whose primary has the higher replica number counts as the higher view. An epoch is
+the sequence of views from when a primary takes over until it is replaced. Within an epoch, updates are numbered without
+gaps. Views and updates are written to the journal before any message mentions them.
 
 A replica is either a member of a view (`primary` or `backup`) or `joining`. It becomes `joining` after a restart, when
 it learns that a view excludes it, or when it is the primary and learns of a higher view. A joining replica serves no
@@ -40,20 +40,23 @@ When the primary is suspected or reports that it has restarted, the lowest-numbe
 new view with all replicas that appear alive, and sends them its whole state. Clients wait until a crashed replica is
 suspected: a backup's crash delays all writes, and the primary's crash delays all requests.
 
-A backup that cannot hear the primary may keep sending heartbeats without acknowledging any update. The primary removes
-it from the view after the same timeout, but keeps waiting for its acknowledgments. As long as the backup believes that
-it is a member, it could take over and lose the writes that were acknowledged without it. The primary stops waiting when
-the backup falls silent, or reports that it is `joining` and knows of no view higher than the current view. From then on
-the backup rejects state transfers from earlier views, which may still be in flight.
+A backup that cannot hear the primary may keep sending heartbeats without acknowledging any update. After
+`failure_timeout_seconds`, the primary removes this backup from the view. However, writes still wait for the backup,
+because it may believe that it is a member, and if it took over, any writes acknowledged without it would be lost. The
+primary stops waiting when the backup falls silent, or when the backup reports that it is `joining` and knows of no
+higher view than the primary's. After that report, the backup rejects state transfers from earlier views, so a delayed
+transfer cannot make it a member again.
 
-If no replica is a member of a view, as on the first start or after all have crashed, no replica can trust its own disk,
-because others may have continued without it. Each replica waits until it hears from all members of the highest view
-that any replica remembers. The replica with the longest log in that view then becomes the primary.
+On the first start, or after all replicas have crashed, no replica is a member of a view. A replica then cannot assume
+that its own disk is up to date, because the others may have continued without it. The replicas therefore find the
+highest view that any of them remembers, and wait until they hear from all members of that view. The replica with the
+longest log in that view then becomes the primary.
 
 A message can be delayed until after its receiver has crashed and restarted. Such an outdated state transfer or
-heartbeat must not let a replica take over after it has missed updates. Each incarnation of a replica therefore picks a
-random id, called its `life`. A joining replica accepts only a state transfer that is addressed to its current `life`,
-and relies only on replicas that report hearing that `life`.
+heartbeat must not let a replica take over after it has missed updates. A replica therefore picks a new random id,
+called its `life`, each time it starts. A joining replica accepts a state transfer only if the transfer names its
+current `life`. Likewise, it trusts another replica's heartbeat only if the heartbeat shows that the sender has heard of
+this `life`.
 
 ## Membership changes
 
@@ -85,8 +88,8 @@ from both can see the new value and then the old value.
 
 Some state machines have operations whose effects may be lost after they are acknowledged (`Machine.weakly_durable`),
 such as marking a mail as read. The primary does not wait for the backups to acknowledge these updates. It sends them
-with the next ordinary update, or after `replication_interval_seconds`. Every other operation waits for its own update
-and for all earlier updates that must not be lost.
+with the next ordinary update, or after `replication_interval_seconds`. For any other operation, the primary replies
+only after the backups have acknowledged the operation's own update and all earlier updates that are not weakly durable.
 
 ## Guarantees and limits
 

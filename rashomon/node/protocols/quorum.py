@@ -24,13 +24,14 @@ therefore first writes the newest copy back to W replicas, unless W replicas hav
 
 If a write were executed twice with another write in between, it would restore an overwritten value. A retried write
 must therefore keep its version. A single replica assigns the version ("numbers" the write) and stores it on disk. The
-request's id determines that replica, and all others forward the request to it. Two replicas could not agree on the
-version using only reads and writes of registers (Herlihy). As a consequence, a write waits while its assigned replica
-is unavailable.
+request's id determines that replica, and all others forward the request to it. No other replica can take over this job,
+because the two would have to agree on the version, and reads and writes of registers cannot solve consensus (Herlihy).
+A write therefore waits while its assigned replica is unavailable.
 
 ## Messages
 
-A copy is sent as `[version, effect]`.
+In messages, a replica's copy of a key has the form `[version, effect]`, where `effect` is the change that the write
+made.
 
 | message | fields | meaning |
 |---|---|---|

@@ -29,9 +29,9 @@ entries that a newer message delivered.
 
 An entry of the leader's own term is committed once a majority has it on disk. Every later leader needs a vote from that
 majority, and therefore has the entry. An entry of an *earlier* term is not committed just because a majority has it. A
-candidate that lacks it, but has an entry of an intermediate term, could still win an election and overwrite it. Such an
-entry is committed together with the first later entry of the leader's own term. To make this happen quickly, a new
-leader starts its term with a no-op entry.
+candidate that lacks this old entry could still win an election and overwrite it, if the candidate's last entry has a
+higher term than the old entry. The old entry becomes committed only when the leader commits an entry of its own term.
+To make this happen quickly, a new leader starts its term with a no-op entry.
 
 ## Elections and pre-vote
 
@@ -42,9 +42,9 @@ pre-vote. A pre-vote is not binding and writes nothing to disk. The follower ent
 only if a majority grants the pre-vote.
 
 Without pre-vote, a partitioned replica would keep increasing its term, and would depose a healthy leader when it
-returned. A replica that can send messages but cannot hear the leader would do so repeatedly. With pre-vote, however,
-followers that hear a leader never elect another. A leader must therefore resign if no majority has responded to it for
-`election_seconds`.
+returned. A replica that can send messages but cannot hear the leader would do so repeatedly. Pre-vote has a drawback:
+followers that still hear a leader never elect a new leader, even if their responses do not reach it. A leader therefore
+resigns if no majority has responded to it for `election_seconds`.
 
 ## Messages
 
@@ -71,9 +71,9 @@ spares are members. Snapshots include the configuration.
 
 The membership changes by one replica at a time. Any majority of the old configuration then overlaps any majority of the
 new configuration, so two leaders cannot both commit while replicas disagree about the configuration. A leader starts a
-change only after the previous change is committed. It also waits until an entry of its own term is committed. An
-earlier leader may have started a change that exists only on its own disk, and two independent changes could differ by
-two replicas.
+change only after the previous change is committed. It also waits until an entry of its own term is committed. Without
+this wait, an earlier leader's uncommitted change could compete with the new change. The two configurations could then
+differ by two replicas, and their majorities might not overlap.
 
 - To add a replica (`join`), the leader first sends it the log or a snapshot, without counting it in majorities.
   Catching up proceeds in rounds. When a round takes less than `election_seconds`, the leader appends the new
@@ -91,15 +91,17 @@ pre-vote, so it never enters a new term. In addition, replicas that hear a leade
 
 A replica that has lost its disk has forgotten its votes and entries, so it counts as a new replica with an old name. It
 gives its disk a random number and includes that number in every message. Configurations identify members by name and
-disk number. The new replica's responses therefore do not count for the lost member, and it votes only for candidates
-that know its new number. The lost member must be removed before the new replica can join.
+disk number. The new replica's responses therefore do not count as responses of the old member with the same name, and
+it votes only for candidates that know its new disk number. The old member must be removed from the configuration before
+the new replica can join.
 
 ## Reads
 
-Reads do not go through the log. The leader records its commit index, or the index of its no-op if that is not committed
-yet (ReadIndex). It then confirms its leadership with a round of heartbeats, which concurrent reads share. It serves the
-read from its state when a majority has responded and the recorded index is applied. A leader that has been deposed
-without knowing it gets no such majority, so it serves no stale reads. This does not depend on clocks.
+Reads do not go through the log. When a read arrives, the leader records its commit index (ReadIndex). If the no-op
+entry that began its term is not committed yet, it records the index of that entry instead. It then confirms its
+leadership with a round of heartbeats, which concurrent reads share. It serves the read from its state when a majority
+has responded and the recorded index is applied. A leader that has been deposed without knowing it gets no such
+majority, so it serves no stale reads. This does not depend on clocks.
 
 ## Clients
 
@@ -115,8 +117,8 @@ unknown (`info`).
 
 A replica writes its term, vote and log to disk before any message mentions them. The commit index is not stored,
 because the next leader determines it again. Every `snapshot_every` entries, the journal is replaced by a snapshot and
-the entries after it. The same number of older entries stays in memory for lagging followers. A follower that lags
-further gets the snapshot.
+the entries after it. The last `snapshot_every` entries before the snapshot stay in memory, so that they can be sent to
+lagging followers. A follower that lags further gets the snapshot.
 
 ## Guarantees and limits
 

@@ -36,9 +36,10 @@ messages for each replica other than the leader.
 
 ## Reads
 
-Every replica serves reads from its own state, except while it is in doubt, when the pending operation may already have
-been acknowledged. A replica that is not in doubt has every acknowledged operation. Local reads are therefore
-linearizable, which is the benefit of writing to all replicas.
+Every replica serves reads from its own state, except while it is in doubt (it has voted yes but does not know the
+decision). In that case, the leader may already have committed the operation and acknowledged it to the client. A
+replica that is not in doubt has every acknowledged operation. Local reads are therefore linearizable, which is the
+benefit of writing to all replicas.
 
 ## Clients
 

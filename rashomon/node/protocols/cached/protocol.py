@@ -9,8 +9,8 @@ that invalidates the copies. An item is held either by one cache for writing or 
 ## Replicas
 
 With `replicas: {server: 3, cache: 3}`, one of the first three replicas is the server at any time, and has the role
-`primary`. If the campaign names no parts, any replica can be the server. Every replica has a cache. A cache runs one
-transaction at a time, so give each client its own replica.
+`primary`. If the campaign gives only a number of replicas, any replica can be the server. Every replica has a cache. A
+cache runs one transaction at a time, so give each client its own replica.
 
 ## Concurrency control
 
@@ -48,21 +48,22 @@ not respond to a callback. In the meantime, transactions that wait at the server
 does not depend on clocks.
 
 With `server: leased`, the servers use Multi-Paxos to elect one of them for `lease_seconds` and to replicate the items.
-The items are hard state, which is durable. The table of which cache holds which item is soft state, which a new server
-rebuilds by polling all caches. It serves no requests until every cache has responded or that cache's lease has expired.
-A cache uses its items only while it has a lease, which ends no later than the server's lease. A cache that does not
-renew its lease in time loses all its items.
+The items are stored durably (hard state). The table of which cache holds which item is not (soft state), so a new
+server rebuilds the table by polling all caches. The new server serves no requests until each cache has either responded
+or lost its lease. A cache uses its items only while it has a lease, which ends no later than the server's lease. A
+cache that does not renew its lease in time loses all its items.
 
-With `write-back`, each cache's log is hard state too. If the log is `local`, the items of a crashed owner are
-unavailable until it returns, and a new server cannot serve at all. If the log is `replicated`, the server recovers it
-from other replicas, as described in the module `client_log`.
+With `write-back`, committed writes may exist only in a cache's log, so that log must be durable too. With `client_log:
+local`, the items that a crashed cache owns are unavailable until the cache returns, and a newly elected server cannot
+serve any request until then. With `client_log: replicated`, the server recovers the log from other replicas, as
+described in the module `client_log`.
 
 ## Guarantees and limits
 
 The protocol is strictly serializable under crashes, restarts, pauses, partitions, and lost, duplicated, delayed or
-reordered messages. Leases require clocks that never jump and drift by at most `max_drift`. Otherwise a cache can serve
-reads from copies that it has already lost. Retried requests are not deduplicated, because a cache that commits locally
-cannot know which requests other caches have received.
+reordered messages. Leases require clocks that never jump and drift by at most `max_drift`. Otherwise a cache can keep
+serving reads from its copies after the server considers its lease expired. Retried requests are not deduplicated,
+because a cache that commits locally cannot know which requests other caches have received.
 
 Sources: Kung and Robinson, "On optimistic methods for concurrency control", 1981; Franklin, Carey and Livny,
 "Transactional client-server cache consistency", 1997; Howard and others, "Scale and performance in a distributed file

@@ -22,8 +22,9 @@ class CounterChecker(SinglePassChecker):
         add 7                            |===|
         read                |======|              at least 1, at most 6
 
-    For negative amounts, the two bounds swap roles. An `add` with an unknown outcome may or may not be included. The
-    sum that an `add` returns is checked like that of a read.
+    For a negative `add` the rule is reversed: it lowers the upper bound if it must be included, and the lower bound if
+    it may be included. An `add` with an unknown outcome may or may not be included. The sum that an `add` returns is
+    checked like that of a read.
 
     The anomalies are:
 

@@ -24,9 +24,10 @@ class Lock(Model):
 
     An `acquire` that succeeds returns true, null or a number. A number is a fencing token.
 
-    Each fencing token must be greater than all earlier tokens. The value of either function may name the owner. If both
-    the acquire and the release name an owner, the two must match. If either value is null, any client can release the
-    lock, because clients may share a name or get a new name after a crash.
+    Each fencing token must be greater than all earlier tokens. The value of an `acquire` or a `release` may name the
+    owner. If both name an owner, the two names must match. If either value is null, any client can release the lock.
+    The model does not use the client's process name as the owner, because clients may share a name or get a new name
+    after a crash.
 
     An `acquire` with an unknown outcome may hold the lock forever, with an unknown token.
 

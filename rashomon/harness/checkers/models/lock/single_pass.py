@@ -32,9 +32,10 @@ class _HeldInterval(NamedTuple):
 class LockChecker(SinglePassChecker):
     """Checks that a lock has at most one holder at a time, and that its fencing tokens increase.
 
-    A client certainly holds the lock from the return of its `acquire` until the invocation of the next `release` that
-    could free the lock. Any release could, unless the acquire and the release name different owners. If two such
-    intervals overlap, the anomaly is **two holders**, or **acquired twice** if both belong to the same holder:
+    Once a client's `acquire` has succeeded, the client certainly holds the lock until the next `release` is invoked. A
+    `release` does not count if it names a different owner than the `acquire` did. If two clients certainly hold the
+    lock at the same time, the anomaly is **two holders**. If the same holder acquires the lock again while holding it,
+    the anomaly is **acquired twice**:
 
         p1  acquire |==|- - - - - - - - - - -|==| release
         p2            acquire |==|- - - - - - - - - - - -

@@ -40,9 +40,9 @@ class QueueChecker(SinglePassChecker):
         dequeue b                |===|
         dequeue a                      |===|
 
-    The statistics are `enqueued`, `dequeued`, `lost`, `repeated`, `from_nowhere`, `reordered` and `unaccounted`. The
-    last counts acknowledged values that were not dequeued, but may still be in the queue or may have been removed by a
-    dequeue with an unknown outcome.
+    The statistics are `enqueued`, `dequeued`, `lost`, `repeated`, `from_nowhere`, `reordered` and `unaccounted`.
+    `unaccounted` counts values that were enqueued successfully and never dequeued, but are not provably lost. Such a
+    value may still be in the queue, or a dequeue with an unknown outcome may have removed it.
     """
 
     name = "queue"

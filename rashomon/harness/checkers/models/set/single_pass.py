@@ -47,8 +47,9 @@ class SetChecker(SinglePassChecker):
     reports them.
 
     The statistics are `added`, `seen`, `never_looked_for`, `lost`, `resurrected`, `from_nowhere`, `stale` (reads that
-    missed an element that was found later) and `stale_seconds` (the median and the maximum time from the return of an
-    add to the invocation of the last read without the element).
+    missed an element that was found later) and `stale_seconds`. `stale_seconds` gives the median and the maximum delay
+    before an added element became visible. A delay starts when the `add` returns. It ends at the start of the last read
+    that missed the element.
     """
 
     name = "set"
