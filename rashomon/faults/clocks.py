@@ -37,7 +37,9 @@ class ClockOptions(TargetOptions):
     @model_validator(mode="after")
     def _require_skew(self) -> ClockOptions:
         if (self.offset_seconds, self.rate) == (0, 1):
-            raise ValueError("offset_seconds 0 with rate 1 leaves the clock unchanged: change at least one of them")
+            raise ValueError(
+                "`offset_seconds: 0` with `rate: 1` leaves the clock unchanged: set either to another value"
+            )
         return self
 
 

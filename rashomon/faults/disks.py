@@ -34,9 +34,9 @@ class DiskFault(Fault):
     def unsupported_reason(self, run: RunContext) -> str | None:
         if not run.cluster_kind.controls_disks:
             if run.can_be_simulated:
-                advice = "use `cluster: simulated`, or the fault kill or pause"
+                advice = "use `cluster: simulated`, or the fault `kill` or `pause`"
             elif run.is_attached:
-                advice = "only the links to clients can be impaired, with the fault partition, latency or reset"
+                advice = "only the links to clients can be impaired, with the fault `partition`, `latency` or `reset`"
             else:
                 power = "`kill: {power: true}`, which loses unsynced writes" if run.records_syncs else "kill"
                 advice = f"{run.system} does not support disk faults; the closest faults are pause and {power}"

@@ -38,16 +38,16 @@ _GROUP_TARGETS = ("minority", "majority", "all")
 class JoinOptions(TargetOptions):
     target: str = Field(
         default="one",
-        description="the replica that joins: `one` (a random non-member), a part of the cluster such as `spare`, "
-        "or a replica's name",
+        description="the replica that joins: `one` (a random non-member), a replica's name, or the name of a group "
+        "in the campaign's `replicas`, such as `spare`",
     )
 
 
 class LeaveOptions(TargetOptions):
     target: str = Field(
         default="one",
-        description="the member that leaves: `one` (a random member), `leader`, `follower`, a part of the cluster "
-        "such as `server`, or a replica's name",
+        description="the member that leaves: `one` (a random member), `leader`, `follower`, a replica's name, "
+        "or the name of a group in the campaign's `replicas`, such as `server`",
     )
 
 
@@ -65,8 +65,8 @@ class MembershipFault(Fault):
             return f"{self.name}: the members of {run.system} can't change: that needs {run.membership_requirements}"
         if not run.changes_members:
             return (
-                f"{self.name}: the members of {run.system} can't change: use a system whose members can, "
-                "as `rashomon list systems` says"
+                f"{self.name}: the members of {run.system} can't change: use a system that supports "
+                "membership changes (see `rashomon list systems`)"
             )
         if self.options.target in _GROUP_TARGETS:
             return (
@@ -207,7 +207,7 @@ class Replace(MembershipFault):
 
     name = "replace"
     summary = (
-        "removes a member and erases its disk; a spare can take its place, and it rejoins as a new member when healed"
+        "removes a member and erases its disk; a spare can stand in until the erased replica rejoins as a new member"
     )
     leaves = True
     Options = ReplaceOptions

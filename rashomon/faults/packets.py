@@ -32,12 +32,12 @@ class PacketFault(MessageFault):
         if not run.cluster_kind.runs_on_this_machine:
             return (
                 f"{self.name}: the replicas of a {run.cluster} cluster are connected through TCP proxies, which can't affect "
-                "single packets: use `cluster: local`, or the fault latency or reset"
+                "single packets: use `cluster: local`, or the fault `latency` or `reset`"
             )
         if not run.hits_packets:
             return (
                 f"{self.name}: this fault needs network namespaces, which the replicas of {run.system} don't have here: "
-                "use the fault latency or reset, or run `rashomon doctor` to check whether this machine allows namespaces"
+                "use the fault `latency` or `reset`, or run `rashomon doctor` to check whether this machine allows namespaces"
             )
         return links_problem(self.name, self.options, run) or target_problem(self.options.target, run)
 

@@ -240,7 +240,7 @@ class Partition(Fault):
         if count < min_replicas:
             return f"partition {shape!r} needs {min_replicas} replicas or more, but the cluster has {count}: use more replicas"
         if self.options.clients and shape not in _SHAPES_WITH_SIDES:
-            return f"partition {shape!r} has no side for the clients: leave `clients` out, or use shape 'isolate'"
+            return f"partition {shape!r} cannot also cut off the clients: leave `clients` out, or use shape 'isolate'"
         if shape in SHAPES_WITH_TARGET:
             return target_problem(self.options.target, run)
         return None

@@ -189,7 +189,7 @@ class Wipe(ProcessFault):
     """
 
     name = "wipe"
-    summary = "kills a replica and erases all its data, which few protocols promise to survive"
+    summary = "kills a replica and erases all its data; few protocols promise to survive this fault"
     claim = ReplicaClaim.DOWN
     Options = WipeOptions
     options: WipeOptions

@@ -28,18 +28,21 @@ from rashomon.faults.parallel import in_parallel
 
 TARGETS = {
     "one": "one replica, chosen at random",
-    "minority": "the most replicas that can fail while a majority remains, such as 2 of 5; applies to each part separately",
-    "majority": "the smallest majority, such as 3 of 5; applies to each part separately",
+    "minority": "the largest minority of the replicas, such as 2 of 5; if the campaign divides `replicas` into named "
+    "groups, a minority of each group",
+    "majority": "the smallest majority of the replicas, such as 3 of 5; if the campaign divides `replicas` into named "
+    "groups, a majority of each group",
     "all": "every replica",
-    "leader": "the replica that reports being the leader; if several do, the highest term wins, or else a random choice",
+    "leader": "the replica that reports being the leader; if several do, the replica with the highest term, with "
+    "ties broken at random",
     "primary": "the same as `leader`; the system's own name for that role, such as `head`, also works",
     "follower": "one random replica that reports a role other than leader",
 }
 
 TARGET_DESCRIPTION = (
     "the replicas that the fault affects: `one` (chosen at random), `minority`, `majority`, `all`, `leader` or "
-    "`primary`, `follower`, a replica's name such as `n2`, a role that the system reports, or a part of the "
-    "cluster such as `spare`"
+    "`primary`, `follower`, a replica's name such as `n2`, a role that the system reports, or the name of a "
+    "group in the campaign's `replicas`, such as `spare`"
 )
 
 _KEYWORDS_WITHOUT_ROLE = ("one", "minority", "majority", "all")
@@ -82,9 +85,9 @@ def part_problem(part: object) -> str | None:
     The name of a part is also a fault target, so it must not clash with a target keyword or a replica's name.
     """
     if not isinstance(part, str) or not re.fullmatch(r"[a-z][a-z0-9-]*( [a-z0-9-]+)*", part) or len(part) > 40:
-        return f"{part!r} can't be a part: use lowercase letters and digits, as in `server` or `group 2`"
+        return f"{part!r} can't name a group of replicas: use lowercase letters and digits, as in `server` or `group 2`"
     if part in TARGETS or re.fullmatch(r"n\d+", part):
-        return f"{part!r} can't be a part: faults have a target of that name"
+        return f"{part!r} can't name a group of replicas: the name is reserved as a fault target"
     return None
 
 
@@ -237,7 +240,7 @@ def _choose_by_role(target: str, cluster: Cluster, members: Sequence[str], rng: 
     others = [replica for replica in order if roles.get(replica) != cluster.leader_role]
     candidates = [replica for replica in order if _has_role(roles.get(replica), target, cluster)]
     if not candidates and target == "follower" and others:
-        chosen, note = others[0], "no follower responded, so any replica that does not claim to lead"
+        chosen, note = others[0], "no follower responded, so a replica that does not claim to be the leader was chosen"
     elif not candidates:
         reason = f"no {target} found" if roles else "no replica reported its role"
         chosen, note = order[0], f"{reason}, so any replica"
@@ -249,7 +252,7 @@ def _choose_by_role(target: str, cluster: Cluster, members: Sequence[str], rng: 
         if len(candidates) == 1:
             note = ""
         elif None in terms.values():  # a system may have a leader for each part of its keys
-            note = f"one of {len(terms)} replicas that claimed to lead: {', '.join(terms)}"
+            note = f"one of {len(terms)} replicas that claimed to be the leader: {', '.join(terms)}"
         else:
             listed = ", ".join(f"{replica} (term {term})" for replica, term in terms.items())
             note = f"{len(terms)} replicas said they were the {target}: {listed}"

@@ -338,7 +338,7 @@ class ToxiproxyNetwork:
                 try:
                     self._restore(health, health.problem)
                 except NetworkError as error:
-                    self._tainted = f"{error}; the state of the links is unknown since then"
+                    self._tainted = f"{error}; the state of the links has been unknown since that error"
 
     def _check_health(self) -> _Health:
         # Request the proxies instead of the version, because a server whose proxies are deadlocked still reports its
@@ -353,10 +353,10 @@ class ToxiproxyNetwork:
     def _restore(self, health: _Health, reason: str) -> None:
         """Restart the proxy server if it does not respond, and restore all proxies. `reason` describes the failure."""
         if health.problem is not None:
-            self._tainted = f"{reason}; all links were created again, and until then were not in their requested state"
+            self._tainted = f"{reason}; the links were not in their requested state until they were all recreated"
             if not health.responds:
                 if self._restart is None:
-                    raise Unreachable(f"{health.problem}, and nothing here can restart it")
+                    raise Unreachable(f"{health.problem}, and Rashomon has no way to restart the server")
                 self._call_restart(self._restart)
             self._create_proxies()
         self._update(self._proxies)

@@ -108,8 +108,8 @@ def _parser() -> argparse.ArgumentParser:
         "--serve",
         type=lambda text: tuple(map(_replica_name, text.split(","))),
         metavar="n1,n2,n3",
-        help="run a key-value store with these replicas until the harness provisions something else; the replica names are "
-        "used as host names",
+        help="serve a key-value store together with these replicas, until the harness configures this replica for a "
+        "run; the replica names are used as host names",
     )
     parser.add_argument("--exit-with-stdin", action="store_true", help="exit at once when stdin is closed")
     parser.add_argument(

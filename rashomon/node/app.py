@@ -189,7 +189,7 @@ def _perform(replica: Replica, body: dict[str, Any]) -> bytes:
     if isinstance(timeout_seconds, bool) or not isinstance(timeout_seconds, (int, float)) or timeout_seconds <= 0:
         raise RequestRejected(400, "timeout_seconds must be a number above 0")
     if _too_deep(operation["value"], NESTING_LIMIT):
-        raise RequestRejected(400, f"the operation's value is nested more than {NESTING_LIMIT} deep")
+        raise RequestRejected(400, f"the operation's value is nested more than {NESTING_LIMIT} levels deep")
     running = replica.running
     if running is None:
         raise RequestRejected(503, f"{replica.id} is not provisioned")
@@ -275,7 +275,9 @@ _KINDS = {str: "a string", int: "an integer", list: "a list", dict: "an object"}
 
 def _operation(given: dict[str, Any]) -> Operation:
     if set(given) != {"f", "key", "value"} or not isinstance(given["f"], str) or not isinstance(given["key"], str):
-        raise RequestRejected(400, "an operation has the strings 'f' and 'key', a 'value', and nothing else")
+        raise RequestRejected(
+            400, "an operation must have exactly the fields 'f' (a string), 'key' (a string) and 'value'"
+        )
     return Operation(f=given["f"], key=given["key"], value=given["value"])
 
 

@@ -81,7 +81,7 @@ class ResolvedProvision:
         if id not in provision.replicas:
             raise BadProvision(f"{id} is not among the replicas {_join(provision.replicas)}")
         if sorted(provision.peers) != others:
-            raise BadProvision(f"the peers of {id} must be {_join(others)}, and are {_join(provision.peers)}")
+            raise BadProvision(f"the peers of {id} must be {_join(others)}, but are {_join(provision.peers)}")
         try:
             for address in provision.peers.values():
                 check_address(address)

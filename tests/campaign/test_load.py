@@ -278,8 +278,8 @@ BAD = [
         2,
         snapshot("26 replicas are too many: the limit is 25 in total"),
     ),
-    ("systems: multi-paxos\nreplicas: {leader: 1, server: 2}", 2, snapshot("faults have a target of that name")),
-    ("systems: multi-paxos\nreplicas: {Server!: 1}", 2, snapshot("'Server!' can't be a part")),
+    ("systems: multi-paxos\nreplicas: {leader: 1, server: 2}", 2, snapshot("the name is reserved as a fault target")),
+    ("systems: multi-paxos\nreplicas: {Server!: 1}", 2, snapshot("'Server!' can't name a group of replicas")),
     (
         "systems: paxos\nworkloads: write-once\nreplicas: {server: 3, spare: 1}",
         3,

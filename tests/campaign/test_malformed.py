@@ -39,7 +39,7 @@ def test_a_schedule_inside_a_mix(tmp_path: Path) -> None:
 
 def test_a_clock_fault_that_changes_nothing(tmp_path: Path) -> None:
     assert error_of(tmp_path, "systems: raft\nfaults: {clock: {offset_seconds: 0, rate: 1}}") == snapshot(
-        "trial.yaml:2: fault 'clock', offset_seconds 0 with rate 1 leaves the clock unchanged: change at least one of them"
+        "trial.yaml:2: fault 'clock', `offset_seconds: 0` with `rate: 1` leaves the clock unchanged: set either to another value"
     )
 
 

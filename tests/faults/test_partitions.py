@@ -173,7 +173,7 @@ def test_a_cluster_that_is_too_small_is_rejected(shape: str) -> None:
 
 def test_impossible_options_are_rejected() -> None:
     assert problem(5, shape="ring", clients=True) == (
-        snapshot("partition 'ring' has no side for the clients: leave `clients` out, or use shape 'isolate'")
+        snapshot("partition 'ring' cannot also cut off the clients: leave `clients` out, or use shape 'isolate'")
     )
     assert snapshot("did you mean 'n5'?") in wording(str(problem(5, shape="isolate", target="n6")))
     assert problem(5, shape="halves", target="primary") is None, "halves have no target"

@@ -112,7 +112,7 @@ def test_a_random_leader_is_chosen_among_several_without_terms() -> None:
     cluster.terms = dict.fromkeys(cluster.replicas)
     hits = [choose_targets("leader", cluster, random.Random(seed)) for seed in range(60)]
     assert {hit.replicas for hit in hits} == {("n1",), ("n3",), ("n4",)}
-    assert {hit.note for hit in hits} == {"one of 3 replicas that claimed to lead: n1, n3, n4"}
+    assert {hit.note for hit in hits} == {"one of 3 replicas that claimed to be the leader: n1, n3, n4"}
     assert hits == [choose_targets("leader", cluster, random.Random(seed)) for seed in range(60)]
 
 
@@ -142,7 +142,9 @@ def test_the_leader_is_not_chosen_when_no_follower_responds() -> None:
     cluster.states.update(n2="down", n3="down")
     hits = [choose_targets("follower", cluster, random.Random(seed)) for seed in range(20)]
     assert {hit.replicas for hit in hits} == {("n2",), ("n3",)}
-    assert {hit.note for hit in hits} == {"no follower responded, so any replica that does not claim to lead"}
+    assert {hit.note for hit in hits} == {
+        "no follower responded, so a replica that does not claim to be the leader was chosen"
+    }
 
 
 def test_terms_are_compared_as_numbers() -> None:

@@ -342,7 +342,8 @@ class TestWatchdog:
         network.create()
         server.kill()
         with pytest.raises(
-            NetworkError, check=message_matches(snapshot(r"connection refused.*nothing here can restart it"))
+            NetworkError,
+            check=message_matches(snapshot(r"connection refused.*Rashomon has no way to restart the server")),
         ):
             network.apply({N1_N2: DROP})
         assert network.tainted

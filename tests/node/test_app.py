@@ -315,7 +315,7 @@ def test_the_public_port_has_no_control_routes(apps: ReplicaApps) -> None:
         ({"machine": "kw"}, snapshot("did you mean 'kv'")),
         ({"options": {"speed": 9}}, "speed"),
         ({"replicas": ["n2"]}, snapshot("n1 is not among")),
-        ({"replicas": ["n1", "n2"]}, snapshot("peers of n1 must be n2, and are none")),
+        ({"replicas": ["n1", "n2"]}, snapshot("peers of n1 must be n2, but are none")),
         ({"replicas": ["n1", "two"]}, "replicas.1"),
         ({"replicas": ["n1", "n2"], "peers": {"n2": "nowhere"}}, snapshot("'nowhere' is not the address")),
         ({"seed": "x"}, "seed"),

@@ -93,7 +93,9 @@ def test_replicas_without_parts_are_divided(replicas: int, sizes: list[int]) -> 
 def test_parts_without_a_map_are_rejected() -> None:
     with pytest.raises(
         ValueError,
-        check=message_contains(snapshot("a part 'map' and at least one other part, but has group 1, group 2")),
+        check=message_contains(
+            snapshot("'map' and at least one other group in `replicas`, but the groups are: group 1, group 2")
+        ),
     ):
         FakeNetwork(Partitioned, 6, 1, machine=Transactions, parts={"group 1": 3, "group 2": 3})
 

@@ -161,7 +161,7 @@ async def _read_head(reader: asyncio.StreamReader, first: bytes) -> _Head:
     try:
         data = first + await reader.readuntil(b"\r\n\r\n")
     except asyncio.LimitOverrunError:
-        raise ApiError(f"the request's head is longer than {MAX_HEAD_BYTES} bytes", 431) from None
+        raise ApiError(f"the request line and headers are longer than {MAX_HEAD_BYTES} bytes", 431) from None
     request_line, *lines = data.decode("latin-1").strip().split("\r\n")
     words = request_line.split(" ")
     if len(words) != 3 or words[2] not in ("HTTP/1.0", "HTTP/1.1") or not words[1].startswith("/"):

@@ -103,9 +103,7 @@ class _IgnoresReadLocks(Locking):
 
 
 class CallbackWhileReadLocked(Bug, Cached):
-    mistake = (
-        "A cache gives up an item as soon as the server calls it back, even if a transaction holds a read lock on it."
-    )
+    mistake = "A cache gives up an item as soon as the server asks for it, even if a transaction holds a read lock on the item."
     rule = "A read lock must block writers until its transaction ends."
     needs_options = _LOCKING
     locking = _IgnoresReadLocks
@@ -118,7 +116,7 @@ class _UpgradesAlone(Locking):
 
 class UpgradesWithoutAsking(Bug, Cached):
     mistake = "A cache takes a write lock on an item for which it has only read permission, without asking the server."
-    rule = "Other caches may also hold a read-only item, so the server must invalidate their copies before anyone writes it."
+    rule = "Other caches may also hold a read-only item, so the server must invalidate their copies before the item is written."
     needs_options = _LOCKING
     locking = _UpgradesAlone
 
@@ -129,7 +127,7 @@ class _LocksInStepOrder(Locking):
 
 
 class LockOrderIgnored(Bug, Cached):
-    mistake = "A transaction acquires locks in the order of its steps, even though the option `lock_order` is set."
+    mistake = "A transaction locks keys as its steps use them instead of in sorted order, although `lock_order` is set."
     rule = "All transactions must acquire locks in the same order, which prevents deadlocks."
     needs_options = {**_LOCKING, "lock_order": True}
     locking = _LocksInStepOrder

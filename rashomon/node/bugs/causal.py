@@ -8,7 +8,7 @@ from rashomon.node.protocols.causal import Causal, Update
 
 
 class IgnoresCauses(Bug, Causal):
-    mistake = "A replica applies an update before it has the updates that this update depends on."
+    mistake = "A replica applies an update before the update's causal dependencies have arrived."
     rule = "An update may become visible only after every update that its writer had seen."
     shows_under = ("partition", "latency")
 

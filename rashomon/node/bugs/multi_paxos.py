@@ -62,7 +62,7 @@ class LowestBallotWins(Bug, MultiPaxos):
 
 
 class SameBallotTwice(Bug, MultiPaxos):
-    mistake = "A ballot does not include the replica's number, so two replicas can use the same ballot."
+    mistake = "A ballot number does not include the replica's ID, so two replicas can use the same ballot."
     rule = "Each ballot must belong to exactly one replica."
     shows_under = ("partition", "pause")
 

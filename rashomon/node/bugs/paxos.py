@@ -50,7 +50,7 @@ class MajorityOffByOne(Bug, Paxos):
 class IgnoresAccepted(Bug, Paxos):
     mistake = "A proposer always proposes its own value, and ignores the values that acceptors have already accepted."
     rule = (
-        "A proposer must propose the accepted value with the highest number, because that value may already be chosen."
+        "A proposer must propose the value of the highest-numbered accepted proposal, since it may already be chosen."
     )
 
     def _accepted_value(self, proposal: Proposal) -> Command | None:
@@ -58,8 +58,12 @@ class IgnoresAccepted(Bug, Paxos):
 
 
 class LowestAcceptedWins(Bug, Paxos):
-    mistake = "If acceptors report several accepted values, the proposer takes the value with the lowest number."
-    rule = "A proposer must take the value with the highest number, because no other value can have been chosen."
+    mistake = (
+        "If acceptors report several accepted values, the proposer takes the value with the lowest proposal number."
+    )
+    rule = (
+        "A proposer must take the value with the highest proposal number, because no other value can have been chosen."
+    )
     shows_under = ("partition", "kill")
 
     def _accepted_value(self, proposal: Proposal) -> Command | None:
@@ -69,14 +73,14 @@ class LowestAcceptedWins(Bug, Paxos):
 
 class SameNumberTwice(Bug, Paxos):
     mistake = "A proposal number is only a counter, so two replicas can use the same number."
-    rule = "Proposal numbers must be unique, so each includes the number of the proposing replica."
+    rule = "Proposal numbers must be unique, so each must include the ID of the proposing replica."
 
     def _new_number(self, agreement: Agreement) -> Number:
         return super()._new_number(agreement)[0], 0
 
 
 class AcceptsBelowPromise(Bug, Paxos):
-    mistake = "An acceptor accepts every proposal, even if it has promised a higher number."
+    mistake = "An acceptor accepts every proposal, even if it has promised to accept only higher-numbered proposals."
     rule = (
         "An acceptor must check its promise (n_h) again in the accept phase, because another proposer may have "
         "prepared a higher number since."

@@ -22,7 +22,7 @@ class NoWriteBack(Bug, Quorum):
 class VersionsByClock(Bug, Quorum):
     mistake = "A version is a timestamp from the writer's clock, so the write with the latest timestamp wins."
     rule = (
-        "A new version must exceed every version that a read quorum knows. The clocks of different replicas cannot "
+        "A write's version must be higher than every version stored in a read quorum. The clocks of different replicas cannot "
         "be compared."
     )
     shows_under = ("clock",)

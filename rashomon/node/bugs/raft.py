@@ -24,7 +24,10 @@ class CommitsByCounting(Bug, Raft):
         "A leader commits entries from earlier terms as soon as a majority has them, without committing an entry of "
         "its own term."
     )
-    rule = "A leader may count replicas only to commit entries of its own term. Earlier entries are committed along with them."
+    rule = (
+        "A leader may commit an entry by counting its copies only if the entry is from the leader's own term. "
+        "Committing that entry also commits all earlier entries."
+    )
     shows_under = ("kill", "partition")
 
     def _may_commit(self, index: int) -> bool:

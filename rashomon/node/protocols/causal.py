@@ -389,7 +389,7 @@ class Causal(RecordCountingProtocol):
     def _on_state(self, sender: str, message: Message) -> None:
         if all(self.vector[replica] >= number for replica, number in message["vector"].items()):
             return
-        self.io.log(f"merges the state of {sender} into its own")
+        self.io.log(f"merges the state of {sender} into its own state")
         self._merge(message)
         self._compact()
         self._observe_state()

@@ -241,7 +241,7 @@ class MultiPaxos(Protocol):
         ),
         "commit": "commit: chosen up to slot {commit}",
         "chosen": "chosen: slot {slot} is {decree:decree}",
-        "fetch": "fetch the chosen decrees from slot {first} on",
+        "fetch": "fetch the chosen decrees, starting at slot {first}",
         "decrees": "decrees from slot {first} on: {decrees:decrees}",
         "snapshot": "snapshot up to slot {applied}",
         "ask_disk": "what is your disk number?",

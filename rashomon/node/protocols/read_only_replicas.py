@@ -95,7 +95,8 @@ class ReadOnlyReplicasOptions(DetectorOptions):
 
     spread: Literal["push", "pull"] = Field(
         default="push",
-        description="How writes reach the copies. With `push`, the origin periodically sends them its updates. With `pull`, "
+        description="How writes reach the read-only copies. With `push`, the origin "
+        "periodically sends them its updates. With `pull`, "
         "a copy fetches each result from the origin and caches it for `ttl_seconds`.",
     )
     push_seconds: float = Field(

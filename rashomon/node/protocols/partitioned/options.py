@@ -37,7 +37,7 @@ class PartitionedOptions(ProtocolOptions):
     )
     ranges: dict[str, tuple[int, int]] = Field(
         default={},
-        description="The initial key range of each group, as its first and last hash slot (share) from 0 to 59, such as "
+        description="The initial key range of each group, as its first and last hash slot from 0 to 59, such as "
         "`{group 1: [0, 29], group 2: [30, 59]}`. By default all groups get equal ranges.",
     )
     move_seconds: float = Field(

@@ -47,7 +47,8 @@ def groups_of(io: Io) -> Groups:
     if set(parts) != {SERVER}:
         if MAP not in parts or len(parts) < 2:
             raise ValueError(
-                f"partitioned needs a part {MAP!r} and at least one other part, but has {', '.join(parts)}"
+                f"the protocol `partitioned` needs a group named {MAP!r} and at least one other group in `replicas`, "
+                f"but the groups are: {', '.join(parts)}"
             )
         return {name: tuple(parts[name]) for name in sorted(parts, key=lambda name: name != MAP)}
     servers = parts[SERVER]
@@ -74,11 +75,11 @@ def first_owners(groups: Groups, ranges: Mapping[str, tuple[int, int]]) -> list[
             raise ValueError(f"ranges: there is no group {name!r}; the groups are {', '.join(names)}")
         if not 0 <= first <= last < SHARES:
             raise ValueError(
-                f"ranges: {name} needs a first and a last share between 0 and {SHARES - 1}, not {first} and {last}"
+                f"ranges: {name} needs a first and a last hash slot between 0 and {SHARES - 1}, not {first} and {last}"
             )
         for share in range(first, last + 1):
             if owners[share] is not None:
-                raise ValueError(f"ranges: share {share} is assigned to both {owners[share]} and {name}")
+                raise ValueError(f"ranges: hash slot {share} is assigned to both {owners[share]} and {name}")
             owners[share] = name
     return owners
 
