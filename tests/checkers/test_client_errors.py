@@ -846,7 +846,7 @@ def test_a_violation_ends_with_a_question_about_the_users_own_client(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], system: str, has_question: bool
 ) -> None:
     result = {**found("linearizable", "stale read", type="ok"), "system": {"name": system}}
-    question = "If the client is untested, rule it out: does every read request the latest value from the replica"
+    question = "If the client is untested, check it first: does every read request the latest value from the replica"
     (tmp_path / "results.json").write_text(json.dumps(result), "utf-8")
     path, summary = make_report(tmp_path)
     assert (question in path.read_text("utf-8")) == has_question

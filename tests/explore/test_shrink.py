@@ -413,7 +413,9 @@ def test_a_simulation_ends_in_the_middle_when_the_user_interrupts(monkeypatch: p
 @pytest.mark.slow
 def test_a_simulation_ends_in_the_middle_when_the_time_is_up(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shrink_module, "EXTRA_SECONDS", 0.0)
-    with pytest.raises(RunFailed, check=message_matches(snapshot(r"the time was up before .*: raise --time-limit"))):
+    with pytest.raises(
+        RunFailed, check=message_matches(snapshot(r"the time limit was reached before .*: raise --time-limit"))
+    ):
         shrink(long_run(36_000), FindingKind("linearizable", "purple"), limit_seconds=1.0)
 
 

@@ -262,7 +262,7 @@ def test_the_command_says_if_the_result_is_from_a_similar_run() -> None:
         out = Console(file=io.StringIO(), width=200)
         print_sizes(out, dataclasses.replace(own, from_similar_run=replaced))
         assert isinstance(out.file, io.StringIO)
-        assert ("a different run with the same faults" in out.file.getvalue()) == replaced
+        assert ("another run with the same faults" in out.file.getvalue()) == replaced
 
 
 def test_a_budget_is_used_up_by_attempts_and_in_shares() -> None:

@@ -233,10 +233,10 @@ def _print_estimates(
     out.print()
     legend = {
         "nines": "the availability of writes; 5 nines means that writes succeed 99.999 % of the time",
-        "half MTTR": "the nines gained if repairs take half as long",
-        "twice MTTF": "the nines gained if replicas fail half as often",
-        "lost s": "the seconds of outage per year; the columns after ± divide them by cause",
-        "±": "the relative statistical error of the seconds of outage",
+        "half MTTR": "how much the number of nines increases if repairs take half as long",
+        "twice MTTF": "how much the number of nines increases if replicas fail half as often",
+        "lost s": "the total outage time in seconds per year; the last five columns show the time due to each cause",
+        "±": "the statistical error of the total outage time, as a percentage of that time",
         **CAUSES,
     }
     if any(result.nines is None for result in estimates):

@@ -69,12 +69,14 @@ codecs.register_error(_ESCAPED, _escape)
 @click.option("--jobs", type=click.IntRange(1, 1024), metavar="N",
               help="The number of keys to check in parallel. Default: depends on the size of the history.")  # fmt: skip
 @click.option("--time-limit", type=SECONDS, default=60.0, show_default=True, metavar="SECONDS",
-              help="Give up after this time, with the verdict `unknown`. Reading the file does not count.")  # fmt: skip
+              help="Give up after this time, with the verdict `unknown`. The time to read the file is not "
+              "included.")  # fmt: skip
 @click.option("--memory-limit", type=click.IntRange(min=16), default=1024, show_default=True, metavar="MB",
               help="The memory that the check may use in addition to the history itself.")  # fmt: skip
 @click.option("--explain", is_flag=True, help="Show the operations of each finding as bars on a time axis.")
 @click.option("--linearization", is_flag=True,
-              help="If the history is valid, print a sequential order of its operations that explains it.")  # fmt: skip
+              help="If the history is valid, print its operations in a sequential order that produces the same "
+              "results.")  # fmt: skip
 @click.option("--verdict-only", is_flag=True, help="Skip the search for the operations that prove a violation.")
 @click.option("--json", "as_json", is_flag=True, help="Print the complete result as JSON.")
 @click.option("--trust", is_flag=True,
@@ -204,8 +206,9 @@ def convert_command(history: Path, out: Path, to: str, format: str) -> None:
     click.echo(str(out))
     if reader.may_be_truncated and not reader.is_complete:
         warning = (
-            f"the last line of {reader.path} has no line break, so the file may be truncated. {out} no longer shows this, so "
-            "checking it may report a false violation. Check the original file, or add a line break if it is complete"
+            f"the last line of {reader.path} has no line break, so the file may be truncated. Truncation cannot be detected "
+            f"in {out}, so a check of that file may report a false violation. Check the original file instead. If the "
+            "original is complete, add a line break at its end"
         )
         click.echo(f"rashomon: warning: {visible(warning)}", err=True)
     if reader.initial_value is not None and to != reader.format:

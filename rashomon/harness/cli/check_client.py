@@ -232,8 +232,8 @@ def describe_client_bug(result: RunResult) -> str | None:
         if operation["type"] == "fail" and operation.get("error"):
             rollback = "send ROLLBACK after this error, and " if operation["f"] == TRANSACTION else ""
             return (
-                f"it reports that the {operation['f']} had no effect after `{operation['error']}`, but the operation did take "
-                f"effect: {rollback}remove this error from `not_done`"
+                f"the client reports that the {operation['f']} had no effect after `{operation['error']}`, but the operation "
+                f"did take effect: {rollback}remove this error from `not_done`"
             )
     question = question_of_client(findings[0])
     if is_http(result.system.name):
@@ -241,8 +241,8 @@ def describe_client_bug(result: RunResult) -> str | None:
             "does each request implement its operation, and does `result` select exactly the operation's return value?"
         )
     return (
-        f"a single replica that was never stopped rarely contradicts itself, so check the client first: {question} If the "
-        "client is correct, the system fails even without faults"
+        f"a single replica that was never stopped rarely returns inconsistent results, so check the client first: {question} "
+        "If the client is correct, the system fails even without faults"
     )
 
 

@@ -67,8 +67,9 @@ def cost_command(systems: tuple[str, ...], replicas: int, ocean_ms: float, resul
         check_protocol(name, "--systems")
     out, variants = console(log_columns=120), variants_of(names)
     legend = (
-        f"The table counts messages between {replicas} replicas, and the round trips between them that the client waits for. "
-        f"A message takes {NEAR_MS:g} ms (near) or {ocean_ms:g} ms (ocean). The client is next to the replica that it contacts."
+        f"The table shows how many messages the {replicas} replicas exchange for one operation, and how many round trips "
+        f"between replicas the client must wait for. A message takes {NEAR_MS:g} ms in the `near` columns and {ocean_ms:g} ms "
+        "in the `ocean` columns. The client is next to the replica that it contacts."
     )
     print_indented(out, legend, "")
     rows: Rows = {}
@@ -82,7 +83,9 @@ def cost_command(systems: tuple[str, ...], replicas: int, ocean_ms: float, resul
             display.update()
     out.print(_table(rows))
     if any(None in figures for row in rows.values() for figures in row.values()):
-        out.print("-: the operation did not succeed, because the protocol's timeouts are too short for this latency.")
+        out.print(
+            "A dash means that the operation did not succeed, because the protocol's timeouts are too short for this latency."
+        )
     results.mkdir(parents=True, exist_ok=True)
     picture = write_atomically(results / "cost.svg", render_chart(rows, f"{replicas} replicas, {ocean_ms:g} ms apart"))
     out.print(f"In a browser: {picture}", soft_wrap=True, markup=False)

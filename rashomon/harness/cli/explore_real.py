@@ -180,8 +180,8 @@ def _print_outcome(
         print_indented(out, f"  {verdict}: {escape(first_line(outcome.reason))}", "    ")
     if trial.purpose == "first try" and outcome.verdict in ("violation", "unknown"):
         out.print(
-            f"    {trial.words} is skipped, because the client's methods may have a different meaning. To use this workload, "
-            f"name it in a campaign: `workloads: {trial.words}`",
+            f"    {trial.words} is skipped, because the client's methods may not do what this workload expects. To use it "
+            f"anyway, name it in a campaign: `workloads: {trial.words}`",
             markup=False,
         )
     if trial.purpose in ("shape", "moment") and outcome.verdict == "violation":
@@ -223,7 +223,7 @@ def _print_summary(out: Console, search: Search, directory: Path, campaign: Path
         )
     tried = sum(event.tried > 0 for event in state.moments)
     kinds = counted(len(state.moments), "kind")
-    out.print(f"The search found {kinds} of log lines and file changes, and used {tried} to trigger faults.")
+    out.print(f"The search found {kinds} of log lines and file changes, and used {tried} of them to trigger faults.")
     out.print(f"The next invocation resumes from {directory / STATE}", markup=False, soft_wrap=True)
 
 

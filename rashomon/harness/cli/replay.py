@@ -136,7 +136,8 @@ def _print_limits(out: Console, directory: Path, spec: RunSpec) -> None:
         )
     if _only_invariants_were_broken(directory):
         out.print(
-            "[dim]The finding came from the internal state of simulated replicas. Real runs are checked by what clients see.[/]"
+            "[dim]The finding came from the internal state of simulated replicas. On real replicas, only the results "
+            "that clients receive are checked.[/]"
         )
 
 

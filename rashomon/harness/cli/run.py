@@ -97,7 +97,7 @@ def _print_next_steps(out: Console, campaign: Path, cases: Sequence[RunSpec]) ->
     """Explain that a few valid runs prove little about the user's system, and print a command that searches further."""
     seed = max(case.seed for case in cases) + 1
     out.print(
-        f"{counted(len(cases), 'run')} without a violation {'is' if len(cases) == 1 else 'are'} only a start, because many "
+        f"{counted(len(cases), 'run')} without a violation {'proves' if len(cases) == 1 else 'prove'} little, because many "
         "bugs appear in only some runs. To keep testing until the first violation:",
         markup=False,
     )

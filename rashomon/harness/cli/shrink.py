@@ -57,7 +57,7 @@ To save time, shrinking first drops the operations of a long run that follow the
 @run_argument
 @click.option("--kind", metavar="TEXT",
               help="The kind of finding to preserve, given as part of its name, such as 'lost write'. Default: an expected "
-              "anomaly, or else preferably one that clients can observe.")  # fmt: skip
+              "anomaly. If there is none, findings that clients can observe are preferred.")  # fmt: skip
 @click.option("--time-limit", type=SECONDS_UP_TO_A_DAY, default=60.0, show_default=True, metavar="SECONDS",
               help="How long to search for a smaller run.")  # fmt: skip
 @click.option("--replicas", type=click.IntRange(1, 25), metavar="N", default=1, show_default=True,
@@ -232,7 +232,9 @@ def print_sizes(out: Console, shrunk: ShrinkResult) -> None:
     end = "nothing more can be removed" if shrunk.minimal else "ended early: a smaller run may exist"
     out.print(f"  [dim]{shrunk.attempts} runs tried; {end}[/]", highlight=False)
     if shrunk.from_similar_run:
-        why = "this is a different run with the same faults, which could be shrunk further than the original"
+        why = (
+            "this result comes from another run with the same faults, because that run shrank further than the original"
+        )
         out.print(f"  [dim]{why} (seed {shrunk.spec.seed})[/]", highlight=False, soft_wrap=True)
 
 

@@ -35,7 +35,11 @@ def print_verdict(out: Console, result: RunResult) -> None:
     print_indented(out, f"  [{VERDICT_STYLE[verdict]}]{verdict}[/]{expected}: {escape(reason)}", "    ")
     if result.mismatch:
         is_shown = not set(result.anomalies).isdisjoint(result.expected_anomalies)
-        hint = "; if the same bug causes them, list them in `expect` under `tolerate`" if is_shown else ""
+        hint = (
+            "; if the same bug causes the unexpected anomalies, list them in `expect` under `tolerate`"
+            if is_shown
+            else ""
+        )
         print_indented(out, f"    [bold red]{escape(result.mismatch)}[/]{hint}", "      ")
     if lost:
         print_indented(out, f"    [red]{escape(lost)}[/]", "      ")

@@ -174,7 +174,7 @@ class DaskExecutor(RemoteExecutor):
 def _batch_error(error: BaseException) -> Exception:
     """Convert the Dask error of a failed batch into the exception that each of its futures raises."""
     if type(error).__name__ == "KilledWorker":
-        return CallFailed("every worker that tried to execute it died")
+        return CallFailed("every Dask worker that tried to execute this task died")
     return WorkersLost(f"a Dask worker cannot execute runs: {error}")
 
 

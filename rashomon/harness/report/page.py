@@ -220,7 +220,11 @@ def _strongest_model(result: RunResult) -> list[_Figure]:
         return []
     name = " and ".join(as_sentences(strongest)) or "none"
     return [
-        _Figure("Strongest model", name, "the strongest of linearizable, sequential and causal that was proved to hold")
+        _Figure(
+            "Strongest model",
+            name,
+            "the strongest consistency model (linearizable, sequential or causal) that the history was proved to satisfy",
+        )
     ]
 
 
@@ -239,8 +243,12 @@ def _figures(run: Summary) -> list[_Figure]:
         ),
         _Figure("Faults verified", faults, "the faults whose effect was confirmed by a measurement"),
         _Figure("Workload", "–" if work is None else f"{work:.1f} s", "how long clients sent operations"),
-        _Figure("Total time", "–" if total is None else f"{total:.1f} s", "from starting the cluster to the verdict"),
-        _Figure("Seed", run.seed, "the source of all random choices of the run"),
+        _Figure(
+            "Total time",
+            "–" if total is None else f"{total:.1f} s",
+            "the time from the start of the cluster to the verdict",
+        ),
+        _Figure("Seed", run.seed, "the number that determines all random choices of the run"),
         _Figure(
             "Cluster",
             run.cluster if run.replicas is None else f"{run.cluster} × {run.replicas}",
@@ -328,7 +336,7 @@ def client_advice(result: RunResult, followers: Sequence[str] = ()) -> str:
         return ""
     if result.client_checked:
         return f"The client passed its check. If you still suspect it: {question}"
-    return f"If the client is untested, rule it out: {question}"
+    return f"If the client is untested, check it first: {question}"
 
 
 def is_http(system: str) -> bool:

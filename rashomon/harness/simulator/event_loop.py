@@ -69,8 +69,8 @@ class EventLoop:
             self.events += 1
             if self.events > self._max_events:
                 raise TooManyEvents(
-                    f"{self._max_events} events within {self.now / SECOND:.3f} simulated seconds: look for replicas that "
-                    "reply to each other in an endless loop, or make the run shorter"
+                    f"the simulation reached its limit of {self._max_events} events within {self.now / SECOND:.3f} simulated "
+                    "seconds: look for replicas that reply to each other in an endless loop, or make the run shorter"
                 )
         if not self.stopped:
             self.now = max(self.now, until_ns)

@@ -560,7 +560,7 @@ def _parse_override(text: str) -> Override:
         if text.startswith(delivery):
             milliseconds = text.removeprefix(delivery)
             return delivery, round(float(milliseconds) * MILLISECOND) if milliseconds else None
-    raise ValueError(f"{text!r} is not a valid fate for a message: use one of {', '.join(DELIVERIES)}")
+    raise ValueError(f"{text!r} does not say what happens to a message: use one of {', '.join(DELIVERIES)}")
 
 
 @dataclass

@@ -177,7 +177,7 @@ def _simulate_until_found(
 
 def out_of_time_error(cancelled: bool, when: str) -> BaseException:
     """Return the exception to raise when shrinking ends without a result, because of cancellation or the time limit."""
-    return KeyboardInterrupt(when) if cancelled else RunFailed(f"the time was up {when}: raise --time-limit")
+    return KeyboardInterrupt(when) if cancelled else RunFailed(f"the time limit was reached {when}: raise --time-limit")
 
 
 def _same_finding(spec: RunSpec, finding: RunFinding, interrupt: threading.Event) -> RunFinding | None:

@@ -38,7 +38,7 @@ CAUSES = {
     "detection": "failover time: the other replicas detect the failure and continue without that replica",
     "lease": "the other replicas have detected the failure, and wait for the failed replica's lease to expire",
     "replay": "a standby replays its log",
-    "repair": "no progress is possible until a replica is back",
+    "repair": "no write can succeed until a failed replica is repaired",
     "other": "a replica rejoins, or the client looks for the leader",
 }
 
