@@ -176,7 +176,7 @@ class Trigger(Spec):
         if self.log and self.file:
             problem = "a trigger cannot have both `log` and `file`: keep one, or write two faults"
         elif self.is_ and not self.file:
-            problem = '`is` describes a change to a file: name the file, as in `file: "*.dump"`'
+            problem = 'the key `is` describes a change to a file: name the file, as in `file: "*.dump"`'
         elif not self.watches_real_replicas:
             problem = "the trigger has no event: set `log` to part of a log line, or `file` to a file name" * bool(
                 given & _REAL_TRIGGER_KEYS
@@ -463,7 +463,7 @@ class SimulationSpec(ExtensibleSpec):
     )
     old_answers: bool = Field(
         default=False,
-        description="Whether to replay stale replies. When a replica reuses a number or ID in a request, the reply to the "
+        description="Whether to replay stale replies. When a replica reuses an ID in a request, the reply to the "
         "earlier request with that ID is delivered again.",
     )
     last_requests: bool = Field(
@@ -491,7 +491,7 @@ class SimulationSpec(ExtensibleSpec):
         for pair, ms in between.items() if isinstance(between, dict) else [("", between)]:
             if not isinstance(pair, str) or type(ms) not in (int, float) or not 0 <= ms <= 60_000:
                 raise ValueError(
-                    "give milliseconds from 0 to 60000: one number, or one for each pair, as {paris-boston: 40}"
+                    "give a latency from 0 to 60000 ms, as one number or for each pair of places, as in {paris-boston: 40}"
                 )
         return between
 
@@ -690,13 +690,13 @@ class RunSpec(ExtensibleSpec):
         ge=1,
         le=25,
         description="The number of replicas, which are named `n1`, `n2` and so on. The limit is 25, or 9 in containers. With "
-        "more than about 15 local replicas, raise the system's timeouts. A campaign can also give a number per part, such as "
-        "`{server: 3, spare: 2}`, where spare replicas can join the cluster later. If a system description fixes the number "
-        "of replicas, that number is the default.",
+        "more than about 15 local replicas, raise the system's timeouts. A campaign can also give the numbers of servers "
+        "and spares, such as `{server: 3, spare: 2}`, where spare replicas can join the cluster later. If a system "
+        "description fixes the number of replicas, that number is the default.",
     )
     parts: dict[str, Annotated[int, Field(ge=1)]] = Field(
         default_factory=dict,
-        description="The number of replicas in each part of the cluster. With `{server: 3, spare: 2}`, n1 to n3 are servers "
+        description="The number of replicas of each kind in the cluster. With `{server: 3, spare: 2}`, n1 to n3 are servers "
         "and n4 and n5 are spares. If empty, all replicas are servers. A shrunk run may have fewer replicas than this lists.",
     )
     system: SystemSpec = Field(description="The system under test, with all of its options and its seeded bugs.")

@@ -79,7 +79,7 @@ INVALID_TRAITS = {
         Raft,
         ProtocolTraits(availability_note="with {window: 1}"),
         snapshot(
-            "`availability_note` may contain only `{replay_seconds}` and one numbered field per variant: double other braces"
+            "`availability_note` may contain only `{replay_seconds}` and one numbered field per variant: write other braces twice"
         ),
     ),
     "workload": (

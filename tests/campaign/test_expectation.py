@@ -95,7 +95,7 @@ def test_a_run_and_its_reports(tmp_path: Path, expect: str, found: list[str], co
         ("{valid: lost write}", snapshot("only a violation has anomalies")),
         ("{violations: lost write}", snapshot("did you mean 'violation'?")),
         ("{tolerate: lost write}", snapshot("`expect` has no `violation`")),
-        ("[violation]", snapshot("write valid, violation or unknown")),
+        ("[violation]", snapshot("write `valid`, `violation` or `unknown`")),
     ],
 )
 def test_an_invalid_expectation_is_rejected_with_its_line(tmp_path: Path, expect: str, sentence: str) -> None:

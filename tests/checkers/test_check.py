@@ -219,8 +219,12 @@ def test_the_model_is_found_by_the_functions(model: str, good: list[Any], bad: l
         (FRESH, 5, snapshot("the model must be a name, a model class or a model object, not 5")),
         (None, "register", snapshot("history must be a path or a list of operations or events, not None")),
         (5, "register", snapshot("a list of operations or events, not 5")),
-        ([{"f": "read", "result": 1}], "register", snapshot("operation 0 of the history: it has no `call`")),
-        ([*FRESH, {"f": "read", "return": 90}], "register", snapshot("operation 3 of the history: it has no `call`")),
+        ([{"f": "read", "result": 1}], "register", snapshot("operation 0 of the history: the operation has no `call`")),
+        (
+            [*FRESH, {"f": "read", "return": 90}],
+            "register",
+            snapshot("operation 3 of the history: the operation has no `call`"),
+        ),
     ],
 )
 def test_input_that_does_not_fit_the_model_is_reported(history: Any, model: Any, message: str) -> None:

@@ -174,7 +174,7 @@ def test_msync_covers_only_its_range(replica: Replica) -> None:
         (
             ["7 ioctl(3<@/old>, FS_IOC_SETFLAGS, [FS_SYNC_FL|FS_EXTENT_FL]) = 0", WRITE_A],
             OLD + b"a",
-            snapshot("it has the attribute for synchronous updates"),
+            snapshot("it has the file attribute for synchronous writes (`chattr +S`)"),
         ),
         (
             ['8 write(3<@/old>, "a", 1) = ?', "7 fsync(3<@/old>) = 0"],

@@ -325,12 +325,15 @@ def test_operations_of_porcupine_as_json(tmp_path: Path, history: list[object], 
 @pytest.mark.parametrize(
     ("operation", "message"),
     [
-        ({**PUT, "Input": {"Type": "txn", "Txn": {}}}, "the Input .* is not an Op"),  # etcd's tests
-        ({**PUT, "Input": {}}, "the Input {} is not an Op"),
-        ({**PUT, "Input": {"Op": "put", "Key": "x", "Value": "1", "Version": 0}}, "and nothing else: write a table"),
-        (go(0, "put", 1, 0, 10, None), "both strings"),
-        (go(0, "get", "", 0, 10, {}), "the Output {} is not a string Value"),
-        (go(0, "get", "", 0, 10, {"Value": "1", "Exists": False}), "the Output .* is not a string Value"),
+        ({**PUT, "Input": {"Type": "txn", "Txn": {}}}, "the Input .* must have only the fields Op"),  # etcd's tests
+        ({**PUT, "Input": {}}, "the Input {} must have only the fields Op"),
+        (
+            {**PUT, "Input": {"Op": "put", "Key": "x", "Value": "1", "Version": 0}},
+            "must have only the fields .*: write a table",
+        ),
+        (go(0, "put", 1, 0, 10, None), "Key .a string. and Value .a string."),
+        (go(0, "get", "", 0, 10, {}), "the Output {} must have only the fields Value"),
+        (go(0, "get", "", 0, 10, {"Value": "1", "Exists": False}), "the Output .* must have only the fields Value"),
         ({**PUT, "Return": None}, "must be integers"),
         ({**PUT, "Call": 11}, "before its call"),
     ],

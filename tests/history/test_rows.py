@@ -205,7 +205,7 @@ def test_times_are_recognized_and_count_from_the_first(tmp_path, spell, notes):
         (STALE.replace("process", "txn"), snapshot(":1: the field 'txn' is not one of process, type, f, key, value, result,")),
         (STALE.replace("process,", "process,client,").replace("c1,", "c1,c1,"), snapshot("two columns are called process: process and")),
         ("," + STALE.replace("\nc", "\nx,c"), snapshot(":2: 'x' is in a column without a name")),
-        (STALE.replace("c2,read", "c2,read,read"), snapshot(":4: 7 cells, but the table has 6 columns")),
+        (STALE.replace("c2,read", "c2,read,read"), snapshot(":4: the row has 7 cells, but the table has 6 columns")),
     ],
 )  # fmt: skip
 def test_ambiguous_input_is_rejected(tmp_path, text, message):

@@ -113,7 +113,7 @@ def test_bad_input_gives_one_message_with_its_line(tmp_path: Path, name: str) ->
         ("ann,jump x 1", snapshot("csv:2: a transaction has the step")),
         ("ann,append x", snapshot("csv:2: .* lacks the value that it writes")),
         ("ann,r x 1 2", snapshot("csv:2: .* a list needs brackets")),
-        ("ann,r x [1,2]", snapshot("csv:2: 3 cells, but the table has 2 columns")),
+        ("ann,r x [1,2]", snapshot("csv:2: the row has 3 cells, but the table has 2 columns")),
         ("ann,nonsense", snapshot("csv:2: .* is not a step")),
     ],
 )

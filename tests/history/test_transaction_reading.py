@@ -111,7 +111,7 @@ def test_steps_that_could_be_misread_are_rejected(text: str) -> None:
 
 def test_a_read_that_did_not_commit_has_no_result(tmp_path: Path) -> None:
     assert check_text(tmp_path, "transaction,type\nr x; w x 1,fail\nr x; w x 2,info\nr x 2,ok\n").verdict == "valid"
-    with pytest.raises(BadInput, check=message_contains(snapshot(r"history:3: the step 'r x=1' has a sign"))):
+    with pytest.raises(BadInput, check=message_contains(snapshot(r"history:3: the step 'r x=1' has a symbol"))):
         check_text(tmp_path, "client,transaction\nann,w x 1\nbob,r x=1\n")
 
 
@@ -344,7 +344,7 @@ def test_keys_may_contain_signs(tmp_path: Path, key: str) -> None:
 
 
 def test_a_sign_in_a_write_is_a_typing_error_if_reads_lack_it(tmp_path: Path) -> None:
-    with pytest.raises(BadInput, check=message_contains(snapshot("history:2: the step 'w x= 1' has a sign"))):
+    with pytest.raises(BadInput, check=message_contains(snapshot("history:2: the step 'w x= 1' has a symbol"))):
         check_text(tmp_path, "transaction\nw x= 1\nr x 1\n")
 
 
@@ -403,7 +403,7 @@ def test_rows_have_the_times_and_errors_of_other_tables(tmp_path: Path, table: s
         ("transaction,call,return\nw x 1,0,1e999999999\n", snapshot("history:2: return '1e999999999' is not a time")),
         (
             '{"transaction": "w x 1", "call": 0, "return": 1}\n{"transaction": "r x 1"}\n',
-            snapshot("history:2: it has no `call`"),
+            snapshot("history:2: this row has no `call`"),
         ),
         ('{"process": 0, "type": "ok", "value": []}\n', snapshot("no committed transaction has a step")),
     ],

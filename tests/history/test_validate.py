@@ -63,12 +63,12 @@ def with_more(*more: Event) -> Callable[[list[Event]], list[Event]]:
 BREACHES = {
     "time runs back": (change(3, time=19), snapshot("time goes backward, from 20 to 19")),
     "time is no number": (change(3, time="soon"), snapshot("its time is 'soon'")),
-    "an index is skipped": (change(11, index=12), snapshot("it is number 11 in the file")),
-    "an index is repeated": (change(5, index=4), snapshot("it is number 5 in the file")),
+    "an index is skipped": (change(11, index=12), snapshot("the event is at position 11 in the file")),
+    "an index is repeated": (change(5, index=4), snapshot("the event is at position 5 in the file")),
     "a type is unknown": (change(3, type="done"), snapshot("its type is 'done'")),
     "a process is unknown": (change(11, process="me"), snapshot("its process is 'me'")),
     "a process is missing": (change(11, process=None), snapshot("its process is None")),
-    "a function is missing": (change(11, f=None), snapshot("its f is None")),
+    "a function is missing": (change(11, f=None), snapshot("its `f` field is None")),
     "two operations of a process are open": (
         change(2, process=0),
         snapshot("begins an operation while its operation 0 is pending"),
@@ -82,22 +82,22 @@ BREACHES = {
         with_more(client(12, "ok"), client(13, "ok")),
         snapshot("completes an operation that it didn't begin"),
     ),
-    "the nemesis does something else": (change(8, f="rest"), snapshot("the nemesis does 'rest'")),
+    "the nemesis does something else": (change(8, f="rest"), snapshot("the nemesis event has `f` 'rest'")),
     "the nemesis heals what it didn't inject": (
         change(8, number=2),
-        snapshot("heals number 2, which it didn't inject"),
+        snapshot("heals fault 2, which it didn't inject"),
     ),
     "the nemesis injects twice": (
         with_more(nemesis(12, "invoke", "inject")),
-        snapshot("begins to inject number 1 twice"),
+        snapshot("begins to inject fault 1 twice"),
     ),
     "the nemesis completes twice": (
         with_more(nemesis(12, "ok", "inject")),
-        snapshot("completes `inject` number 1 twice"),
+        snapshot("completes `inject` of fault 1 twice"),
     ),
     "the nemesis completes the unbegun": (
         with_more(nemesis(12, "ok", "inject", 2)),
-        snapshot("number 2 without having begun"),
+        snapshot("of fault 2 without having begun"),
     ),
 }
 

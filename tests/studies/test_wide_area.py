@@ -42,7 +42,7 @@ def test_the_distance_of_two_replicas_is_that_of_their_places() -> None:
     [
         ("{places: {a: [n1], b: [n2]}}", snapshot("n3 is named 0 times")),
         ("{places: {a: [n1, n2], b: [n2, n3]}}", snapshot("n2 is named 2 times")),
-        ("{between_places_ms: 10}", snapshot("there are no `places`")),
+        ("{between_places_ms: 10}", snapshot("`between_places_ms` needs `places`")),
         ("{places: {a: [n1], b: [n2, n3]}, between_places_ms: -1}", "between_places_ms"),
         (
             "{places: {rome: [n1], oslo: [n2, n3]}, between_places_ms: {rome-olso: 5}}",

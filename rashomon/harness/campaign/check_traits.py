@@ -103,7 +103,10 @@ def _protocol_problems(traits: ProtocolTraits, options: type[BaseModel]) -> Iter
     try:
         traits.availability_note.format(*["0"] * len(traits.availability_variants), replay_seconds=0.0)
     except (LookupError, ValueError, AttributeError):
-        yield "`availability_note` may contain only `{replay_seconds}` and one numbered field per variant: double other braces"
+        yield (
+            "`availability_note` may contain only `{replay_seconds}` and one numbered field per variant: "
+            "write other braces twice"
+        )
 
 
 def _fault_problems(traits: FaultTraits, options: type[BaseModel]) -> Iterator[str]:

@@ -31,7 +31,9 @@ BROKEN_INVARIANT = "broken invariant"
 """The anomaly name that a campaign uses to expect any finding of the `invariants` checker."""
 KNOWN_ANOMALIES = frozenset({*ANOMALIES, *OTHER_ANOMALIES, *get_args(Contradiction), BROKEN_INVARIANT})
 
-_FORMS = "write valid, violation or unknown, or name anomalies, as in `expect: {violation: lost write}`"
+_FORMS = (
+    "write `valid`, `violation` or `unknown`, or list the expected anomalies, as in `expect: {violation: lost write}`"
+)
 
 
 class Expectation(NamedTuple):

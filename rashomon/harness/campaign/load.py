@@ -409,7 +409,9 @@ def find_campaign(path: Path) -> Path:
         return path
     if path.name not in campaigns:
         if path.name in PROTOCOLS or (BUILTIN_SYSTEMS_DIRECTORY / f"{path.name}.yaml").is_file():
-            raise BadInput(f"{path.name} is a system: name it in a campaign, as `systems: {path.name}`")
+            raise BadInput(
+                f"{path.name} is a system, not a campaign: list it in a campaign file, as `systems: {path.name}`"
+            )
         raise BadInput(
             f"{unknown_name('campaign', path.name, campaigns)}; to run your own file, include its extension, as in my.yaml"
         )
@@ -526,7 +528,7 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> li
     top = {key: value for key, value in document.data.items() if key not in file_keys}
     for key in _SYSTEM_DESCRIPTION_KEYS:
         if key in top:
-            sentence = f"this file describes a system: name it in a campaign, as `systems: {path.name}`"
+            sentence = f"this file describes a system: list it in a campaign file, as `systems: {path.name}`"
             raise document.error(sentence, (key,))
     for key in top:
         if key not in _CampaignEntry.model_fields:
@@ -574,7 +576,8 @@ def _split_parts(entry: dict[str, Any]) -> tuple[dict[str, Any], dict[str, int]]
     parts = entry.get("replicas")
     if isinstance(parts, list):
         raise validation_error(
-            "`replicas` must be a number, or a number per part, such as `{server: 3, spare: 2}`", "replicas"
+            "`replicas` must be a number, or a number per part, such as `{server: 3, spare: 2}`",
+            "replicas",
         )
     if not isinstance(parts, dict):
         return entry, {}
@@ -588,9 +591,7 @@ def _split_parts(entry: dict[str, Any]) -> tuple[dict[str, Any], dict[str, int]]
     if total > MAX_REPLICAS:
         raise validation_error(f"{total} replicas are too many: the limit is {MAX_REPLICAS} in total", "replicas")
     if set(parts) <= {SPARE}:
-        sentence = (
-            "the cluster has no initial members: give a number, or a number per part, such as `{server: 3, spare: 2}`"
-        )
+        sentence = "the cluster has no initial members: add replicas that are not spares, as in `{server: 3, spare: 2}`"
         raise validation_error(sentence, "replicas")
     return {**entry, "replicas": total}, {} if set(parts) == {SERVER} else parts
 

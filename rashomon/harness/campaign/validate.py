@@ -120,7 +120,9 @@ def _check_places(case: RunSpec) -> None:
     """
     places, between = case.simulation.places, case.simulation.between_places_ms
     if not places and "between_places_ms" in case.simulation.model_fields_set:
-        raise validation_error("there are no `places`: define them, such as {paris: [n1], boston: [n2]}", "simulation")
+        raise validation_error(
+            "`between_places_ms` needs `places`: define them, such as {paris: [n1], boston: [n2]}", "simulation"
+        )
     placed = [replica for replicas in places.values() for replica in replicas]
     for replica in case.replica_names if places else ():
         if (count := placed.count(replica)) != 1:
@@ -382,9 +384,9 @@ def _check_trigger(case: RunSpec, system: System, trigger: Trigger | None, *key_
     elif not case.cluster_kind.runs_on_this_machine:
         problem = f"logs and files can't be watched in a {case.cluster} cluster: use `cluster: local`, or `at_seconds`"
     elif trigger.file and not sys.platform.startswith("linux"):
-        problem = "files can be watched only on Linux: wait for a line with `log`"
+        problem = "files can be watched only on Linux: use the key `log` to wait for a log line instead"
     elif trigger.of == "leader" and system.leader_role is None:
-        problem = f"`of: leader`: {name} has no leader: remove this key"
+        problem = f"{name} has no leader: remove `of: leader` from the trigger"
     else:
         return
     raise validation_error(problem, *key_path)

@@ -148,7 +148,7 @@ class RealCluster:
         try:
             self._start_parts()
         except NetworkError as error:
-            raise ClusterError(f"the links could not be cleared: {error}") from error
+            raise ClusterError(f"the network faults could not be removed: {error}") from error
         finally:
             self._take_down()
 
@@ -378,7 +378,7 @@ class RealCluster:
         try:
             self.network.clear()
         except NetworkError as error:
-            raise ClusterError(f"the links could not be cleared: {error}") from error
+            raise ClusterError(f"the network faults could not be removed: {error}") from error
 
     @contextmanager
     def _explaining_failure(self) -> Iterator[None]:

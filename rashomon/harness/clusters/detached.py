@@ -252,7 +252,7 @@ def read_logs(replica: str | None = None, last: bool = False, say: Say = _say_no
         if source.owner is None:
             _announce_cluster(DETACHED_KINDS[source.kind], source, say)
         else:
-            say(f"{describe_origin(source)}: this start or run is still in progress")
+            say(f"{describe_origin(source)}: it is still starting, or a run is still using it")
         logs = _logs_of_cluster(source)
         if replica is not None and "replicas" in source.facts and replica not in logs:
             _check_replica(source, replica)

@@ -285,7 +285,7 @@ class Phases:
         if self.clients.outcomes.recovered_at is not None:
             return "an operation succeeded a little later: raise `recovery_seconds`"
         if self.clients.outcomes.last_failure_at < half_time:
-            return "no client request completed in the second half of that time: raise `recovery_seconds`"
+            return "no client request completed in the second half of the recovery period: raise `recovery_seconds`"
         if self._leaders is not None and (replica := self._leaders.possible_hidden_leader()):
             return f"clients use only the leader, which may be {replica}, but its role is unknown: try `mode: pinned`"
         if not clients.reach_all_replicas(len(replicas)):

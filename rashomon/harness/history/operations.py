@@ -179,9 +179,7 @@ def pair_events(
 
 def describe_decreasing_time(time: object, previous: object) -> str:
     """Return the error message for a time that is earlier than a previous one."""
-    return (
-        f"time {time!r} after {previous!r}: time must not go backward (if logs were merged, sort their events by time)"
-    )
+    return f"time {time!r} follows {previous!r}: time must not go backward (if logs were merged, sort their events by time)"
 
 
 def _describe_uninvoked(event: Event, position: int) -> str:
@@ -237,7 +235,7 @@ def _start_operation(event: Event, position: int, time: int) -> HistoryOperation
     if not isinstance(process, int | str) or isinstance(process, bool):
         raise BadHistory(f"{_event_name(event, position)}: process {process!r} is neither a number nor a name")
     if not isinstance(f, str):
-        raise BadHistory(f"{_event_name(event, position)}: f {f!r} is not the name of a function")
+        raise BadHistory(f"{_event_name(event, position)}: the `f` field {f!r} is not the name of a function")
     key = event.get("key", "")
     if type(key) is not str:
         key = json.dumps(key, sort_keys=True)

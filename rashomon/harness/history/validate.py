@@ -53,7 +53,7 @@ class _Validator:
         elif isinstance(process, bool) or not isinstance(process, int):
             self._add_problem(event, f"its process is {process!r}, neither a number nor {NEMESIS!r} nor {HARNESS!r}")
         elif not isinstance(event.get("f"), str):
-            self._add_problem(event, f"its f is {event.get('f')!r}, not the name of a function")
+            self._add_problem(event, f"its `f` field is {event.get('f')!r}, not the name of a function")
         elif kind == "invoke":
             self._add_invocation(process, event)
         else:
@@ -66,7 +66,7 @@ class _Validator:
         index, time = event.get("index"), event.get("time")
         if index != position or isinstance(index, bool):
             self._add_problem(
-                event, f"it is number {position} in the file: events are missing, repeated or out of order"
+                event, f"the event is at position {position} in the file: events are missing, repeated or out of order"
             )
         if isinstance(time, bool) or not isinstance(time, int) or time < 0:
             self._add_problem(event, f"its time is {time!r}, not a number of nanoseconds")
@@ -100,20 +100,22 @@ class _Validator:
     def _add_nemesis_event(self, event: Event) -> None:
         f, number = event.get("f"), event.get("number")
         if f not in ("inject", "heal") or isinstance(number, bool) or not isinstance(number, int):
-            sentence = f"the nemesis does {f!r} with number {number!r}, not inject or heal with a number"
+            sentence = (
+                f"the nemesis event has `f` {f!r} and `number` {number!r}: expected inject or heal, and an integer"
+            )
             self._add_problem(event, sentence)
             return
         state = self._nemesis.get((f, number))
         if event["type"] == "invoke":
             if state is not None:
-                self._add_problem(event, f"the nemesis begins to {f} number {number} twice")
+                self._add_problem(event, f"the nemesis begins to {f} fault {number} twice")
             if f == "heal" and ("inject", number) not in self._nemesis:
-                self._add_problem(event, f"the nemesis heals number {number}, which it didn't inject")
+                self._add_problem(event, f"the nemesis heals fault {number}, which it didn't inject")
             self._nemesis[f, number] = "begun"
         else:
             if state != "begun":
                 how = "twice" if state == "completed" else "without having begun"
-                self._add_problem(event, f"the nemesis completes `{f}` number {number} {how}")
+                self._add_problem(event, f"the nemesis completes `{f}` of fault {number} {how}")
             self._nemesis[f, number] = "completed"
 
 

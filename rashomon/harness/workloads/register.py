@@ -67,7 +67,7 @@ class RegisterOptions(KeyedOptions):
         le=1,
         description="The fraction (0 to 1) of compare-and-sets that must fail, because they expect 999999, which no client "
         "writes. The fraction is five times as large on keys that may not exist yet, so the client's `cas` must return false "
-        "for a missing key. A system that applies such an operation is reported for a `value from nowhere`. 0 disables "
+        "for a missing key. A system that applies such an operation shows the anomaly `value from nowhere`. 0 disables "
         "these operations.",
     )
     readers: float = Field(

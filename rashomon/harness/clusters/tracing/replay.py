@@ -30,7 +30,7 @@ from rashomon.harness.clusters.tracing.mounts import syncfs_applies
 from rashomon.harness.clusters.tracing.names import Directory, DirectoryTree, Location, Symlink, files_in
 from rashomon.harness.clusters.tracing.processes import Mapping, OpenFile, Thread
 
-NOT_CREATED = "strace does not show where it came from"
+NOT_CREATED = "strace does not show how the file was created"
 _UNRESOLVED = "its name was changed through a path that cannot be resolved"
 _RACING = "its name was changed during another call that used the name"
 _MAPPED = "mapped into memory"
@@ -316,7 +316,9 @@ class Replay:
             self._give_up(descriptor, thread, "cloned from another file")
         elif b"FS_IOC_SETFLAGS" in request and b"FS_SYNC_FL" in request and self._is_at_home(descriptor.path):
             # `chattr +S`. On a directory, the files that are created in it inherit the attribute.
-            self.names.distrust(self._location_of(descriptor.path), "it has the attribute for synchronous updates")
+            self.names.distrust(
+                self._location_of(descriptor.path), "it has the file attribute for synchronous writes (`chattr +S`)"
+            )
 
     def _move_offset(self, call: SystemCall, thread: Thread) -> _Steps:
         open_file = thread.open_file(parse_descriptor(call.text).number)

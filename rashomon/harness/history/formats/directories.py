@@ -47,7 +47,7 @@ def find_history(path: Path) -> Path:
         if (run / "jepsen.log").is_file():
             raise BadInput(
                 f"{run}: this Jepsen run has neither history.edn nor history.txt: to check the operations that it logged, "
-                f"name {run / 'jepsen.log'}"
+                f"pass the file {run / 'jepsen.log'}"
             )
     except OSError as error:
         raise BadInput(f"{path}: can't be read ({error.strerror})") from error

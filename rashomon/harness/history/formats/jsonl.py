@@ -78,7 +78,7 @@ def read_jsonl(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOpe
         if event.get("index", count) != count and not may_have_gaps:
             raise BadLine(
                 number,
-                f"event {show(event['index'])} is number {count} in the file: events are missing or out of order",
+                f"event {show(event['index'])} is at position {count} in the file: events are missing or out of order",
             )
         if keyed and event.get("process") != NEMESIS:
             take_key(number, event)

@@ -108,8 +108,8 @@ def _read_input(given: Any, line: int) -> tuple[str, str, str | None]:
     if f not in _FUNCTIONS or fields or not isinstance(key, str) or not (isinstance(value, str) or f == "get"):
         raise BadLine(
             line,
-            f"the Input {show(given)} is not an Op (get, put or append) with a Key and a Value, both strings, and nothing "
-            f"else: {_USE_TABLE_HINT}",
+            f"the Input {show(given)} must have only the fields Op (get, put or append), Key (a string) and "
+            f"Value (a string): {_USE_TABLE_HINT}",
         )
     return f, key, None if f == "get" else value
 
@@ -123,7 +123,10 @@ def _read_output(given: Any, f: str, line: int) -> tuple[str, str | None]:
     if error and error != "OK":
         return "info", None
     if fields or (f == "get" and not isinstance(value, str)):
-        raise BadLine(line, f"the Output {show(given)} is not a string Value with an optional Err: {_USE_TABLE_HINT}")
+        raise BadLine(
+            line,
+            f"the Output {show(given)} must have only the fields Value (a string) and Err (optional): {_USE_TABLE_HINT}",
+        )
     return "ok", value if f == "get" else None
 
 

@@ -131,7 +131,7 @@ _MAX_NOTES_LENGTH = 200
 _MIN_CLOCK_SECONDS = 10**5
 """A history that starts at or after this time is assumed to use clock readings, and is shifted to start at 0."""
 _SHARED_TIMES = (
-    "most operations have the same times as others, so almost any order is allowed: if a spreadsheet has rounded the times, "
+    "most operations have the same times as others, so they count as concurrent: if a spreadsheet has rounded the times, "
     "format these cells as numbers with all digits, and save the table again"
 )
 
@@ -267,7 +267,7 @@ class Rows:
         if is_timed and "call" not in columns.positions:
             raise BadLine(
                 number,
-                "it has no `call`, the time at which it was sent (an event would have a `type`, and no `return`)",
+                "the operation has no `call` field with its start time (if this is an event, it needs `type` and no `return`)",
             )
         row = item
         if not columns.are_documented:
@@ -314,7 +314,8 @@ class Rows:
         """
         if self.form not in ("", _UNTIMED):
             raise BadLine(
-                line, "it has no `call` and `return`, unlike the rows before it: give times to all or to none"
+                line,
+                "this row has no `call` and `return` times, but earlier rows do: give times in all rows or in none",
             )
         self.form = _UNTIMED
         self._untimed_count += 1
@@ -351,7 +352,9 @@ class Rows:
         if type(time) is not int and (type(time) is not float or not math.isfinite(time * unit)):
             if isinstance(time, str) and _DATE.fullmatch(time):
                 return self.nanoseconds_of_date(time, name, number)
-            raise BadLine(number, f"its {name} is {time!r:.60}, not a number of seconds such as time.monotonic() gives")
+            raise BadLine(
+                number, f"its {name} is {time!r:.60}, not a number of seconds (for example from time.monotonic())"
+            )
         if self.form != NUMBER:
             self.expect_form(NUMBER, number, time)
         nanoseconds: int = round(time * unit)
@@ -389,7 +392,8 @@ class Rows:
         """
         if self._written_nan is not None and self._has_read_nan:
             raise BadLine(
-                self._written_nan, "it wrote NaN, which could be a number or a missing value: use None if missing"
+                self._written_nan,
+                "the operation wrote NaN, which could be a number or a missing value: use None for a missing value",
             )
         self.steps.reject_suspicious_keys()
         record.is_from_rows = True
@@ -539,7 +543,7 @@ def make_operation(
     if not isinstance(process, int | str) or isinstance(process, bool):
         raise BadLine(line, f"process {process!r} is neither a number nor a name")
     if not isinstance(f, str) or not f:
-        raise BadLine(line, f"f {f!r} is not the name of a function")
+        raise BadLine(line, f"the `f` field {f!r} is not the name of a function")
     if call < 0:
         raise BadLine(line, f"the time of the call, {in_seconds(call)}, is negative")
     if returned is not None and returned < call:

@@ -170,8 +170,8 @@ def _compound_word(text: str, position: int, terms: list[_Term]) -> str | None:
 
 def _describe_sign(step: str) -> str:
     return (
-        f"the step {step!r} has a sign between its key and its value: separate them by a space, as in `r x 1`, or put the "
-        "key and the value in quotes if the sign is part of them"
+        f"the step {step!r} has a symbol between its key and its value: separate them by a space, as in `r x 1`, or put the "
+        "key and the value in quotes if the symbol is part of them"
     )
 
 

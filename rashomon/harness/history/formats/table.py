@@ -104,7 +104,8 @@ def read_csv(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOpera
                 if len(row) < len(names) or any(map(str.strip, row[len(names) :])):
                     raise BadLine(
                         line,
-                        f"{len(row)} cells, but the table has {len(names)} columns: text with a {delimiter!r} needs quotes",
+                        f"the row has {len(row)} cells, but the table has {len(names)} columns: "
+                        f"text with a {delimiter!r} needs quotes",
                     )
                 del row[len(names) :]
             row.append("")  # missing columns are read from this empty cell
@@ -235,7 +236,9 @@ class _Cells:
     def _reject_unnamed_cells(self, row: list[str], line: int) -> None:
         for number in self._nameless:
             if row[number].strip() and not row[number].isdecimal():
-                raise BadLine(line, f"{row[number][:40]!r} is in a column without a name: give it one, or remove it")
+                raise BadLine(
+                    line, f"{row[number][:40]!r} is in a column without a name: name the column, or remove it"
+                )
 
     def _value(self, f: str, cell: str, line: int) -> Any:
         """Parse a cell of the `value` column. A written word such as `None` is kept as a string, and remembered as

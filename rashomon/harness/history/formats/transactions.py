@@ -89,8 +89,8 @@ def with_defaults(events: Iterable[Event]) -> Iterator[Event]:
             is_invocation = event.get("type") == "invoke"
             if is_invocation and is_anonymous_open:
                 raise BadHistory(
-                    "transactions without a process overlap, so their completions can't be told apart: give every event "
-                    "a process"
+                    "concurrent transactions have no `process` field, so their completions can't be told apart: "
+                    "give every event a process"
                 )
             anonymous_count += not is_anonymous_open
             is_anonymous_open = is_invocation

@@ -91,7 +91,7 @@ class Engine:
         projects = sorted({container.project for container in containers})
         if len(projects) > 1:
             raise ClusterError(
-                f"the compose file is up more than once, as {' and '.join(projects)}: "
+                f"several Compose projects were started from this compose file, {' and '.join(projects)}: "
                 f"take one down with `docker compose -p {projects[-1]} down -v`"
             )
         return {container.part: container for container in containers}
