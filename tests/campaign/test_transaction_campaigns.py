@@ -83,7 +83,7 @@ def test_the_system_is_checked_against_the_level_at_which_it_runs(
         (
             "options: {isolation: repeatable read}\nlevels: {repeatable read: snapshot-isolation}",
             "",
-            snapshot("which `levels` in its description maps to snapshot-isolation"),
+            snapshot("and `levels` in the system description maps that value to snapshot-isolation"),
         ),
         (
             "options: {isolation: serializable}",

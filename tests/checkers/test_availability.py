@@ -105,7 +105,7 @@ def test_a_service_that_never_recovers_is_reported() -> None:
     )
     result = Availability().check(events, CheckOptions())
     assert result.statistics["recoveries"][0]["seconds"] is None
-    assert snapshot("no operation succeeded after 1 of 1 faults were healed") in wording(result.sentence)
+    assert snapshot("for 1 of 1 healed faults, no operation succeeded afterward") in wording(result.sentence)
 
 
 def test_progress_during_a_fault_counts_successes_until_healing_begins() -> None:

@@ -47,7 +47,7 @@ def test_half_a_transfer_is_shown_with_that_transfer() -> None:
     assert finding.sentence == snapshot(
         "A transaction saw only one half of a transfer.\n"
         "p2 saw a total of 5 in a, b, but the total must be 0.\n"
-        "It saw the 5 of p1's transfer in b, but not the -5 in a."
+        "It saw that p1's transfer added 5 to b, but not -5 to a."
     )
 
 

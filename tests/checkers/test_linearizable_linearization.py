@@ -101,15 +101,17 @@ WRITE_1, WRITE_2, READ_2 = short = set_positions_by_time(
 @pytest.mark.parametrize(
     ("order", "problem"),
     [
-        ([WRITE_1, WRITE_2], snapshot("the read of event 4 happened, but is not in the order")),
-        ([WRITE_1, WRITE_2, READ_2, READ_2], snapshot("an operation is in the order twice")),
+        ([WRITE_1, WRITE_2], snapshot("the read of event 4 took effect, but is not in the linearization")),
+        ([WRITE_1, WRITE_2, READ_2, READ_2], snapshot("an operation occurs twice in the linearization")),
         (
             [WRITE_1, WRITE_2, READ_2, replace(READ_2)],
-            snapshot("the read of event 4 is in the order, but not in the history"),
+            snapshot("the read of event 4 is in the linearization, but not in the history"),
         ),
         (
             [WRITE_2, WRITE_1, READ_2],
-            snapshot("the write of event 2 comes before the write of event 0, which had returned before it was called"),
+            snapshot(
+                "the write of event 2 comes before the write of event 0, although the latter returned before the former was called"
+            ),
         ),
     ],
 )

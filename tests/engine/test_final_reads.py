@@ -325,7 +325,7 @@ def test_a_write_that_only_a_replica_had_which_then_stopped_responding_may_be_lo
     events = [*whole.events[: whole.begin + 1], *early_read, *whole.events[whole.begin + 1 :]]
     result = Run(spec, [{**event, "index": index} for index, event in enumerate(events)]).results["isolation"]
     assert result.verdict == "unknown"
-    assert snapshot("n2 had it and then stopped responding") in wording(result.sentence)
+    assert snapshot("n2 had the write and then stopped responding") in wording(result.sentence)
 
 
 def test_the_finding_names_the_replicas_that_could_not_be_read(tmp_path):

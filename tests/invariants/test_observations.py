@@ -122,7 +122,7 @@ def test_a_new_leader_knows_all_requests_acknowledged_before_its_candidacy() -> 
             """\
 n2 became the leader although it lacked an acknowledged request.
 n1 had acknowledged request 4 of c.
-n2 took over with ballot 3, and knew this client's requests only up to 3.\
+n2 took over with ballot 3, and knew this client's requests only up to request 3.\
 """
         )
     ]

@@ -210,7 +210,7 @@ def test_a_part_of_a_transfer_is_named() -> None:
         snapshot(
             "A transaction saw only one half of a transfer.\n"
             "p3 saw a total of -5 in a, b, but the total must be 0.\n"
-            "It saw the -5 of p1's transfer in a, but not the 5 in b."
+            "It saw that p1's transfer added -5 to a, but not 5 to b."
         )
     )
     weaker = Bank()

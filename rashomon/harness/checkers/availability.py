@@ -185,5 +185,5 @@ def _sentence(statistics: dict[str, Any]) -> str:
     if known:
         sentence += f"; recovery after healing a fault took at most {max(known):.3f} s"
     if len(known) < len(waits):
-        sentence += f"; no operation succeeded after {len(waits) - len(known)} of {len(waits)} faults were healed"
+        sentence += f"; for {len(waits) - len(known)} of {len(waits)} healed faults, no operation succeeded afterward"
     return sentence

@@ -95,7 +95,7 @@ def _explain(audit: HistoryOperation, operations: Iterable[HistoryOperation]) ->
         if len(parts) < 2 or not parts.keys() <= accounts.keys():
             continue
         (seen, amount), (missed, other) = _seen_first(parts, accounts)
-        half = f"the {show(amount)} of {who(transfer)}'s transfer in {seen}, but not the {show(other)} in {missed}"
+        half = f"that {who(transfer)}'s transfer added {show(amount)} to {seen}, but not {show(other)} to {missed}"
         sentence = f"A transaction saw only one half of a transfer.\n{wrong_total}\nIt saw {half}."
         shown = [operation.as_json() for operation in sorted([transfer, audit], key=lambda operation: operation.began)]
         return Finding("bank", "wrong total", sentence, None, shown, audit.return_ns)

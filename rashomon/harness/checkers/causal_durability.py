@@ -38,7 +38,9 @@ class MissingCausalWrite(NamedTuple):
             f"The repeated final reads returned {found}.",
         ]
         if self.earlier:
-            lines.append(f"That result is older than the write, because {who(write)} had seen it before writing.")
+            lines.append(
+                f"That result is older than the write, because {who(write)} had seen that result before writing."
+            )
         return "\n".join(lines)
 
 

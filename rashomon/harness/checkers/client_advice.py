@@ -55,12 +55,12 @@ _QUESTIONS = (
     ),
     _ClientQuestion(
         "lost element, lost entry",
-        "does the system add the value rather than the client, and does the method return only if the response confirms it?",
+        "is the value added by the system and not by the client, and does the method return only if the response confirms it?",
         _REJECTION,
     ),
     _ClientQuestion(
         "counter too low",
-        "does the system compute the sum rather than the client, and does `add` return only if the response confirms it?",
+        "is the sum computed by the system and not by the client, and does `add` return only if the response confirms it?",
         _REJECTION,
     ),
     _ClientQuestion(

@@ -145,7 +145,7 @@ class ClientErrors(Checker):
             )
         if apart := seen.get(FOUND_APART):
             notes.append(
-                f"{apart['value']}: either the system does not replicate it, or the client uses a different key for each "
+                f"{apart['value']}: either the system does not replicate values, or the client uses a different key for each "
                 'replica, such as `f"{host}/{key}"`'
             )
             valid.statistics["question"] = "does the client's key depend on the replica or on the connection?"

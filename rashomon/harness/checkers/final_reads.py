@@ -64,10 +64,14 @@ def describe_doubt(key: str, client_bug: str | None, holders: Sequence[str] = ()
         reason = f"one of these reads ended with an error in the client's own code ({client_bug}): fix the client"
     elif holders:
         reason = (
-            f"{', '.join(holders)} had it and then stopped responding, so it may still exist: raise `recovery_seconds`"
+            f"{', '.join(holders)} had the write and then stopped responding, so the write may still exist: "
+            "raise `recovery_seconds`"
         )
     else:
-        reason = "they stopped before `recovery_seconds` had passed, so it may only be delayed: run the campaign again"
+        reason = (
+            "the reads stopped before `recovery_seconds` had passed, so the write may only be delayed: "
+            "run the campaign again"
+        )
     return f"the final reads miss an acknowledged write to {key}, but {reason}"
 
 

@@ -178,7 +178,7 @@ class InvariantChecker:
             known = report.known.get(client, -1)
             if known < sequence:
                 last = (
-                    f"knew this client's requests only up to {known}"
+                    f"knew this client's requests only up to request {known}"
                     if known >= 0
                     else "knew no request of this client"
                 )

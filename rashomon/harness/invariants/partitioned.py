@@ -176,7 +176,7 @@ class PartitionedInvariants(Invariants):
                     if self.owners[share] is not None:
                         sentence = (
                             f"{group} took over keys that still belonged to {self.owners[share]}.\n"
-                            f"The keys are in share {share}."
+                            f"The keys are in hash bucket (share) {share}."
                         )
                         self.violated(ONE_GROUP, sentence)
                     self.owners[share] = group

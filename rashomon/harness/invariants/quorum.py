@@ -108,7 +108,7 @@ class QuorumInvariants(Invariants):
             sentence = (
                 f"{replica} replied to a client before a write quorum had the value on disk.\n"
                 f"It completed {operation} with {describe_version(version)}.\n"
-                f"That version was on {copy_count} of the {self.write_quorum} required disks."
+                f"That version was on {copy_count} of the disks, but a write quorum is {self.write_quorum}."
             )
             self.violated(STORED, sentence, replica)
             return

@@ -155,7 +155,7 @@ class RaftInvariants(LogInvariants):
                 if journal.owner in self.lost_disks:
                     sentence = (
                         f"{replica} returned under its old identity after it had lost its disk.\n"
-                        f"It gave the new disk the number of the lost disk, {journal.disk}."
+                        f"It reused the lost disk's ID, {journal.disk}, for the new disk."
                     )
                     self.violated(NEW_REPLICA, sentence, replica)
 
@@ -481,7 +481,7 @@ class RaftInvariants(LogInvariants):
     def _report_uncommitted(self, replica: str, index: int) -> None:
         sentence = (
             f"{replica} treated an uncommitted entry as committed.\n"
-            f"It treated entry {index} as committed, but only the entries up to {len(self.committed) - 1} were.\n"
+            f"It treated entry {index} as committed, but the last committed entry was {len(self.committed) - 1}.\n"
             "An entry is committed when a majority has stored it, or a later entry, during that entry's own term."
         )
         self.violated(ONE_ENTRY, sentence, replica)

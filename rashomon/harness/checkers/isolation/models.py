@@ -186,7 +186,7 @@ def describe_models() -> Iterator[tuple[str, str, None]]:
     yield "repeatable-read", "transactions: treated as serializable, as in Elle", None
     for name, model in SUFFICIENT_MODEL_OF.items():
         yield name, f"transactions: valid if {model.name} holds, a violation if read-committed does not", None
-    visibility = "from read-atomic up, it must also see them"
+    visibility = "at read-atomic and stronger levels, it must also see their writes"
     yield (
         "strong-session-...",
         f"any level above, and a transaction is ordered after the earlier transactions of its process; {visibility}",
@@ -194,6 +194,6 @@ def describe_models() -> Iterator[tuple[str, str, None]]:
     )
     yield (
         "strong-..., strict-serializable",
-        f"any level above, and a transaction is ordered after all that returned before it began; {visibility}",
+        f"any level above, and a transaction is ordered after all transactions that returned before it began; {visibility}",
         None,
     )

@@ -35,9 +35,9 @@ def level_of_setting(setting: str, levels: Mapping[str, str]) -> LevelOfSetting:
     option = f"the system's option `isolation` is {show(setting)}"
     for known, level in levels.items():
         if _normalize(known) == name:
-            return LevelOfSetting(level, f"{option}, which `levels` in its description maps to {level}")
+            return LevelOfSetting(level, f"{option}, and `levels` in the system description maps that value to {level}")
     if name == "repeatable-read":
-        advice = "its meaning varies between databases, so set a stronger level under `levels` in the description"
+        advice = "this setting differs between databases, so set a stronger level under `levels` in the description"
         return LevelOfSetting(_GUARANTEED_LEVELS[name], f"{option}, which is treated as read-committed: {advice}")
     return LevelOfSetting(_GUARANTEED_LEVELS.get(name, name if name in MODEL_OF else ""), option)
 

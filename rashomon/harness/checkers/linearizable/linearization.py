@@ -100,13 +100,13 @@ def verify_linearization(
 def _check_membership(order: Sequence[HistoryOperation], operations: Sequence[HistoryOperation]) -> str | None:
     known, ordered = set(operations), set(order)
     if len(ordered) < len(order):
-        return "an operation is in the order twice"
+        return "an operation occurs twice in the linearization"
     for operation in order:
         if operation not in known:
-            return f"the {operation.f} of event {operation.index} is in the order, but not in the history"
+            return f"the {operation.f} of event {operation.index} is in the linearization, but not in the history"
     for operation in operations:
         if operation.type == "ok" and operation not in ordered:
-            return f"the {operation.f} of event {operation.index} happened, but is not in the order"
+            return f"the {operation.f} of event {operation.index} took effect, but is not in the linearization"
     return None
 
 
@@ -120,7 +120,7 @@ def _check_real_time_order(order: Sequence[HistoryOperation]) -> str | None:
         if earliest is not None and earliest.ended is not None and earliest.ended < operation.began:
             return (
                 f"the {operation.f} of event {operation.index} comes before the {earliest.f} of event {earliest.index}, "
-                f"which had returned before it was called"
+                f"although the latter returned before the former was called"
             )
         if operation.ended is not None and (earliest is None or operation.ended < (earliest.ended or 0)):
             earliest = operation

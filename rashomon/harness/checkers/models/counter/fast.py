@@ -105,7 +105,7 @@ def _as_register(operations: Sequence[HistoryOperation], budget: Budget) -> list
     """Translate the adds to compare-and-sets on a register. Raises `Undecided` if that could change the verdict."""
     adds = [operation for operation in operations if operation.f == "add" and operation.value]
     if not (all(operation.value > 0 for operation in adds) or all(operation.value < 0 for operation in adds)):
-        raise Undecided("the amounts differ and have both signs")
+        raise Undecided("both positive and negative amounts were added")
     has_indeterminate_adds = False
     sums = {0}
     translated: list[HistoryOperation] = []
@@ -123,7 +123,7 @@ def _as_register(operations: Sequence[HistoryOperation], budget: Budget) -> list
         elif operation.type == "ok":
             translated.append(replace(operation, f="read", value=None))
     if has_indeterminate_adds and not all(_sum_seen(operation) in sums for operation in translated):
-        raise Undecided("the amounts differ, and the verdict depends on which indeterminate adds took effect")
+        raise Undecided("different amounts were added, and the verdict depends on which indeterminate adds took effect")
     return translated
 
 

@@ -140,13 +140,13 @@ class _Appends:
         """Choose the direction in which results are split. Raises `Undecided` if a result could be split in several ways."""
         kinds = {type(value) for value in self.writer_of}
         if len(kinds) > 1 or (self.initial == "" and kinds == {tuple}):
-            raise Undecided("strings and arrays in one key")
+            raise Undecided("the same key holds both strings and arrays")
         for step in (-1, 1):
             values: list[Any] = [value[::step] for value in self.budget.checking(self.writer_of)]
             try:
                 values.sort()
             except TypeError:
-                raise Undecided("arrays whose items are of several types") from None
+                raise Undecided("the written arrays contain items of different types") from None
             if not any(longer[: len(shorter)] == shorter for shorter, longer in pairwise(values)):
                 self.split_from_end = step == -1
                 return
@@ -251,7 +251,7 @@ class _Appends:
     def _appended_twice(self, append: HistoryOperation, get: HistoryOperation) -> Contradiction:
         gets = sorted({self.sighting_by_writer[append][2], get}, key=lambda operation: operation.began)
         proof = [*self._writers_in(*gets), *gets]
-        return Contradiction("an append was read at two positions", proof, is_minimal=True)
+        return Contradiction("an appended value was read at two different positions", proof, is_minimal=True)
 
 
 def _text(value: Any) -> _Text | None:

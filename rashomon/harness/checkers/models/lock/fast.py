@@ -69,7 +69,7 @@ def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[Hi
     except Contradiction as contradiction:
         if lock.may_have_another_hold:
             raise Undecided(
-                f"the verdict depends on whether an indeterminate acquire was released: {contradiction}"
+                f"the verdict depends on whether the lock was released after an indeterminate acquire: {contradiction}"
             ) from None
         contradiction.is_minimal &= not lock.may_be_released_in(contradiction.operations)
         raise
@@ -215,7 +215,7 @@ class _Lock:
                 continue
             if greatest is not None and acquire.result <= greatest.result:
                 if not hold.is_certain():
-                    raise Undecided("the order of two fencing tokens is not certain")
+                    raise Undecided("it is uncertain which of two fencing tokens was issued first")
                 raise Contradiction("a later fencing token isn't greater", [acquire, greatest], is_minimal=True)
             greatest = acquire
 
@@ -292,7 +292,9 @@ class _Lock:
                 operation for operation in self.indeterminate_acquires if operation.began < end_of(rejected)
             ]
             return Contradiction(
-                "rejected although the lock was free", [rejected, *around, *indeterminate[:1]], is_minimal=True
+                "an acquire was rejected although the lock was free",
+                [rejected, *around, *indeterminate[:1]],
+                is_minimal=True,
             )
         indeterminate = self.indeterminate_releases.get(canonical(rejected.value), [])
         if indeterminate and indeterminate[-1].began < end_of(rejected):

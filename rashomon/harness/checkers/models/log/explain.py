@@ -214,7 +214,7 @@ def _out_of_order(entries: Sequence[_LogPosition]) -> Explanation | None:
     for late, early in permutations(entries, 2):
         if precedes(early.append, late.append) and early.position > late.position:
             sentence = format_finding(
-                "Two appends are in the log in the opposite of their real-time order.",
+                "An append is in the log ahead of an append that had finished before it began.",
                 acknowledged(early.append) if early.read else str(early),
                 invoked(late.append) if late.read else str(late),
                 *_describe(*(entry for entry in (early, late) if entry.read)),

@@ -105,7 +105,11 @@ class _Log:
             raise Contradiction("an append returned a negative position", [append], is_minimal=True)
         if returned is not None and position_read is not None and position_read != returned:
             assert self.longest is not None
-            raise Contradiction("read at a different position than returned", [append, self.longest], is_minimal=True)
+            raise Contradiction(
+                "a value was read at a different position than its append returned",
+                [append, self.longest],
+                is_minimal=True,
+            )
         position = position_read or returned
         if position is None:
             self.steps.unplaced.append(append)

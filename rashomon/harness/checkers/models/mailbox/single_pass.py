@@ -37,7 +37,9 @@ class MailboxChecker(SinglePassChecker):
     """
 
     name = "mailbox"
-    question = "Are all messages that were sent still there, and was every marked message marked by a client?"
+    question = (
+        "Are all messages that were sent still there, and did messages appear as read only after a client marked them?"
+    )
 
     def __init__(self) -> None:
         super().__init__()

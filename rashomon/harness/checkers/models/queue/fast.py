@@ -198,7 +198,9 @@ class _Queue:
         for _, _, value, reason in due:
             proof |= {value.enqueue}
             proof |= {reason} if isinstance(reason, HistoryOperation) else _operations(reason)
-        return Contradiction("a value that must have been dequeued was not", proof, is_minimal=True)
+        return Contradiction(
+            "a value should have been dequeued, but no dequeue can have removed it", proof, is_minimal=True
+        )
 
     def _check_empty_dequeues(self, occupied: _Occupied, is_certain: bool) -> None:
         """Verify that the queue may have been empty during each dequeue that returned nothing.

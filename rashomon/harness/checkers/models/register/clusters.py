@@ -257,7 +257,8 @@ class RegisterHistory:
             if first_return < cluster.begins_after and cluster.writer is not None:
                 proof = self.operations_at(first_return, cluster.begins_after)
                 raise Contradiction(
-                    "the order inside a chain of values is reversed", [*proof, *self._evidence_for(cluster)]
+                    "values that replaced each other by compare-and-set were seen in reverse order",
+                    [*proof, *self._evidence_for(cluster)],
                 )
         chain = Chain(clusters, len(self.chains))
         for cluster in clusters:
@@ -291,7 +292,7 @@ class RegisterHistory:
 
     def _conflict(self, first: Chain, second: Chain) -> Contradiction:
         proof = self.operations_at(first.first_return, first.last_call, second.first_return, second.last_call)
-        return Contradiction("two values each precede the other", proof)
+        return Contradiction("each of two values must have been written before the other", proof)
 
     def operations_at(self, *positions: float) -> list[HistoryOperation]:
         """Return the operations whose invocation or return is at one of these event positions."""

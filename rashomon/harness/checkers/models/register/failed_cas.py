@@ -356,7 +356,7 @@ class _FailedCasSweep:
                 schedules.append(self._begin(schedule, chain, gap))
             if chain.last_call < schedule.chain_since:
                 schedules.append(schedule.insert(chain))
-        self._continue_with(schedules, "two chains can't be kept apart")
+        self._continue_with(schedules, "no schedule was found in which two chains of values do not overlap")
 
     def _on_successor(self, cluster: ValueCluster, gap: int) -> None:
         self.schedules = [
@@ -375,7 +375,9 @@ class _FailedCasSweep:
                 schedules.append(schedule)
         if not schedules:
             self._raise_if_impossible(failed)
-        self._continue_with(schedules, "no other cluster was found that can begin before a failed cas returns")
+        self._continue_with(
+            schedules, "no write was found that can replace the expected value before a failed cas returns"
+        )
         self._remove_used_fillers()
 
     def _remove_used_fillers(self) -> None:

@@ -24,12 +24,12 @@ def verify(history: RegisterHistory, schedule: Schedule) -> str | None:
             return "a cluster was scheduled twice"
         if previous is not None:
             if gap < begins[previous] or cluster.began >= gap:
-                return "a cluster was scheduled before its write was called"
+                return "a value was scheduled to appear before its write was called"
             ends[previous] = gap
         if cluster.is_cas and (
             previous is None or history.cluster_by_value.get(cluster.replaced_value) is not previous
         ):
-            return "a cas was scheduled after another value than the one it replaced"
+            return "a cas was not scheduled directly after the value that it replaced"
         begins[cluster], previous = gap, cluster
     if previous is not None:
         ends[previous] = NEVER
@@ -38,7 +38,7 @@ def verify(history: RegisterHistory, schedule: Schedule) -> str | None:
             if cluster.happened:
                 return "a cluster was not scheduled"
         elif max(begins[cluster], cluster.last_call + 1) > ends[cluster] or cluster.first_return < begins[cluster]:
-            return "an operation can't take effect in its cluster"
+            return "an operation cannot take effect while the register holds its value"
     return _problem_of_failed_cas(history.failed_cas, begins, ends)
 
 

@@ -95,7 +95,7 @@ def _missing_revision(violation: Violation) -> Explanation | None:
     reasons = [f"No operation can have created revision {latest}."]
     if missing > 1:
         reasons = [
-            f"No acknowledged change created {missing} of the revisions up to that one, such as {latest}.",
+            f"Up to that revision, {missing} revisions (such as {latest}) were not created by any acknowledged change.",
             f"Only {len(possible)} of them can be due to changes with an unknown outcome."
             if possible
             else "No other operation can have created them.",

@@ -89,7 +89,7 @@ def linearize(operations: Sequence[HistoryOperation], model: Revisions, budget: 
             break
         for operation in execution.used_too_early:
             deferrals[operation] = deferrals.get(operation, 0) + 1
-    raise Undecided("no indeterminate changes were found that fill the missing revisions")
+    raise Undecided("no indeterminate changes were found that can have created the missing revisions")
 
 
 def written(operation: HistoryOperation) -> Hashable | None:
@@ -212,12 +212,12 @@ class _ObservedRevisions:
             self.budget.checking(self.order), self.revisions, self.first_returns, strict=True
         ):
             if end_of(first) < operation.began:
-                self.contradict("it saw an older revision than an operation before it", first, operation)
+                self.contradict("an operation saw an older revision than an earlier operation did", first, operation)
             if revision > last:
                 missing += revision - last - (revision in self.changes)
                 last = revision
             if not self.model.gaps and missing > bisect_left(calls, end_of(first)):
-                self.contradict("no operation can have created a revision before this one", first)
+                self.contradict("a revision was skipped, and no operation can have created it", first)
                 return
 
     def compare_contents(self) -> Mapping[str, Sequence[_KeyState]]:
@@ -227,10 +227,10 @@ class _ObservedRevisions:
             if operation.f == "txn" and not operation.result[0] and operation.result[2] == operation.value[0]:
                 self.contradict("a txn was rejected although the key had the expected revision", operation)
             if operation.f == "range" and not all(is_in_range(key, operation) for key in operation.result[0]):
-                self.contradict("a key was found outside of the range", operation)
+                self.contradict("a range read returned a key outside the requested range", operation)
             for key, value, modified in self.claims(operation):
                 if (modified == _MISSING and value not in (None, _ANY)) or (modified > 0 and value is None):
-                    self.contradict("a key without a value has no revision", operation)
+                    self.contradict("a key had a value but no revision, or a revision but no value", operation)
                 elif modified > 0:
                     self._add_reading(operation, key, value, modified, limit)
         comparison = _Comparison(self)
@@ -268,11 +268,11 @@ class _ObservedRevisions:
             readers[key_and_value].append(reader)
             first = self.first_return(revision)
             if not writers or writers[0].began > end_of(reader):
-                self.contradict("no operation can have put what was read", reader)
+                self.contradict("no operation can have written the value that was read", reader)
             elif writers[0].began > end_of(first):
-                self.contradict("what was read was put too late for its revision", first, reader)
+                self.contradict("the value that was read was written too late to have its revision", first, reader)
             elif len(readers[key_and_value]) == len(writers) + 1:
-                self.contradict("what was put once had several revisions", *readers[key_and_value])
+                self.contradict("a value was read with more revisions than it had writes", *readers[key_and_value])
 
     def collect_claims(self) -> None:
         """Index the observations of each key, for use by `next_claim`."""
@@ -341,7 +341,11 @@ class _Comparison:
             if writers and all(
                 writer.f == "txn" and writer.value[0] and _is_outdated(writer.value[0], known) for writer in writers
             ):
-                self._contradict("what was read can't have been put any more", known.shown_by, reading.shown_by)
+                self._contradict(
+                    "every txn that writes the value that was read expected an outdated revision",
+                    known.shown_by,
+                    reading.shown_by,
+                )
             self.add(missing_revision, reading.key, reading.value, reading.shown_by)
 
     def add(self, revision: int, key: str, value: Hashable | None, shown_by: HistoryOperation) -> None:
@@ -382,11 +386,22 @@ class _Comparison:
             missing = self._taken[index][0] - 1
         later = [other for _, other in self._taken[index:]]
         if missing <= known.seen_at:
-            self._contradict("no revision is left for a change", known.seen_by, *later, operation)
+            self._contradict(
+                "a key was created or deleted, but all possible revisions belong to other changes",
+                known.seen_by,
+                *later,
+                operation,
+            )
             return
         first = self._history.first_return(missing)
         if call > end_of(first):
-            self._contradict("the key was put or deleted too late", known.seen_by, first, *later, operation)
+            self._contradict(
+                "the put or delete of the key began too late to explain the result",
+                known.seen_by,
+                first,
+                *later,
+                operation,
+            )
 
     def _contradict(self, reason: str, *operations: HistoryOperation | None) -> None:
         self._history.contradict(reason, *(operation for operation in operations if operation is not None))
@@ -422,7 +437,9 @@ class _Matching:
             else:
                 self._left_out.remove(operation)
         if proof:
-            raise Contradiction("no operation can have created a revision", proof, is_minimal=True)
+            raise Contradiction(
+                "there are too few indeterminate changes to explain the missing revisions", proof, is_minimal=True
+            )
 
     def _find_proof(self) -> list[HistoryOperation]:
         history = self._history

@@ -72,11 +72,12 @@ class Revisions(Model):
     name = "revisions"
     functions = {
         "put": "sets the key to the value; returns the revision of the store",
-        "get": "returns [value, modified, revision], where modified is the revision at which the key was last changed",
-        "range": "reads the keys up to the end key given as the value, or null; returns [{key: [value, modified]}, revision]",
+        "get": "returns [value, modified, revision], where `modified` is the revision at which the key was last changed",
+        "range": "reads a range of keys; the value is the exclusive end key, or null for no end; "
+        "returns [{key: [value, modified]}, revision]",
         "delete": "removes the key; returns [whether it existed, revision]",
-        "txn": 'the value is [expected, "put", value] or [expected, "delete"]; returns [true, revision] if modified equals '
-        "expected, and otherwise [false, value, modified, revision]",
+        "txn": 'the value is [expected, "put", value] or [expected, "delete"]; returns [true, revision] if `modified` equals '
+        "`expected`, and otherwise [false, value, modified, revision]",
     }
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.revisions.algorithms:RevisionsAlgorithms",

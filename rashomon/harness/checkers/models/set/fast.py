@@ -73,7 +73,9 @@ class _GrowingSet:
                 self.reads.append((frozenset(map(canonical, operation.result)), operation))
             return
         if operation.f != "add" or operation.result is False:
-            raise Undecided("a set that is read as a whole has a remove, a contains, or an add that returned false")
+            raise Undecided(
+                "the history mixes reads of the whole set with `remove`, `contains`, or an `add` that returned false"
+            )
         element = canonical(operation.value)
         if element in self.adds:
             raise Undecided(f"the element {show(operation.value)} was added more than once")

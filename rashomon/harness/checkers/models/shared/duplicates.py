@@ -186,7 +186,7 @@ class _TakerMatching:
         value = canonical(operation.result)
         equals = self.takers_by_value.setdefault(value, [])
         if len(equals) >= _MAX_EQUAL_VALUES:
-            raise Undecided("too many equal values were taken out")
+            raise Undecided("the same value was removed too many times for this algorithm")
         self.number_by_index[index] = len(self.takers)
         self.takers.append(_Taker(operation, self._options(operation, puts.get(value, [])), list(equals)))
         equals.append(self.number_by_index[index])
@@ -368,7 +368,7 @@ class _TakerMatching:
             value = operation.value if operation.f == self.put else operation.result if operation.type == "ok" else None
             if value is None or canonical(value) in values:
                 kept.append(operation)
-        return Contradiction("no matching of the equal values is linearizable", kept)
+        return Contradiction("no way of pairing the insertions and removals of equal values is linearizable", kept)
 
 
 def _is_earlier(first: HistoryOperation, second: HistoryOperation) -> bool:

@@ -70,7 +70,9 @@ class MonotonicSteps:
         """Add an operation that is known to be this step. Raises `Contradiction` if another operation already is."""
         other = self._placed.setdefault(step, operation)
         if other is not operation:
-            raise Contradiction("two operations were the same step", [other, operation], is_minimal=True)
+            raise Contradiction(
+                "two operations both claim to have made the same state change", [other, operation], is_minimal=True
+            )
 
     def assign(self) -> None:
         """Assign an operation to each step. Raises `Contradiction` if that is impossible, and may raise `Stopped`."""
@@ -92,7 +94,9 @@ class MonotonicSteps:
             begin = _last_called(_last_called(begin, self._seen_undone.get(step)), placed.get(step))
             end = ends[step]
             if end is not None and begin is not None and end_of(end) < begin.began:
-                raise Contradiction("a step was seen as done, and later as not done", [end, begin], is_minimal=True)
+                raise Contradiction(
+                    "an operation saw a state change, but a later operation did not", [end, begin], is_minimal=True
+                )
             while waiting and waiting[-1].began < end_of(end):
                 operation = waiting.pop()
                 heappush(called, (end_of(operation), operation.began, operation))

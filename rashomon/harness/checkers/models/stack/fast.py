@@ -180,7 +180,7 @@ class _Stack:
         for _, value, reason in due:
             proof |= {value.push}
             proof |= {reason} if isinstance(reason, HistoryOperation) else _operations(reason)
-        return Contradiction("a value that must have been popped was not", proof, is_minimal=True)
+        return Contradiction("a value should have been popped, but no pop can have removed it", proof, is_minimal=True)
 
     def _never_empty(self, empty: HistoryOperation, cover: Sequence[_StackedValue]) -> Contradiction:
         indeterminate = set() if len(cover) == 1 and cover[0].pop is None else self._indeterminate_pops_of(cover)

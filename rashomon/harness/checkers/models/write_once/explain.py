@@ -56,7 +56,7 @@ def _never_written(violation: Violation) -> Explanation | None:
                 sentence = format_finding(_WRONGLY_REJECTED, _rejected(operation), "No other write can have succeeded.")
                 return Explanation("write refused wrongly", sentence)
             if precedes(operation, first):
-                began = f"The first other write, {what(first)}, did not begin until {called(first)}."
+                began = f"The earliest of the other writes, {what(first)}, did not begin until {called(first)}."
                 return Explanation(
                     "write refused wrongly", format_finding(_WRONGLY_REJECTED, _rejected(operation), began), (first,)
                 )
