@@ -75,7 +75,7 @@ def test_a_latest_run_without_a_history_is_not_replaced_by_an_older_run(store: P
     ):
         check(store)
     (store / "latest" / "jepsen.log").write_text("")
-    with pytest.raises(BadInput, match=r"name .*latest/jepsen\.log"):
+    with pytest.raises(BadInput, match=r"pass the file .*latest/jepsen\.log"):
         check(store)
 
 
