@@ -470,7 +470,7 @@ def test_a_write_that_returns_false_may_not_have_happened_so_the_system_is_not_b
 def test_every_violation_has_a_question_about_the_client() -> None:
     known = {*ANOMALIES, "no progress", "replica crashed"}
     assert {anomaly for question in _QUESTIONS for anomaly in question.anomalies.split(", ")} <= known
-    assert snapshot("when the system rejected it") in wording(
+    assert snapshot("when the system rejected the operation") in wording(
         question_of_client(as_finding({"anomaly": "lost write", "operations": [{"f": "cas"}]}))
     )
     assert snapshot("its status and its error fields?") in wording(

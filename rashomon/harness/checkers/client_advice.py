@@ -28,7 +28,9 @@ _RETURNS_FALSE = (
 _NEWEST = "does a read request the latest value, or does the system's documentation allow it to be stale?"
 _NOT_DONE = "does each error in `not_done` guarantee that the operation had no effect?"
 _REMOVED = " Does `connect` or an expiry time remove values, or does each connection use different keys?"
-_CAS_QUESTION = "does `cas` return True when the system rejected it, or does the client compare the values itself?"
+_CAS_QUESTION = (
+    "does `cas` return True when the system rejected the operation, or does the client compare the values itself?"
+)
 
 
 class _ClientQuestion(NamedTuple):
