@@ -47,12 +47,12 @@ class Clock(Fault):
     """Injects clock skew or clock drift: a replica's clock jumps, or runs too fast or too slow.
 
     A replica's timers follow its clock. If the clock jumps ahead, they fire early. If it runs twice as fast, every
-    timeout is halved. A clock never runs backward: when it is set to an earlier time, it stalls until the skewed time
-    has caught up, and its timers wait. For the same reason, a clock that was ahead stalls after healing until true time
-    has caught up.
+    timeout is halved. A clock never runs backward. If the fault sets it back by 5 seconds, the clock and its timers
+    stand still for 5 seconds instead. Likewise, when the fault is healed, a clock that was ahead stands still until the
+    true time has caught up.
 
-    The fault is verified by reading the clock, provided that it should differ measurably from an unchanged clock. A
-    change of rate takes some time to become measurable.
+    The fault is verified by reading the replica's clock. This works only if the expected skew is large enough to
+    measure. If the fault changes only the clock's rate, the skew needs some time to grow that large.
     """
 
     name = "clock"

@@ -1,10 +1,10 @@
 """Disk faults: a slow disk (`disk-slow`), a full disk (`disk-full`), and failing syncs (`sync-fails`).
 
-A replica that cannot write its journal exits before it sends anything that depends on the record. It cannot be
-restarted until the disk is healed. `disk-full` and `sync-fails` therefore act like a kill in the middle of a write,
-and lose unsynced data.
+If a replica cannot write a record to its journal, it exits before it sends any message that assumes the record is on
+disk. It cannot be restarted until the disk is healed. `disk-full` and `sync-fails` therefore act like a kill in the
+middle of a write, and lose unsynced data.
 
-Real replicas use the host's disk, so these faults need a simulated cluster.
+Real replicas use the host's disk, so the disk faults need a simulated cluster.
 """
 
 from __future__ import annotations

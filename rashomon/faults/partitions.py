@@ -207,8 +207,8 @@ class Partition(Fault):
 
         clients  -x->  n3               clients  --->  n1  n2  n4  n5
 
-    Halves are computed from the current members, and each non-member joins a random side. `bridge` and `ring` leave
-    non-members connected.
+    The shapes that split the cluster into halves divide its current members. Each non-member, such as a spare replica,
+    is put on a random side. `bridge` and `ring` leave non-members connected.
 
     The fault is verified with pings, which must fail on the cut links and succeed on the other links.
     """

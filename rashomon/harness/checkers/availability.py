@@ -12,8 +12,9 @@ Times are seconds since the start of the run. `recoveries` gives the time from t
 success, or null if there was none. `progress` gives the number of successes while each fault was active, and how long
 clients had pending operations during that time.
 
-The service counts as unavailable between two successes while operations are pending. A pause of a second or more with
-no pending operation is not counted. Neither are the final reads, which may wait for one particular replica::
+The service counts as unavailable between two successes while operations are pending. If no operation is pending for a
+second or more, that time is not counted. The time spent on the final reads is not counted either, because a final read
+may wait for one particular replica while the service is available::
 
     operations    |===ok  |====info  |====ok
     unavailable   |----|-------------------|

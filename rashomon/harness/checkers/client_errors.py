@@ -8,14 +8,15 @@ client that raises IndexError whenever a key is missing would therefore hide the
 - no read of a key that has not been written yet ever succeeds, because a lost write would look the same.
 - an operation was called and succeeded while no replica was reachable, so the client produced the result itself.
 
-Such exceptions count as unknown outcomes, so a violation that other operations prove remains a violation. However, a
-client that leaves a response unread, or returns False from a write, may report operations as successful that had no
-effect. Its history then proves nothing. In this case the checker sets the statistic `doubt`, and a violation
-that another checker reports becomes `unknown`.
+An exception in the client counts as an unknown outcome, so it does not cast doubt on a violation that other operations
+prove. However, if a client leaves a response unread or returns False from a write, operations that had no effect may be
+recorded as successful. The history then proves nothing. In this case the checker sets the statistic `doubt`, and a
+violation that another checker reports becomes `unknown`.
 
-The anomaly `no progress` is based on the absence of responses, but an operation that failed in the client's own code
-may have received a correct response. If such an operation was sent while the run waited for recovery, the checker sets
-the statistic `stall_doubt`, and that finding is withdrawn.
+The anomaly `no progress` means that the system did not serve requests after the faults were healed. However, an
+operation can fail in the client's own code although the system responded correctly. If such an operation was sent while
+the run waited for recovery, the system may not be at fault. The checker then sets the statistic `stall_doubt`, and the
+`no progress` finding is withdrawn.
 
 The following observations do not affect the verdict. They are reported in the statistic `note`, sometimes with a hint
 in the statistic `question`:

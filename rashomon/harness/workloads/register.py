@@ -1,21 +1,23 @@
 """The `register` workload. `rashomon.harness.workloads.keyed` describes how keys, values and final reads are chosen.
 
-**Compare-and-set.** The plan fixes the key and the new value. The expected value is the value that the process last saw
-for that key. If the process has not seen a value, it sends a plain write instead. After a rejected `cas`, it forgets
-the value. Occasionally the expected value is replaced by a look-alike, such as `5.0` for `5` (equal) or `0` for `false`
-(not equal). With the option `near_values`, it may also be slightly different, for example off by one.
+**Compare-and-set.** The key and the new value are generated from the seed. The expected value is the value that the
+process last saw for that key. If the process has not seen a value, it sends a plain write instead. After a rejected
+`cas`, it forgets the value. Occasionally the expected value is replaced by a look-alike, such as `5.0` for `5` (equal)
+or `0` for `false` (not equal). With the option `near_values`, it may also be slightly different, for example off by
+one.
 
 **Compare-and-sets that must fail.** The fraction `failing_cas` of compare-and-sets expects 999,999, which no client
-writes. A system that applies such an operation has ignored the expected value. Some systems do that only for missing
-keys, so the fraction is five times as large on a resting key for which the process has not seen a value.
+writes. A system that applies such an operation has ignored the expected value. Some systems have this bug only for
+missing keys. The fraction is therefore five times as large when the key is likely to be missing, that is, on a rarely
+used (resting) key for which the process has not seen a value.
 
 **Readers.** With the option `readers`, some clients only read. They keep reading from a partitioned replica while other
 clients are blocked on writes that get no response. At least one client in each group writes.
 
 **Shared keys.** Many systems serve reads from a replica's local copy, which can be stale. Such reads are much faster
-than writes, so readers would soon move on to keys that no client writes yet. With the option `shared_keys`, a group
-never leaves its busy key. Unless `readers` is set, every second client then only reads. Neighboring clients use
-different replicas.
+than writes, so readers would soon move on to keys that no client writes yet. With the option `shared_keys`, each group
+of clients keeps the same busy key for the whole run. Unless `readers` is set, every second client then only reads.
+Neighboring clients use different replicas, so a reader can detect that its replica has missed a neighbor's write.
 """
 
 from __future__ import annotations

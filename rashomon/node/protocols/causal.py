@@ -7,16 +7,17 @@ A client writes to its nearest replica, which acknowledges the write immediately
 later. This works during any partition, and costs only a local disk write. In exchange, there is no single order of all
 writes.
 
-The protocol preserves causal order instead. If the writer of B had read or written A before, every replica that shows B
+The protocol preserves causal order instead. If a client reads or writes A and then writes B, every replica that shows B
 also shows A. For example, an answer never appears without its question. Concurrent writes, whose writers did not know
 of each other, may be seen in either order.
 
 ## Tracking dependencies
 
 Each replica numbers its own updates. It also keeps a version vector, which counts the updates that it has installed
-from each replica. An update carries its writer's vector, which covers everything that the writer's clients can have
-seen. A replica installs an update when it is the next update from that writer and all updates in its vector are
-installed. Until then the update is buffered, and no client sees it. For example:
+from each replica. An update carries the vector of the replica that created it, so the vector counts every update that
+this replica's clients can have seen. Another replica installs the update only after it has installed the creator's
+earlier updates and all updates that the vector counts. Until then the update is buffered, and no client sees it. For
+example:
 
 1. n1 writes "question". The update reaches n2 immediately, but is delayed on its way to n3.
 2. n2 writes "answer". This update depends on update 1 of n1.
@@ -26,8 +27,8 @@ installed. Until then the update is buffered, and no client sees it. For example
 
 Two concurrent writes to the same key could leave the replicas different forever. Each write therefore has a version,
 `(counter, replica number)`, whose counter is higher than any that the replica has seen. The write with the highest
-version wins. A write has a higher version than all of its causes, so this rule respects causal order. Replicas that
-have the same updates also have the same state.
+version wins. A write has a higher version than every write that causally precedes it, so this rule respects causal
+order. Replicas that have the same updates also have the same state.
 
 ## Messages
 
@@ -38,13 +39,15 @@ have the same updates also have the same state.
 | `state` | vector, counter, copies | the whole state, for a replica that lags behind the retained updates |
 
 Every `spread_seconds`, a replica sends its new updates to all others. If two consecutive heartbeats show that a replica
-lacks an update, every replica that has the update sends it, because the writer may be dead or cut off.
+lacks an update, every replica that has the update sends it. They do not leave this to the replica that created the
+update, which may be dead or cut off.
 
 ## Clients
 
-A client's next write depends on everything that the client has seen. The protocol guarantees this as long as the client
-stays with one replica (`clients: {mode: pinned}` in a campaign). A client that switches replicas may find that the new
-replica is behind the old replica. Each replica stores the last request of each of its clients on disk.
+A replica must not show a client's write before it shows everything that the client had already read or written. The
+protocol guarantees this order as long as the client stays with one replica (`clients: {mode: pinned}` in a campaign). A
+client that switches replicas may find that the new replica is behind the old replica. To recognize retried requests,
+each replica stores the last request of each of its clients on disk.
 
 ## Guarantees and limits
 

@@ -40,14 +40,16 @@ needs only one round trip per decree (`accept`, `accepted`), and can have severa
 
 All replicas expect the same leader: the lowest-numbered replica that appears alive, is connected to a majority in both
 directions, and is not far behind. Two competing candidates cost time but do not affect safety. Acceptors reject the
-lower ballot with a `nack`, and the rejected replica steps down and retries after a random delay. A replica that cannot
-hear the leader does not try to take over if it hears that a majority follows that leader.
+lower ballot with a `nack`, and the rejected replica steps down and retries after a random delay. A replica that
+receives no messages from the leader does not try to take over if a majority of the replicas report that they still
+follow that leader, and the leader has the lower replica number.
 
 ## Recovery by a new leader
 
-A new leader first learns every decree that any replica in its majority knows to be chosen. For each later slot in which
-one of these replicas has accepted a decree, it proposes the decree with the highest ballot, which is the only decree
-that can have been chosen. It fills the gaps between those slots with no-ops. New requests go into the following slots.
+A new leader has promises from a majority of the replicas. It first learns every decree that any of these replicas knows
+to be chosen. In later slots, these replicas may have accepted decrees that are not known to be chosen. For each such
+slot, the leader proposes the accepted decree with the highest ballot, because no other decree can have been chosen. It
+fills the gaps between those slots with no-ops. New requests go into the following slots.
 
 ## Clients
 
@@ -62,23 +64,24 @@ reads.
 
 ## Membership changes
 
-The membership is stored in the log. A decree that lists the members applies to all later slots. The majority for a slot
-is therefore unknown until the latest such decree and all slots before it are decided. After proposing a membership
-change, the leader proposes nothing more until the change is applied. It then requests promises from the new members
-under a new ballot. A new leader that finds a pending membership change does the same.
+The membership is stored in the log. A membership change is a decree that lists the members for all later slots. The
+leader therefore cannot know which replicas form a majority for those slots until the change and all slots before it are
+decided. After proposing a membership change, the leader proposes nothing more until the change is applied. It then
+requests promises from the new members under a new ballot. A new leader that finds a pending membership change does the
+same.
 
 All replicas receive heartbeats and learn the chosen decrees, so a new replica catches up before it joins. Only members
-promise and accept. A replica that has lost its disk has forgotten its promises, and must not count as its former self.
-Each new disk therefore gets a random number, and the log identifies members by name and disk number. The leader
-explicitly requests this number from a joining replica. A heartbeat might predate the loss of the disk, and the outdated
-number would create a member that never votes.
+promise and accept. A replica that has lost its disk has forgotten its promises, so it must not count as the member that
+it used to be. Each new disk therefore gets a random number, and the log identifies members by name and disk number. The
+leader asks a joining replica for its disk number instead of taking the number from a heartbeat. The heartbeat might
+have been sent before the disk was lost, and adding a member with the old number would create a member that never votes.
 
 ## Durable state
 
-An acceptor writes its promised ballot and every accepted decree to disk before it responds. Each accepted decree is
-written together with the last applied slot. If the latest such record is lost, the replica learns the chosen slots
-again from its peers. Every `snapshot_every` decrees, and after each membership change, the journal is replaced by a
-snapshot and the decrees that are not applied yet.
+An acceptor writes its promised ballot and every accepted decree to disk before it responds. The record of an accepted
+decree also holds the number of the last slot that the replica has applied. If this number is out of date after a
+restart, the replica learns from its peers which later slots were chosen. Every `snapshot_every` decrees, and after each
+membership change, the journal is replaced by a snapshot and the decrees that are not applied yet.
 
 ## Guarantees and limits
 

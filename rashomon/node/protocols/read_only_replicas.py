@@ -20,8 +20,8 @@ cannot reach the origin serves its cached results regardless of their age.
 ## Load balancing
 
 Every replica acts as a load balancer for the clients that contact it. It forwards writes to the origin and each read to
-a copy. A heartbeat failure detector tells it which copies are alive. A replica in the part `balancer` only balances,
-and has no copy. The first replica is always the origin.
+a copy. A heartbeat failure detector tells it which copies are alive. A replica that the campaign's `replicas` key lists
+as a `balancer` only forwards requests, and has no copy of the data. The first replica is always the origin.
 
 - `balancer: hardware` distributes reads round-robin. If a copy does not respond within `retry_seconds`, the read goes
   to another copy, so a dead copy causes only a delay. Consecutive reads go to different copies, so a client can see a

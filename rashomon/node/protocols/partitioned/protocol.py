@@ -61,7 +61,8 @@ takes all locks within a group at once, so there are no deadlocks.
 The map's leader periodically moves a range of keys between groups (option `move_seconds`). The old group gives up the
 keys once no in-doubt transaction has a lock on them. The new group then takes them, and finally the map is updated.
 Each group knows which keys it owns, so an outdated map is harmless: the group rejects the request, and the replica
-fetches the new map. A multi-group transaction that runs into a move fails.
+fetches the new map. A multi-group transaction can fail if one of its keys moves to another group while the transaction
+is running.
 
 ## Clients
 

@@ -31,9 +31,9 @@ class MailboxChecker(SinglePassChecker):
     Marks may be delayed or lost. The checker measures this, but does not report it as a violation.
 
     The statistics are `sent`, `marked`, `lost_mail`, `late_mail`, `from_nowhere`, `lagging` (listings that showed a
-    marked message as unread), `marks_lost` (marks that no later listing showed) and `lag_seconds`. The last is the
-    median and the maximum time from the return of a mark to the invocation of the last listing without it, for marks
-    that eventually appeared.
+    marked message as unread), `marks_lost` (marks that no later listing showed) and `lag_seconds`. `lag_seconds` gives
+    the median and the maximum delay of the marks that eventually appeared. A delay starts when the `mark` operation
+    returns. It ends at the start of the last listing that still showed the message as unread.
     """
 
     name = "mailbox"

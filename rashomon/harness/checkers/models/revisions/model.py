@@ -65,8 +65,8 @@ class Revisions(Model):
     changes nothing does not increment the revision.
 
     `Revisions(gaps=True)` models a store whose revisions may jump, for example because other clients change other keys.
-    Each change then has a higher revision than the previous change, and a read may return any revision from that of the
-    last change on.
+    Each change must then have a higher revision than the previous change. A read may return the revision of the last
+    change or any higher revision.
     """
 
     name = "revisions"
