@@ -139,7 +139,7 @@ class Cached(GroupHost):
         "until it returns."
     )
     consistency = "strictly serializable"
-    tolerates = "f of 2f + 1 replicas in each part"
+    tolerates = "f of 2f + 1 replicas in each group"
     roles = ("primary", "owner", CACHE)
     leader_role = "primary"
     recognizes_repetitions = False
