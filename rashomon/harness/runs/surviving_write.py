@@ -33,7 +33,7 @@ _MAX_REPLICAS = 7
 _WIPED_SECONDS = 0.05
 
 
-class SurvivingWrite(NamedTuple):
+class WriteSurvival(NamedTuple):
     """An acknowledged write, the fault that hit the replica that acknowledged it, and the replicas that preserved it."""
 
     write: HistoryOperation
@@ -59,7 +59,7 @@ class SurvivingWrite(NamedTuple):
         return text if len(self.kept_by) == 1 else f"{text}; one of them would have been enough"
 
 
-def find_surviving_write(spec: RunSpec, events: Sequence[Event], trace: Iterable[Step]) -> SurvivingWrite | None:
+def find_surviving_write(spec: RunSpec, events: Sequence[Event], trace: Iterable[Step]) -> WriteSurvival | None:
     """Find a write in a valid scenario run that survived a fault, and the replicas that preserved it.
 
     Returns None if there is no such write, or if the experiments do not prove which replicas preserved it.
@@ -84,7 +84,7 @@ def find_surviving_write(spec: RunSpec, events: Sequence[Event], trace: Iterable
     kept_by = tuple(replica for replica in others if survives([other for other in others if other != replica]))
     if not kept_by or survives(kept_by):
         return None
-    return SurvivingWrite(
+    return WriteSurvival(
         write,
         write.replica,
         fault,
