@@ -9,9 +9,11 @@ client that raises IndexError whenever a key is missing would therefore hide the
 - an operation was called and succeeded while no replica was reachable, so the client produced the result itself.
 
 An exception in the client counts as an unknown outcome, so it does not cast doubt on a violation that other operations
-prove. However, if a client leaves a response unread or returns False from a write, operations that had no effect may be
-recorded as successful. The history then proves nothing. In this case the checker sets the statistic `doubt`, and a
-violation that another checker reports becomes `unknown`.
+prove.
+
+Two kinds of client bugs do cast doubt: returning without reading the server's response, and returning False from a
+write. With either, an operation that had no effect may be recorded as successful, so the history proves nothing. The
+checker then sets the statistic `doubt`, and a violation that another checker reports becomes `unknown`.
 
 The anomaly `no progress` means that the system did not serve requests after the faults were healed. However, an
 operation can fail in the client's own code although the system responded correctly. If such an operation was sent while

@@ -37,7 +37,7 @@ def redact_for_processes(processes: Iterable[int], text: str) -> str:
 
 
 def copy_redacted(source: Path, target: Path) -> None:
-    """Copy a log without the passwords and tokens. Raises `OSError`."""
+    """Copy a log, replacing the secrets that this process's environment contains. Raises `OSError`."""
     with (
         source.open(encoding="utf-8", errors="surrogateescape", newline="") as lines,
         target.open("w", encoding="utf-8", errors="surrogateescape", newline="") as copy,

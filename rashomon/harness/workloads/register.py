@@ -4,7 +4,7 @@
 process last saw for that key. If the process has not seen a value, it sends a plain write instead. After a rejected
 `cas`, it forgets the value. Occasionally the expected value is replaced by a look-alike, such as `5.0` for `5` (equal)
 or `0` for `false` (not equal). With the option `near_values`, it may also be slightly different, for example off by
-one.
+one. The compare-and-sets that must fail, described next, follow none of these rules.
 
 **Compare-and-sets that must fail.** The fraction `failing_cas` of compare-and-sets expects 999,999, which no client
 writes. A system that applies such an operation has ignored the expected value. Some systems have this bug only for

@@ -35,7 +35,11 @@ _STRONGEST = MODELS[-1]
 _FEW_PAIRS = 5000
 """Above this number of unordered pairs of writes, stronger models are tried first, because real time prunes their search."""
 _MANY_PAIRS = 500_000
-"""Above this number of unordered pairs of writes, relaxed times and excerpts are tried before the complete search."""
+"""With more unordered pairs of writes than this, the checker makes several cheap attempts before the complete search.
+
+It searches small excerpts of the history for a violation. It also repeats its guess of the write order, each time with
+wider time intervals for the transactions that contradicted the previous guess.
+"""
 _MAX_RELAXATIONS = 6
 _EXCERPTS_PER_RELAXATION = 8
 _MARGIN = 16
