@@ -82,7 +82,7 @@ def test_events_of_nemesis_and_harness_are_skipped() -> None:
         ([("invoke", 1, WRITE | {"time": 9}), ("ok", 1, WRITE | {"time": 8})], snapshot("time must not go backward")),
         ([("done", 1, WRITE)], "type 'done'"),
         ([("invoke", None, WRITE)], "process None"),
-        ([("invoke", 1, {"f": 7})], "f 7"),
+        ([("invoke", 1, {"f": 7})], snapshot("the `f` field 7 is not")),
     ],
 )
 def test_malformed_histories_are_rejected(rows, message: str) -> None:

@@ -198,7 +198,7 @@ def test_a_file_that_is_not_a_journal_is_rejected(path: Path, content: bytes) ->
 
 
 def test_a_missing_journal_is_rejected(path: Path) -> None:
-    with pytest.raises(JournalCorrupt, match="gone"):
+    with pytest.raises(JournalCorrupt, match="the journal is missing"):
         Journal.open(path)
 
 

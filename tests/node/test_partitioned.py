@@ -105,7 +105,7 @@ def test_parts_without_a_map_are_rejected() -> None:
     [
         ({"group 3": (0, 9)}, snapshot("there is no group 'group 3'; the groups are group 1, group 2")),
         ({"group 1": (9, 60)}, snapshot("between 0 and 59, not 9 and 60")),
-        ({"group 1": (0, 9), "group 2": (9, 12)}, snapshot("share 9 is assigned to both group 1 and group 2")),
+        ({"group 1": (0, 9), "group 2": (9, 12)}, snapshot("hash slot 9 is assigned to both group 1 and group 2")),
     ],
 )
 def test_wrong_ranges_are_rejected(ranges: Any, problem: str) -> None:

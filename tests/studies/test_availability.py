@@ -217,7 +217,7 @@ def test_the_table_and_the_picture_have_what_could_be_simulated() -> None:
     assert 4.0 < float(row[1]) < 4.4  # 3 * 60 s of 30 days are 4.16 nines
     assert snapshot(
         "Silent could not be simulated: with 3 replicas it acknowledges no write, although nothing has failed"
-    ) in wording(result.output)
+    ) in wording(" ".join(result.output.split()))
     assert snapshot("Crashing could not be simulated") in wording(result.output) and snapshot(
         "no second start"
     ) in wording(result.output)
