@@ -148,8 +148,8 @@ def test_latency_is_added_only_to_the_selected_requests() -> None:
     lab.network.apply({LINK: Condition(Mode.LATENCY, "responses", latency_ms=100)})
     lab.send(["in time"], kind="other", link=Link("n2", "n1"))
     lab.run(200)
-    (soon, one), (late, other) = lab.arrived
-    assert (one, other) == ("in time", "late")
+    (soon, first), (late, second) = lab.arrived
+    assert (first, second) == ("in time", "late")
     assert soon <= 5 and 101 <= late <= 105
 
 
