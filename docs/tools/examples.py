@@ -25,7 +25,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-_BLOCK = re.compile(
+CODE_BLOCK = re.compile(
     r'^```(?P<language>\w*)(?: title="(?P<title>[^"]+)")?\n(?P<text>.*?)^```$', re.DOTALL | re.MULTILINE
 )
 _END_MARKER = "@@ exit code"
@@ -76,7 +76,7 @@ def steps_of(page: str) -> list[Step]:
     """Return the steps on a page. Saving a file is a step too."""
     steps: list[Step] = []
     previous_language = ""
-    for block in _BLOCK.finditer(page):
+    for block in CODE_BLOCK.finditer(page):
         language, text = block["language"], block["text"]
         if block["title"]:
             path = shlex.quote(block["title"])

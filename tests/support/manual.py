@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import re
-
+from docs.tools.examples import CODE_BLOCK
 from tests.support import ROOT
 
 DOCS = ROOT / "docs"
@@ -11,7 +10,7 @@ DOCS = ROOT / "docs"
 
 def example(page: str, title: str) -> str:
     """Return the code block with this title, such as `store.py`, from a page below `docs/`."""
-    pattern = rf'^```\w+ title="{re.escape(title)}"\n(.*?)^```'
-    blocks: list[str] = re.findall(pattern, (DOCS / page).read_text("utf-8"), re.DOTALL | re.MULTILINE)
+    text = (DOCS / page).read_text("utf-8")
+    blocks = [block["text"] for block in CODE_BLOCK.finditer(text) if block["title"] == title]
     assert len(blocks) == 1, f"{page} has {len(blocks)} blocks with the title {title}"
     return blocks[0]
