@@ -48,7 +48,7 @@ class Clock(Fault):
 
     A replica's timers follow its clock. If the clock jumps ahead, they fire early. If it runs twice as fast, every
     timeout is halved. A clock never runs backward. If the fault sets it back by 5 seconds, the clock and its timers
-    stand still for 5 seconds instead. Likewise, when the fault is healed, a clock that was ahead stands still until the
+    are frozen for 5 seconds instead. Likewise, when the fault is healed, a clock that was ahead is frozen until the
     true time has caught up.
 
     The fault is verified by reading the replica's clock. This works only if the expected skew is large enough to

@@ -117,7 +117,7 @@ class Latency(LinkFault):
     """Adds network latency: every request on the affected links is delayed.
 
     Each injection chooses a fixed delay for each link, using the run's seed. The proxies that carry the traffic add no
-    random jitter of their own, because a run could then not be reproduced. The fault is verified by timing pings.
+    random jitter themselves, because a run could then not be reproduced. The fault is verified by timing pings.
     Delays below 20 ms cannot be verified.
     """
 

@@ -11,7 +11,7 @@ For each key, only the latest final read on each replica counts.
 
 While a write is missing, the harness repeats the final reads for up to `recovery_seconds`. It then records the event
 `LAST_ROUND` and reads once more. A write is **lost** if every replica that responded misses it, and its key was read in
-the last round. No conclusion is drawn for keys that were not read.
+the last round. Keys that were not read are not checked.
 """
 
 from __future__ import annotations

@@ -496,7 +496,7 @@ class _Explainer:
           not matter whether the new value had been seen earlier.
         - Otherwise it is a `stale read`. Either the new value or a possible successor was seen concurrently or later,
           or there were too few later reads to tell.
-        - A cas or an append that acted on a stale value has an anomaly of its own.
+        - A cas or an append that acted on a stale value has a separate anomaly.
         """
         new = written_value(writer)
         if late.f == "cas":
