@@ -1,0 +1,87 @@
+"""Prepares the warnings and key figures of a report."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from rashomon.harness.report.page_tables import error_rows
+from rashomon.harness.report.run_directory import RunDirectory
+from rashomon.harness.report.summary import Summary
+from rashomon.harness.report.text import (
+    as_sentences,
+    format_count,
+)
+from rashomon.harness.run_result import RunResult
+
+
+@dataclass(frozen=True)
+class KeyFigure:
+    """A key figure at the top of a report, such as the longest outage. `hint` is the tooltip that explains it."""
+
+    name: str
+    value: str
+    hint: str = ""
+
+
+def strongest_model(result: RunResult) -> list[KeyFigure]:
+    """Return a key figure for the strongest consistency model that holds. Empty if the `consistency` checker did not run."""
+    strongest = result.statistics("consistency").get("strongest")
+    if strongest is None:
+        return []
+    name = " and ".join(as_sentences(strongest)) or "none"
+    return [
+        KeyFigure(
+            "Strongest model",
+            name,
+            "the strongest consistency model (linearizable, sequential or causal) that the history was proved to satisfy",
+        )
+    ]
+
+
+def key_figures(run: Summary) -> list[KeyFigure]:
+    total = run.seconds.total
+    work = run.seconds.work
+    faults = "–"
+    if run.faults_injected is not None:
+        faults = f"{run.faults_verified or 0} of {run.faults_injected}" if run.faults_injected else "none"
+    gap = run.longest_unavailable_seconds
+    return [
+        KeyFigure(
+            "Longest outage",
+            "–" if gap is None else f"{gap:.2f} s",
+            "the longest time without any successful operation",
+        ),
+        KeyFigure("Faults verified", faults, "the faults whose effect was confirmed by a measurement"),
+        KeyFigure("Workload", "–" if work is None else f"{work:.1f} s", "how long clients sent operations"),
+        KeyFigure(
+            "Total time",
+            "–" if total is None else f"{total:.1f} s",
+            "the time from the start of the cluster to the verdict",
+        ),
+        KeyFigure("Seed", run.seed, "the number that determines all random choices of the run"),
+        KeyFigure(
+            "Cluster",
+            run.cluster if run.replicas is None else f"{run.cluster} × {run.replicas}",
+            "kind of cluster × number of replicas",
+        ),
+    ]
+
+
+def page_warnings(run: RunDirectory, summary: Summary) -> list[str]:
+    """Return the warnings for the top of a report: reasons to doubt the rest of the page, which readers must see first."""
+    warnings = []
+    if summary.error:
+        warnings.append(f"The run failed: {summary.error}")
+    if summary.interrupted:
+        warnings.append("The run was interrupted. Only the operations before the interruption were checked.")
+    if summary.silent:
+        warnings.append(f"{summary.silent}: see the replicas' logs below.")
+    warnings += [f"The network can't be trusted: {sentence}" for sentence in as_sentences(run.results.tainted)]
+    warnings += [f"{sentence[:1].upper()}{sentence[1:]}" for sentence in as_sentences(run.results.caveats)]
+    warnings += [f"The history is malformed: {problem}" for problem in as_sentences(run.results.audit)]
+    client_bugs = [error for error in error_rows(run.results) if error.is_mistake]
+    warnings += [
+        f"A bug in the client: {format_count(error.count)} {error.f} operations ended with {error.text}"
+        for error in client_bugs[:3]
+    ]
+    return warnings + run.problems

@@ -1,0 +1,115 @@
+"""Prepares the tables of a report: checkers, errors and availability."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+from rashomon.harness.report.text import (
+    as_dictionaries,
+    as_integer,
+    as_number,
+    plain_text,
+)
+from rashomon.harness.run_result import RunResult
+
+_SHOWN_ELSEWHERE = {
+    "operations",
+    "succeeded",
+    "success_fraction",
+    "longest_unavailable_seconds",
+    "longest_unavailable_window",
+    "recoveries",
+    "progress",
+    "seconds",
+}
+
+
+@dataclass(frozen=True)
+class CheckRow:
+    """The result of one checker, formatted for display."""
+
+    checker: str
+    verdict: str
+    sentence: str
+    statistics: dict[str, Any]
+
+
+def check_rows(result: RunResult) -> list[CheckRow]:
+    return [
+        CheckRow(
+            checker=plain_text(check.checker, 60),
+            verdict=check.verdict,
+            sentence=plain_text(check.sentence or "No summary was recorded.", 2000),
+            statistics=check.statistics,
+        )
+        for check in result.checks
+    ]
+
+
+@dataclass(frozen=True)
+class ErrorRow:
+    """One kind of error for one type of operation, with its count, formatted for display."""
+
+    count: int
+    f: str
+    text: str
+    is_mistake: bool
+
+
+def error_rows(result: RunResult) -> list[ErrorRow]:
+    """Return the kinds of errors that operations ended with, most frequent first. Old results do not record any."""
+    return [
+        ErrorRow(
+            count=error.count,
+            f=plain_text(error.f, 60),
+            text=plain_text(error.text),
+            is_mistake=error.is_mistake,
+        )
+        for error in result.client_errors
+    ]
+
+
+def availability_statistics(result: RunResult) -> dict[str, Any]:
+    """Return the statistics of the availability checker, except those that the report shows elsewhere."""
+    statistics = result.statistics("availability")
+    return {name: value for name, value in statistics.items() if name not in _SHOWN_ELSEWHERE}
+
+
+@dataclass(frozen=True)
+class RecoveryRow:
+    """The throughput during one fault, and the time that the cluster took to recover from it."""
+
+    number: str
+    fault: str
+    counted: str
+    """The period from the fault taking effect until its healing began, formatted for display. Empty if unknown."""
+    per_second: float | None
+    """Successful operations per second while the fault was in effect."""
+    seconds: float | None
+    """The time from the end of the healing to the next successful operation, or None if no operation succeeded."""
+    share: float
+    """The recovery time as a percentage of the run's longest recovery time. It sets the length of the bar."""
+
+
+def _format_period(progress: dict[str, Any]) -> str:
+    begin, end = as_number(progress.get("from")), as_number(progress.get("to"))
+    return "" if begin is None or end is None else f"{begin:.3f} to {end:.3f} s"
+
+
+def recovery_rows(result: RunResult) -> list[RecoveryRow]:
+    availability = result.statistics("availability")
+    recoveries = as_dictionaries(availability.get("recoveries"))
+    progress = {as_integer(entry.get("number")): entry for entry in as_dictionaries(availability.get("progress"))}
+    longest = max((as_number(entry.get("seconds")) or 0.0 for entry in recoveries), default=0.0)
+    return [
+        RecoveryRow(
+            number=plain_text(entry.get("number"), 20),
+            fault=plain_text(entry.get("fault"), 60),
+            counted=_format_period(counts := progress.get(as_integer(entry.get("number")), {})),
+            per_second=as_number(counts.get("per_second")),
+            seconds=(length := as_number(entry.get("seconds"))),
+            share=0.0 if not longest or length is None else round(length / longest * 100, 1),
+        )
+        for entry in recoveries
+    ]
