@@ -1,12 +1,14 @@
-"""Helpers that write files atomically, and that reject run directories containing symbolic links."""
+"""Helpers that write files atomically, lock directories, and reject run directories containing symbolic links."""
 
 from __future__ import annotations
 
 import errno
 import os
 import secrets
+import sys
+import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import TextIO
 
@@ -46,6 +48,49 @@ def write_atomically(path: Path, text: str) -> Path:
     with atomic_file(path) as file:
         file.write(text)
     return path
+
+
+@contextmanager
+def locked(directory: Path, wait_seconds: float = 1.0) -> Iterator[None]:
+    """Lock a directory against other Rashomon processes. The operating system releases the lock if the process dies.
+
+    The block runs without the lock if another process holds it for `wait_seconds`, or if the file system has no locks.
+    """
+    with ExitStack() as stack:
+        if sys.platform != "win32":  # Windows cannot lock a directory
+            import fcntl
+
+            with suppress(OSError):
+                descriptor = os.open(directory, os.O_RDONLY)
+                stack.callback(os.close, descriptor)
+                deadline = time.monotonic() + wait_seconds
+                while time.monotonic() < deadline:
+                    try:
+                        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                    except BlockingIOError:
+                        time.sleep(0.02)
+                    else:
+                        # Closing is not enough, because a forked child process shares the lock.
+                        stack.callback(fcntl.flock, descriptor, fcntl.LOCK_UN)
+                        break
+        yield
+
+
+def is_locked(directory: Path) -> bool:
+    """Return whether a process is inside `locked(directory)`. A run or an exploration locks its directory until it ends."""
+    if sys.platform == "win32":
+        return False
+    import fcntl
+
+    try:
+        descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        finally:
+            os.close(descriptor)
+    except OSError as error:
+        return isinstance(error, BlockingIOError)
+    return False
 
 
 def reject_links(directory: Path) -> None:

@@ -20,6 +20,7 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
+from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import Overrides, load_campaign, names_external_system
 from rashomon.harness.checkers.finding_lines import describe_kind, split_finding
 from rashomon.harness.checkers.finding_text import first_line
@@ -39,11 +40,12 @@ from rashomon.harness.cli.terminal import LiveDisplay, console, counted, plain_t
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, Exploration, ExplorationBudget
-from rashomon.harness.explore.generate_run import describe_contradictions, generate_run, without_seed
+from rashomon.harness.explore.generate_run import describe_contradictions, generate_run
 from rashomon.harness.explore.option_values import describe_unrandomized_options
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
 from rashomon.harness.explore.selftest.cases import promised_keys
 from rashomon.harness.explore.summary import as_json, exit_code, write
+from rashomon.harness.files import locked
 from rashomon.harness.runs.directories import make_results_directory
 from rashomon.harness.spec import RunSpec
 
@@ -196,7 +198,8 @@ def explore_campaign(
         save()
 
     failure: RunFailed | None = None
-    with LiveDisplay(out, lambda: live_view(exploration), lambda: format_progress(exploration)) as display:
+    display = LiveDisplay(out, lambda: live_view(exploration), lambda: format_progress(exploration))
+    with locked(directory), display:
         try:
             exploration.run(interrupt, on_found, on_progress)
         except RunFailed as error:  # save the summary before raising the error

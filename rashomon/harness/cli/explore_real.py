@@ -33,6 +33,7 @@ from rashomon.harness.explore.real.saved import STATE, campaign_path, find_state
 from rashomon.harness.explore.real.search import RealFinding, RunOutcome, Search, SearchState, Trial
 from rashomon.harness.explore.real.subject import Subject, load_entry, subjects_of
 from rashomon.harness.explore.real.trigger_events import TriggerEventCounter
+from rashomon.harness.files import locked
 from rashomon.harness.runs.directories import make_results_directory, make_run_directory
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.sources import is_description_path, source_of
@@ -70,9 +71,11 @@ def explore_real(
         if code:
             return code
         directory, state = earlier or (make_results_directory(results, first.campaign, "explore"), state)
+        state.expectations = [Expectation.from_spec(subject.cases[0]) for subject in subjects]
         search = Search(subjects, state)
         _print_plan(out, search, budget)
-        has_failed = _explore(out, search, budget, directory, results, interrupt)
+        with locked(directory):
+            has_failed = _explore(out, search, budget, directory, results, interrupt)
     _print_summary(out, search, directory, campaign)
     if failed_clients:
         names = escape(", ".join(failed_clients))
@@ -228,15 +231,8 @@ def _print_summary(out: Console, search: Search, directory: Path, campaign: Path
 
 
 def _undecided(search: Search) -> list[int]:
-    """Return the indexes of the inconclusive systems: they have no finding, but at most half of their runs were valid."""
-    state, undecided = search.state, []
-    for number in range(len(search.plans)):
-        verdicts = [run.verdict for run in state.runs if run.subject == number and run.purpose in ("shape", "moment")]
-        if 2 * verdicts.count("valid") <= len(verdicts) and all(
-            finding.subject != number for finding in state.findings
-        ):
-            undecided.append(number)
-    return undecided
+    """Return the indexes of the systems for which the search is inconclusive."""
+    return [number for number in range(len(search.plans)) if search.state.is_undecided(number)]
 
 
 def _exit_code(search: Search, is_interrupted: bool, has_failed_client: bool) -> int:

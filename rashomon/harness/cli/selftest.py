@@ -53,6 +53,7 @@ from rashomon.harness.explore.selftest.table import (
     tables,
     write,
 )
+from rashomon.harness.files import locked
 from rashomon.harness.runs.directories import make_results_directory
 
 CAMPAIGN = "selftest"
@@ -183,7 +184,7 @@ def selftest_simulated(
         save()
 
     failure: RunFailed | None = None
-    with LiveDisplay(out, view, lambda: format_progress(selftest)) as display:
+    with locked(directory), LiveDisplay(out, view, lambda: format_progress(selftest)) as display:
         try:
             selftest.run(interrupt, on_found, on_progress)
             selftest.attribute_findings(interrupt, shrink_seconds, on_progress)

@@ -14,6 +14,7 @@ from rich.console import Console
 from rich.markup import escape
 from rich.text import Text
 
+from rashomon.harness.campaign.case_names import SHRUNK
 from rashomon.harness.campaign.expectation import anomaly_name
 from rashomon.harness.checkers.finding_lines import describe_kind, is_invariant, split_finding
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
@@ -249,8 +250,8 @@ def narrate_shrunk_run(shrunk: ShrinkResult) -> list[Line]:
 
 def _save(shrunk: ShrinkResult, results: Path) -> Path:
     """Save the shrunk run like any other run, together with its step-by-step description. Return the run directory."""
-    name = shrunk.spec.case.removesuffix(" shrunk")
-    spec = shrunk.spec.model_copy(update={"case": f"{name} shrunk"})
+    name = shrunk.spec.case.removesuffix(SHRUNK)
+    spec = shrunk.spec.model_copy(update={"case": name + SHRUNK})
     directory = make_run_directory(results, spec)
     finding = split_finding(*shrunk.finding.kind, shrunk.finding.sentence)
     lines = [

@@ -25,7 +25,6 @@ from __future__ import annotations
 
 import math
 import random
-import re
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -33,6 +32,7 @@ from pydantic import BaseModel, ValidationError
 
 from rashomon.faults.fault import RunContext
 from rashomon.faults.schedule import max_concurrent, plan_injections
+from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckerTraits
@@ -133,11 +133,6 @@ def generate_run(case: RunSpec, seed: int) -> RunSpec:
             "explore": None,
         }
     )
-
-
-def without_seed(name: str) -> str:
-    """Return the name of a case without its seed suffix, such as `, seed 7`."""
-    return re.sub(r", seed \d+", "", name)
 
 
 def _choose_replicas(case: RunSpec, allowed: ExploreSpec, rng: random.Random) -> int:

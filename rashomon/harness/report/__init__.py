@@ -10,14 +10,10 @@ run that failed, was interrupted or never started.
 
 from __future__ import annotations
 
-import os
-import sys
-import time
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from pathlib import Path
 
-from rashomon.harness.files import write_atomically
+from rashomon.harness.files import locked, write_atomically
 from rashomon.harness.report.index import index_page, run_directories
 from rashomon.harness.report.junit import read_directory_names, write_junit_file
 from rashomon.harness.report.page import report_page
@@ -63,32 +59,8 @@ def write_junit(campaign_directory: Path, runs: Sequence[Path] | None = None) ->
     path = campaign_directory / "junit.xml"
     if runs is None:
         return write_junit_file(path, campaign_directory.name, map(read_summary, run_directories(campaign_directory)))
-    with _locked(campaign_directory):
+    with locked(campaign_directory, _LOCK_SECONDS):
         earlier = [campaign_directory / name for name in read_directory_names(path)]
         summaries = [read_summary(directory) for directory in (*filter(is_run_directory, earlier), *runs)]
         newest = {(summary.case, summary.cluster): summary for summary in summaries}
         return write_junit_file(path, campaign_directory.name, newest.values())
-
-
-@contextmanager
-def _locked(directory: Path) -> Iterator[None]:
-    """Lock a directory against other Rashomon processes. After waiting for `_LOCK_SECONDS`, continue without the lock."""
-    if sys.platform == "win32":  # Windows cannot lock a directory
-        yield
-        return
-    import fcntl  # not on Windows
-
-    descriptor = os.open(directory, os.O_RDONLY)
-    deadline = time.monotonic() + _LOCK_SECONDS
-    try:
-        while True:
-            try:
-                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                break
-            except BlockingIOError:
-                if time.monotonic() > deadline:
-                    break
-                time.sleep(0.02)
-        yield
-    finally:
-        os.close(descriptor)

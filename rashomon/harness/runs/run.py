@@ -25,7 +25,7 @@ import logging
 import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -37,6 +37,7 @@ from rashomon.harness.campaign.checks import check_options, make_checkers, run_c
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.engine.phases import ProgressDisplay, show_phase
 from rashomon.harness.errors import BadInput, RashomonError, RunFailed
+from rashomon.harness.files import locked
 from rashomon.harness.history.events import HistoryWriter
 from rashomon.harness.history.validate import validate
 from rashomon.harness.run_result import RunResult
@@ -83,17 +84,19 @@ def run(
 
     If the run itself fails, this function writes as many files as it can, and then raises `RunFailed` or `BadInput`.
     """
-    try:
-        directory.mkdir(parents=True, exist_ok=True)
-        spec.save(directory / "run.yaml")
-        save_system(spec, directory / "system")
-    except OSError as error:
-        raise RunFailed(
-            f"cannot write in {directory} ({error.strerror}): free some space, or choose another directory"
-        ) from error
-    execution = _Run(spec, directory, progress, interrupt, create, simulate, observe)
-    with logging_to(directory / "harness.log"):
-        _execute_in_thread(execution, interrupt)
+    with ExitStack() as stack:
+        try:
+            directory.mkdir(parents=True, exist_ok=True)
+            stack.enter_context(locked(directory))  # the lock shows `rashomon serve` that the run is in progress
+            spec.save(directory / "run.yaml")
+            save_system(spec, directory / "system")
+        except OSError as error:
+            raise RunFailed(
+                f"cannot write in {directory} ({error.strerror}): free some space, or choose another directory"
+            ) from error
+        execution = _Run(spec, directory, progress, interrupt, create, simulate, observe)
+        with logging_to(directory / "harness.log"):
+            _execute_in_thread(execution, interrupt)
     if execution.failure is not None:
         raise execution.failure
     return execution.results

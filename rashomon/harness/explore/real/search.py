@@ -20,6 +20,7 @@ from typing import Literal
 
 from pydantic import BaseModel
 
+from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.explore.real.plan import REACTIONS, Plan
 from rashomon.harness.explore.real.reduce import smaller_versions
@@ -145,6 +146,14 @@ class SearchState(BaseModel):
     """
     shapes_with_findings: list[str] = []
     """The fault patterns that have produced a finding, each with the index of its system: `0 the leader is paused`."""
+    expectations: list[Expectation] = []
+    """The expected outcome for each system, for readers of the file. Earlier versions did not store it."""
+
+    def is_undecided(self, subject: int) -> bool:
+        """Return whether a system has no finding, but at most half of its runs were valid."""
+        verdicts = [run.verdict for run in self.runs if run.subject == subject and run.purpose in ("shape", "moment")]
+        has_finding = any(finding.subject == subject for finding in self.findings)
+        return not has_finding and 2 * verdicts.count("valid") <= len(verdicts)
 
 
 class Search:

@@ -11,9 +11,9 @@ from typing import Any, Literal, get_args
 
 import yaml
 
+from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.generate_run import without_seed
 from rashomon.harness.fault_catalog import builtin_faults
 from rashomon.harness.spec import ExploreSpec, FaultChoice, NemesisSpec, RunSpec
 from rashomon.node.bugs import Bug, bugs_of

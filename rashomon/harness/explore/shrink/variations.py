@@ -13,7 +13,8 @@ import random
 from typing import TypeVar
 
 from rashomon.faults.schedule import MIN_INJECTION_SECONDS, subseed
-from rashomon.harness.explore.generate_run import MIN_REPLICAS, without_seed
+from rashomon.harness.campaign.case_names import without_seed
+from rashomon.harness.explore.generate_run import MIN_REPLICAS
 from rashomon.harness.spec import (
     FaultChoice,
     FaultStream,
