@@ -9,7 +9,7 @@ FAST_TIER := -q -n auto --maxprocesses 4 --dist worksteal -m "not slow and not l
 help:  ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 18
 
-# Two stamps: the base install is enough to run campaigns; the development install adds tests, linters and the docker SDK.
+# Two stamps: the base install is enough to run campaigns; the development install adds tests, linters and database drivers.
 $(VENV)/.base: pyproject.toml scripts/setup
 	@PYTHON="$(PYTHON)" scripts/setup $(VENV) .
 	@touch $@

@@ -73,7 +73,7 @@ def test_protocols_can_be_imported_without_the_harness() -> None:
 
 
 OF_RUNS = """
-docker flask jinja2 multiprocessing pebble pydantic requests toxiproxy urllib3 waitress yaml
+docker flask jinja2 multiprocessing pebble pydantic pysat requests scipy toxiproxy urllib3 waitress yaml
 rashomon.harness.checkers.linearizable.explain rashomon.harness.clusters.cluster rashomon.harness.explore
 rashomon.harness.report rashomon.harness.runs rashomon.harness.spec rashomon.harness.workloads rashomon.node.protocol
 """
@@ -108,3 +108,15 @@ def test_commands_that_run_nothing_skip_slow_imports(arguments: list[str], unnee
     program = f"import sys; {command}; print(*sys.modules, file=sys.stderr)"
     ran = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     assert set(ran.stderr.split()) & set(unneeded.split()) == set()
+
+
+@pytest.mark.slow
+def test_a_run_without_containers_or_transactions_imports_none_of_their_packages(tmp_path: Path) -> None:
+    program = (
+        "import sys; from rashomon.harness.cli.main import main\n"
+        "try: main(['run', 'lost-write', '--cluster', 'simulated', '--only', 'primary-backup'])\n"
+        "except SystemExit as end: assert not end.code\n"
+        "print(*sys.modules, file=sys.stderr)"
+    )
+    ran = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True, check=True)
+    assert set(ran.stderr.split()) & {"docker", "psycopg", "pymysql", "pysat", "scipy"} == set()

@@ -4,7 +4,6 @@ that are rejected before a run starts.
 
 from __future__ import annotations
 
-import threading
 from pathlib import Path
 
 import pytest
@@ -13,11 +12,10 @@ from inline_snapshot import snapshot
 from rashomon.harness.campaign.checks import check_options, make_checkers
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.isolation.of_runs import Isolation
-from rashomon.harness.cli.campaign import run_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.spec import RunSpec
-from tests.support.snapshots import message_contains, wording
+from tests.support.snapshots import wording
 from tests.support.typed_transactions import events
 
 CLIENT = """
@@ -172,11 +170,3 @@ def test_unsupported_settings_are_rejected_with_a_message(
     with pytest.raises(BadInput) as error:
         load(tmp_path, campaign, description, client)
     assert sentence in wording(str(error.value))
-
-
-def test_a_missing_package_is_named_before_anything_starts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    cases = load(tmp_path, "systems: mine.yaml\ncluster: local")
-    monkeypatch.setattr("rashomon.harness.checkers.isolation.checker.find_spec", lambda name: None)
-    with pytest.raises(BadInput, check=message_contains(snapshot("pip install scipy python-sat"))):
-        run_campaign(cases, tmp_path / "results", threading.Event())
-    assert not (tmp_path / "results").exists()

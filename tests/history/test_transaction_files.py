@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-import sys
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -153,14 +152,6 @@ def test_a_process_has_one_transaction_at_a_time(tmp_path: Path) -> None:
 def test_a_transaction_without_an_end_may_have_happened(tmp_path: Path) -> None:
     file = write(tmp_path, "jsonl", [event for event in events("? +x1 | x=1") if event["type"] != "info"])
     assert check(file, "strict-serializable").verdict == "valid"
-
-
-def test_missing_packages_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in [name for name in sys.modules if name.startswith("rashomon.harness.checkers.isolation.")]:
-        monkeypatch.delitem(sys.modules, name)
-    monkeypatch.setitem(sys.modules, "numpy", None)
-    with pytest.raises(BadInput, check=message_contains(snapshot("pip install scipy python-sat"))):
-        check(events(SKEW), "serializable")
 
 
 @pytest.mark.slow

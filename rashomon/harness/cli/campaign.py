@@ -9,12 +9,9 @@ from pathlib import Path
 from rich.console import Console
 from rich.markup import escape
 
-from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.expectation import Expectation
-from rashomon.harness.checkers.isolation import checker as isolation
 from rashomon.harness.cli.case import exit_code, print_network, run_case
 from rashomon.harness.cli.terminal import console, plain_table, verdict_cell
-from rashomon.harness.clusters.capabilities import check_packages
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
     EXIT_UNKNOWN,
@@ -41,10 +38,6 @@ def run_campaign(
     """
     out = console()
     simulate = simulate_here if executor is None else SimulateAhead(executor, cases)
-    for kind in {case.cluster for case in cases}:
-        check_packages(kind)  # report a missing package before anything starts
-    if any("isolation" in checker_names(case) for case in cases):
-        isolation.check_packages()
     failed_clients: list[str] = []
     if any(make_system(name).client_interface is not None for name in {case.system.name for case in cases}):
         from rashomon.harness.cli.check_client import check_new_clients

@@ -20,9 +20,3 @@ def uses_network_namespaces(kind: str, system: System) -> bool:
     from rashomon.harness.clusters.networks import wire_process
 
     return wire_process.why_no_namespaces() is None
-
-
-def check_packages(kind: str) -> None:
-    """Raise `ClusterError` if a Python package that this kind of cluster needs is not installed."""
-    if CLUSTER_KINDS[kind].needs_docker:
-        import rashomon.harness.clusters.hosts.docker.engine  # noqa: F401

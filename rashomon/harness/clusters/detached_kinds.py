@@ -4,7 +4,6 @@
 
 from __future__ import annotations
 
-import importlib.util
 import os
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
@@ -197,8 +196,6 @@ def _find_containers() -> list[DetachedReplica]:
 
 def _directories_of_containers() -> list[str]:
     """Return the directories of the docker-compose.yml files that have containers. Empty if Docker is not available."""
-    if importlib.util.find_spec("docker") is None:
-        return []
     from rashomon.harness.clusters.hosts.docker.engine import Engine
 
     try:

@@ -29,7 +29,7 @@ from rashomon.harness.clusters.networks.proxies import Proxies, ProxiesToRunning
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.system import System
 
-# The modules for containers are imported on demand, because the Docker SDK is optional.
+# The modules for containers are imported on demand, because the Docker SDK is slow to import.
 
 _PORT = 8000
 """The port on which a built-in replica listens if it has its own network namespace."""

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
-from importlib.util import find_spec
+from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.isolation.models import MODEL_OF
 from rashomon.harness.checkers.reading_notes import add_reading_notes, name_positions
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import HistoryReader
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 
@@ -21,23 +18,6 @@ if TYPE_CHECKING:
 STRONGEST: Final = "isolation"
 """The model name that asks for the strongest isolation levels that a history satisfies, instead of one particular level."""
 MODEL_NAMES: Final = (STRONGEST, *MODEL_OF)
-
-
-_MISSING = "checking transactions requires two more packages: pip install scipy python-sat"
-
-
-def check_packages() -> None:
-    """Raise `BadInput` if the packages needed to check transactions are not installed."""
-    if not all(map(find_spec, ("scipy", "pysat"))):
-        raise BadInput(_MISSING)
-
-
-@contextmanager
-def _needs_packages() -> Iterator[None]:
-    try:
-        yield
-    except ModuleNotFoundError as error:
-        raise BadInput(_MISSING) from error
 
 
 def check_file(
@@ -53,10 +33,9 @@ def check_file(
     `report` is called periodically with the number of events read so far. `initial` is the initial value of the
     registers. If `whole` is false, a last line that may be truncated is ignored.
     """
-    with _needs_packages():
-        from rashomon.harness.checkers.isolation.reading import read_file
+    from rashomon.harness.checkers.isolation.reading import read_file
 
-        return _check(read_file(reader, report, whole, initial), str(reader.path), model, limits, initial)
+    return _check(read_file(reader, report, whole, initial), str(reader.path), model, limits, initial)
 
 
 def check_list(
@@ -71,15 +50,14 @@ def check_list(
     If `is_run` is true, findings identify a transaction by its process and time. Otherwise they use its position in the
     list.
     """
-    with _needs_packages():
-        from rashomon.harness.checkers.isolation.reading import read_list, transactions_from
+    from rashomon.harness.checkers.isolation.reading import read_list, transactions_from
 
-        transactions = (
-            transactions_from(history, initial)
-            if isinstance(history, PairedOperations)
-            else read_list(history, is_run, initial)
-        )
-        return _check(transactions, "the history", model, limits, initial, is_run)
+    transactions = (
+        transactions_from(history, initial)
+        if isinstance(history, PairedOperations)
+        else read_list(history, is_run, initial)
+    )
+    return _check(transactions, "the history", model, limits, initial, is_run)
 
 
 def _check(

@@ -11,7 +11,9 @@ from functools import partial
 from pathlib import Path
 from typing import IO, Any, Self
 
+import docker
 import requests
+from docker.errors import APIError, DockerException, NotFound
 
 from rashomon.faults.cluster import ClusterError, ReplicaState
 from rashomon.faults.parallel import in_parallel
@@ -19,12 +21,6 @@ from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.context import engine_address
 from rashomon.harness.systems.builtin_replicas import root_cause_message
 from rashomon.harness.systems.redact import redact
-
-try:
-    import docker
-    from docker.errors import APIError, DockerException, NotFound
-except ImportError as error:
-    raise ClusterError("the Python package `docker` (the Docker SDK) is not installed: pip install docker") from error
 
 LABEL = "rashomon.part"
 """The label on every container of Rashomon's compose file. Its value is `n1`, `n2`, ... or `toxiproxy`."""
