@@ -18,7 +18,7 @@ FROM python AS proxy
 COPY rashomon/__init__.py rashomon/
 COPY rashomon/faults/ rashomon/faults/
 COPY scripts/toxiproxy-cli /toxiproxy-cli
-RUN python -m compileall -q .
+RUN chmod -R a+rX /app && chmod a+rx /toxiproxy-cli && python -m compileall -q .
 USER rashomon
 EXPOSE 8474
 ENTRYPOINT ["python", "-m", "rashomon.faults.proxy"]
@@ -34,8 +34,9 @@ RUN python3 -m venv /tmp/pip && \
     rm -rf /tmp/pip /tmp/packages
 COPY rashomon/__init__.py rashomon/
 COPY rashomon/node/ rashomon/node/
-# The root file system is read-only in the cluster, so compile the bytecode now instead of at every start.
-RUN python -m compileall -q . && mkdir /data && chown rashomon:rashomon /data
+# The root file system is read-only in the cluster, so compile the bytecode now instead of at every start. COPY keeps
+# the permissions of the clone, where a restrictive umask may have made the files private.
+RUN chmod -R a+rX /app && python -m compileall -q . && mkdir /data && chown rashomon:rashomon /data
 USER rashomon
 VOLUME /data
 EXPOSE 8000 8001

@@ -7,13 +7,13 @@
 # See docker-compose.yml for details. Here the replicas use ports 28001-28009 and 28011-28019. Only one of the two
 # clusters can run at a time.
 
+# The replicas reach each other through the proxies: 21012 is the port of the link n1->n2.
+x-peers: &peers --peer-url=http://toxiproxy:210{source}{target}
+
 x-replica: &replica
   image: rashomon-replica:latest
-  build:
-    context: .
-    target: replica
-    args:
-      BASE_IMAGE: ${BASE_IMAGE:-python:3.12-slim}
+  # The service n1 builds this image for all replicas. No registry has it.
+  pull_policy: never
   environment:
     # Protects the control ports from other programs on this machine. The harness reads the token from the containers.
     RASHOMON_TOKEN: ${RASHOMON_TOKEN:-on-this-machine-only}
@@ -40,25 +40,26 @@ x-replica: &replica
   healthcheck: &healthcheck
     test:
       - CMD
-      - python
-      - -I
-      - -S
+      - bash
       - -c
-      # Uses a raw socket, because importing an HTTP client would dominate the cost of this frequent check.
-      - |
-        import socket
-        with socket.create_connection(("127.0.0.1", 8001), 2) as replica:
-            replica.sendall(b"GET /ping HTTP/1.0\r\n\r\n")
-            raise SystemExit(b" 204 " not in replica.recv(64))
+      # Uses the shell's sockets, because starting Python would dominate the cost of this frequent check.
+      - exec 3<>/dev/tcp/127.0.0.1/8001 && printf 'GET /ping HTTP/1.0\r\n\r\n' >&3 && grep -q ' 204 ' <&3
     interval: 5s
-    timeout: 4s
+    timeout: 30s  # a slow machine must not make a working container unhealthy
     retries: 3
     start_period: 60s  # the first response can take long on a busy machine
 
 services:
   toxiproxy:
     image: ${TOXIPROXY_IMAGE:-ghcr.io/shopify/toxiproxy:2.12.0}
-    command: ["--host=127.0.0.1"]
+    # The configuration file lists a proxy for every link. The server creates them whenever it starts.
+    command: ["--host=127.0.0.1", "--config=/toxiproxy.json"]
+    volumes:
+      - ./rashomon/harness/clusters/networks/toxiproxy.nine.json:/toxiproxy.json:ro,z
+    # In a clone made with a restrictive umask, only the owner may read that file. Root needs DAC_OVERRIDE to read it too.
+    user: "0:0"
+    cap_add:
+      - DAC_OVERRIDE
     labels:
       rashomon.part: toxiproxy
     ports:
@@ -90,67 +91,74 @@ services:
     logging: *logging
     healthcheck:
       <<: *healthcheck
-      test: ["CMD", "/toxiproxy-cli", "list"]
+      test: ["CMD", "/toxiproxy-cli", "inspect", "client-to-n1"]
 
   n1:
     <<: *replica
-    command: ["--id", "n1", "--serve", "n1,n2,n3,n4,n5,n6,n7,n8,n9"]
+    # Parallel builds of one tag can fail, so only this service has a build section. It must remain the first replica,
+    # because Compose 1 looks for the images in the order of this file.
+    build:
+      context: .
+      target: replica
+      args:
+        BASE_IMAGE: ${BASE_IMAGE:-python:3.12-slim}
+    command: ["--id", "n1", "--serve", "n1,n2,n3,n4,n5,n6,n7,n8,n9", *peers]
     labels:
       rashomon.part: n1
     ports:
       - "127.0.0.1:28011:8001"
   n2:
     <<: *replica
-    command: ["--id", "n2", "--serve", "n1,n2,n3,n4,n5,n6,n7,n8,n9"]
+    command: ["--id", "n2", "--serve", "n1,n2,n3,n4,n5,n6,n7,n8,n9", *peers]
     labels:
       rashomon.part: n2
     ports:
       - "127.0.0.1:28012:8001"
   n3:
     <<: *replica
-    command: ["--id", "n3", "--serve", "n1,n2,n3,n4,n5,n6,n7,n8,n9"]
+    command: ["--id", "n3", "--serve", "n1,n2,n3,n4,n5,n6,n7,n8,n9", *peers]
     labels:
       rashomon.part: n3
     ports:
       - "127.0.0.1:28013:8001"
   n4:
     <<: *replica
-    command: ["--id", "n4", "--serve", "n1,n2,n3,n4,n5,n6,n7,n8,n9"]
+    command: ["--id", "n4", "--serve", "n1,n2,n3,n4,n5,n6,n7,n8,n9", *peers]
     labels:
       rashomon.part: n4
     ports:
       - "127.0.0.1:28014:8001"
   n5:
     <<: *replica
-    command: ["--id", "n5", "--serve", "n1,n2,n3,n4,n5,n6,n7,n8,n9"]
+    command: ["--id", "n5", "--serve", "n1,n2,n3,n4,n5,n6,n7,n8,n9", *peers]
     labels:
       rashomon.part: n5
     ports:
       - "127.0.0.1:28015:8001"
   n6:
     <<: *replica
-    command: ["--id", "n6", "--serve", "n1,n2,n3,n4,n5,n6,n7,n8,n9"]
+    command: ["--id", "n6", "--serve", "n1,n2,n3,n4,n5,n6,n7,n8,n9", *peers]
     labels:
       rashomon.part: n6
     ports:
       - "127.0.0.1:28016:8001"
   n7:
     <<: *replica
-    command: ["--id", "n7", "--serve", "n1,n2,n3,n4,n5,n6,n7,n8,n9"]
+    command: ["--id", "n7", "--serve", "n1,n2,n3,n4,n5,n6,n7,n8,n9", *peers]
     labels:
       rashomon.part: n7
     ports:
       - "127.0.0.1:28017:8001"
   n8:
     <<: *replica
-    command: ["--id", "n8", "--serve", "n1,n2,n3,n4,n5,n6,n7,n8,n9"]
+    command: ["--id", "n8", "--serve", "n1,n2,n3,n4,n5,n6,n7,n8,n9", *peers]
     labels:
       rashomon.part: n8
     ports:
       - "127.0.0.1:28018:8001"
   n9:
     <<: *replica
-    command: ["--id", "n9", "--serve", "n1,n2,n3,n4,n5,n6,n7,n8,n9"]
+    command: ["--id", "n9", "--serve", "n1,n2,n3,n4,n5,n6,n7,n8,n9", *peers]
     labels:
       rashomon.part: n9
     ports:

@@ -1,27 +1,28 @@
-# A cluster in containers: five replicas and Toxiproxy. During a run, every link goes through Toxiproxy.
+# A cluster in containers: five replicas and Toxiproxy. Every link between replicas, and from clients, goes through
+# Toxiproxy.
 #
 #   docker compose up -d                      # or docker-compose up -d
-#   curl -X PUT localhost:28011/kv/x -d 5     # until a run reconfigures them, the replicas are a Multi-Paxos key-value store
+#   curl -X PUT localhost:28001/kv/x -d 5     # the replicas are a Multi-Paxos key-value store
 #   rashomon run campaigns/quickstart.yaml --cluster docker
 #   rashomon down
 #
 # All ports are published on 127.0.0.1 only:
-#   28474         Toxiproxy's HTTP API, only while a run needs it. Toxiproxy listens only inside its container, and the harness
+#   28474         Toxiproxy's HTTP API, only while Rashomon uses it. Toxiproxy listens only inside its container, and Rashomon
 #                 creates a proxy for this port. Otherwise any web page could use the API to open ports of the container.
 #   28001-28005   the replicas' client ports, through the proxies of the links client->n1 ... client->n5
-#   28011-28015   the replicas' control ports, for the harness and for manual requests; never behind a proxy
+#   28011-28015   the replicas' control ports, for Rashomon; never behind a proxy
 # The links between replicas go through Toxiproxy inside the cluster's network.
 #
 # TOXIPROXY_IMAGE selects another image that implements Toxiproxy's API, and BASE_IMAGE the base image of the replicas.
 # scripts/build-images writes both to the file .env if no registry can be reached.
 
+# The replicas reach each other through the proxies: 21012 is the port of the link n1->n2.
+x-peers: &peers --peer-url=http://toxiproxy:210{source}{target}
+
 x-replica: &replica
   image: rashomon-replica:latest
-  build:
-    context: .
-    target: replica
-    args:
-      BASE_IMAGE: ${BASE_IMAGE:-python:3.12-slim}
+  # The service n1 builds this image for all replicas. No registry has it.
+  pull_policy: never
   environment:
     # Protects the control ports from other programs on this machine. The harness reads the token from the containers.
     RASHOMON_TOKEN: ${RASHOMON_TOKEN:-on-this-machine-only}
@@ -48,25 +49,26 @@ x-replica: &replica
   healthcheck: &healthcheck
     test:
       - CMD
-      - python
-      - -I
-      - -S
+      - bash
       - -c
-      # Uses a raw socket, because importing an HTTP client would dominate the cost of this frequent check.
-      - |
-        import socket
-        with socket.create_connection(("127.0.0.1", 8001), 2) as replica:
-            replica.sendall(b"GET /ping HTTP/1.0\r\n\r\n")
-            raise SystemExit(b" 204 " not in replica.recv(64))
+      # Uses the shell's sockets, because starting Python would dominate the cost of this frequent check.
+      - exec 3<>/dev/tcp/127.0.0.1/8001 && printf 'GET /ping HTTP/1.0\r\n\r\n' >&3 && grep -q ' 204 ' <&3
     interval: 5s
-    timeout: 4s
+    timeout: 30s  # a slow machine must not make a working container unhealthy
     retries: 3
     start_period: 60s  # the first response can take long on a busy machine
 
 services:
   toxiproxy:
     image: ${TOXIPROXY_IMAGE:-ghcr.io/shopify/toxiproxy:2.12.0}
-    command: ["--host=127.0.0.1"]
+    # The configuration file lists a proxy for every link. The server creates them whenever it starts.
+    command: ["--host=127.0.0.1", "--config=/toxiproxy.json"]
+    volumes:
+      - ./rashomon/harness/clusters/networks/toxiproxy.json:/toxiproxy.json:ro,z
+    # In a clone made with a restrictive umask, only the owner may read that file. Root needs DAC_OVERRIDE to read it too.
+    user: "0:0"
+    cap_add:
+      - DAC_OVERRIDE
     labels:
       rashomon.part: toxiproxy
     ports:
@@ -94,39 +96,46 @@ services:
     logging: *logging
     healthcheck:
       <<: *healthcheck
-      test: ["CMD", "/toxiproxy-cli", "list"]
+      test: ["CMD", "/toxiproxy-cli", "inspect", "client-to-n1"]
 
   n1:
     <<: *replica
-    command: ["--id", "n1", "--serve", "n1,n2,n3,n4,n5"]
+    # Parallel builds of one tag can fail, so only this service has a build section. It must remain the first replica,
+    # because Compose 1 looks for the images in the order of this file.
+    build:
+      context: .
+      target: replica
+      args:
+        BASE_IMAGE: ${BASE_IMAGE:-python:3.12-slim}
+    command: ["--id", "n1", "--serve", "n1,n2,n3,n4,n5", *peers]
     labels:
       rashomon.part: n1
     ports:
       - "127.0.0.1:28011:8001"
   n2:
     <<: *replica
-    command: ["--id", "n2", "--serve", "n1,n2,n3,n4,n5"]
+    command: ["--id", "n2", "--serve", "n1,n2,n3,n4,n5", *peers]
     labels:
       rashomon.part: n2
     ports:
       - "127.0.0.1:28012:8001"
   n3:
     <<: *replica
-    command: ["--id", "n3", "--serve", "n1,n2,n3,n4,n5"]
+    command: ["--id", "n3", "--serve", "n1,n2,n3,n4,n5", *peers]
     labels:
       rashomon.part: n3
     ports:
       - "127.0.0.1:28013:8001"
   n4:
     <<: *replica
-    command: ["--id", "n4", "--serve", "n1,n2,n3,n4,n5"]
+    command: ["--id", "n4", "--serve", "n1,n2,n3,n4,n5", *peers]
     labels:
       rashomon.part: n4
     ports:
       - "127.0.0.1:28014:8001"
   n5:
     <<: *replica
-    command: ["--id", "n5", "--serve", "n1,n2,n3,n4,n5"]
+    command: ["--id", "n5", "--serve", "n1,n2,n3,n4,n5", *peers]
     labels:
       rashomon.part: n5
     ports:

@@ -175,6 +175,8 @@ class ToxiproxyNetwork:
         self._changing = threading.Lock()
         self._wanted = dict.fromkeys(self._proxies, CLEAR)
         self._tainted: str | None = None
+        self.server_name: str | None = None
+        """The server's name and version, such as `Toxiproxy 2.12.0`. None until the network is connected."""
         self._can_apply = False
         """Whether the server has `/rashomon/apply`."""
         self._closing = threading.Event()
@@ -188,18 +190,23 @@ class ToxiproxyNetwork:
         Existing proxies with the same names are deleted first.
         """
         with self._changing:
-            version = self._server.json("GET", "/version")
-            self._can_apply = "apply" in version.get("extensions", ())
+            self._identify_server()
             self._delete_proxies()
             self._create_proxies()
             self._update(self._proxies)
         self._watchdog = threading.Thread(target=self._watch, name=f"watchdog of {self._server.address}", daemon=True)
         self._watchdog.start()
 
+    def _identify_server(self) -> None:
+        response = self._server.json("GET", "/version")
+        version, self._can_apply = response["version"], "apply" in response.get("extensions", ())
+        embedded = f"Rashomon's embedded proxy (Toxiproxy API {version})"
+        self.server_name = embedded if self._can_apply else f"Toxiproxy {version}"
+
     def add(self, proxies: Mapping[Link, ProxyAddress]) -> None:
         """Create more proxies, with clear links. Raises `NetworkError`."""
         with self._changing:
-            self._server.json("POST", "/populate", _populate(proxies))
+            self._server.json("POST", "/populate", populate_body(proxies))
             self._wanted |= dict.fromkeys(proxies, CLEAR)
             # Replace the dict, because the watchdog may be iterating over it.
             self._proxies = {**self._proxies, **proxies}
@@ -315,7 +322,7 @@ class ToxiproxyNetwork:
         return {_proxy_name(link): shown[_proxy_name(link)] for link in self._proxies if _proxy_name(link) in shown}
 
     def _create_proxies(self) -> None:
-        self._server.json("POST", "/populate", _populate(self._proxies))
+        self._server.json("POST", "/populate", populate_body(self._proxies))
 
     def _delete_proxies(self) -> None:
         for shown in self._read_proxies().values():
@@ -409,8 +416,8 @@ class _ProxyState(NamedTuple):
 _STREAMS = {"requests": ("upstream",), "responses": ("downstream",), "both": ("downstream", "upstream")}
 
 
-def _populate(proxies: Mapping[Link, ProxyAddress]) -> list[dict[str, Any]]:
-    """Return the body of the `POST /populate` request that creates the proxies."""
+def populate_body(proxies: Mapping[Link, ProxyAddress]) -> list[dict[str, Any]]:
+    """Return the body of the `POST /populate` request that creates the proxies. A `-config` file is the same."""
     return [
         {"name": _proxy_name(link), "listen": address.listen, "upstream": address.upstream, "enabled": True}
         for link, address in proxies.items()

@@ -58,7 +58,7 @@ def _run(options: argparse.Namespace, stop: threading.Event) -> int:
         replica = Replica(options.id, directory, token)
         replica.resume()
         if replica.running is None and options.serve:
-            peers = {name: f"http://{name}:{options.port}" for name in options.serve if name != options.id}
+            peers = {name: _peer_url(options, name) for name in options.serve if name != options.id}
             replica.provision(
                 Provision(
                     run="by hand", protocol="multi-paxos", machine="kv", seed=0, replicas=options.serve, peers=peers
@@ -93,6 +93,12 @@ def _run(options: argparse.Namespace, stop: threading.Event) -> int:
     return 0
 
 
+def _peer_url(options: argparse.Namespace, peer: str) -> str:
+    """Return the URL at which this replica reaches a peer of `--serve`."""
+    template: str = options.peer_url or f"http://n{{target}}:{options.port}"
+    return template.replace("{source}", str(replica_number(options.id))).replace("{target}", str(replica_number(peer)))
+
+
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m rashomon.node", description="Run one replica.")
     parser.add_argument("--id", required=True, type=_replica_name, help="the replica's name, such as n1")
@@ -109,7 +115,13 @@ def _parser() -> argparse.ArgumentParser:
         type=lambda text: tuple(map(_replica_name, text.split(","))),
         metavar="n1,n2,n3",
         help="serve a key-value store together with these replicas, until the harness configures this replica for a "
-        "run; the replica names are used as host names",
+        "run",
+    )
+    parser.add_argument(
+        "--peer-url",
+        metavar="URL",
+        help="the address of each peer of --serve, in which {source} and {target} stand for the numbers of this replica "
+        "and of the peer, such as http://toxiproxy:210{source}{target} (default: the peer's name and --port)",
     )
     parser.add_argument("--exit-with-stdin", action="store_true", help="exit at once when stdin is closed")
     parser.add_argument(

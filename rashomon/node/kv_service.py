@@ -1,7 +1,7 @@
 """The `/kv/KEY` routes, which let a person read and write through any replica with any HTTP client.
 
-    curl -X PUT localhost:28011/kv/x -d 5       5
-    curl localhost:28012/kv/x                   5
+    curl -X PUT localhost:28001/kv/x -d 5       5
+    curl localhost:28002/kv/x                   5
 
 The harness uses `POST /op` instead, where each request carries a client ID and a sequence number. For `/kv/KEY`, the
 replica acts as the client. It forwards the request to the leader, and retries while the cluster elects a leader. It

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import json
 import re
 import tempfile
 import tomllib
@@ -13,14 +14,18 @@ import pytest
 import yaml
 from inline_snapshot import snapshot
 
-from rashomon.faults.cluster import ClusterError
+from rashomon.faults.cluster import ClusterError, Link
+from rashomon.faults.toxiproxy import populate_body
+from rashomon.harness.clusters.cluster import replica_names
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.kinds import containers
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
+from rashomon.node import __main__ as replica_main
 from tests.support import ROOT
 from tests.support.snapshots import message_contains, wording
 
 docker_engine = pytest.importorskip("rashomon.harness.clusters.hosts.docker.engine")
+network = pytest.importorskip("rashomon.harness.clusters.networks.proxies_in_container")
 
 SERVICES: dict[str, dict[str, Any]] = yaml.safe_load((ROOT / "docker-compose.yml").read_text("utf-8"))["services"]
 NAME = re.compile(r"[A-Za-z0-9-]+")
@@ -59,7 +64,7 @@ def test_the_large_file_differs_only_in_its_replicas() -> None:
     def parts(name: str, count: int) -> str:
         """Return the file with as many replicas as it should have taken out."""
         names = [f"n{number}" for number in range(1, count + 1)]
-        text = (ROOT / name).read_text("utf-8").partition("x-replica:")[2]
+        text = (ROOT / name).read_text("utf-8").partition("x-peers:")[2].replace(".nine.json", ".json")
         text = text.replace(",".join(names), "ALL").replace(", ".join(names), "ALL")
         for number in range(5, count + 1):
             text = text.replace(f'      - "127.0.0.1:{28000 + number}:{28000 + number}"\n', "")
@@ -70,6 +75,30 @@ def test_the_large_file_differs_only_in_its_replicas() -> None:
         return first + last[0]
 
     assert parts("docker-compose.yml", 5) == parts("docker-compose.nine.yml", 9)
+
+
+@pytest.mark.parametrize(("name", "count"), [(compose.FILE, 5), (compose.LARGE_FILE, 9)])
+def test_every_link_has_a_proxy_from_the_start_and_the_replicas_use_it(name: str, count: int) -> None:
+    services = yaml.safe_load((ROOT / name).read_text("utf-8"))["services"]
+    replicas = replica_names(count)
+    source, target, _ = services["toxiproxy"]["volumes"][0].split(":")
+    assert f"--config={target}" in services["toxiproxy"]["command"]
+    proxies = network.proxy_addresses(replicas)
+    assert json.loads((ROOT / source).read_text("utf-8")) == populate_body(proxies)
+    for replica in replicas:
+        from_image = ["--port", "8000", "--control-port", "8001", "--data", "/data"]
+        options = replica_main._parser().parse_args([*from_image, *services[replica]["command"]])
+        assert (options.id, options.serve) == (replica, replicas)
+        for peer in set(replicas) - {replica}:
+            port = network.listen_port(Link(replica, peer))
+            assert replica_main._peer_url(options, peer) == f"http://toxiproxy:{port}"
+
+
+def test_only_the_first_replica_builds_the_image_and_no_replica_pulls_it() -> None:
+    first, *others = (service for name, service in SERVICES.items() if name != "toxiproxy")
+    assert "build" in first
+    assert not any("build" in service for service in others)
+    assert {(service["image"], service["pull_policy"]) for service in (first, *others)} == {(first["image"], "never")}
 
 
 def test_every_port_is_published_on_this_machine_only_and_below_the_ephemeral_ones() -> None:

@@ -9,6 +9,7 @@ import signal
 import socket
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -170,6 +171,23 @@ class TestProcess:
         for _ in range(2):
             with ProxyProcess(port) as process:
                 assert process.api.do("GET", "/version")
+
+    def test_the_proxies_of_a_configuration_file_exist_from_the_start(self, tmp_path: Path) -> None:
+        config = tmp_path / "proxies.json"
+        config.write_text(json.dumps([{"name": "a", "listen": "127.0.0.1:0", "upstream": "127.0.0.1:1"}]), "utf-8-sig")
+        with ProxyProcess(config=config) as process:
+            assert process.api.do("GET", "/proxies/a")["enabled"] is True
+
+    @pytest.mark.parametrize(("content", "reason"), [(None, "No such file"), ("{}", "must be a list of objects")])
+    def test_a_bad_configuration_file_is_reported_and_the_server_starts(
+        self, tmp_path: Path, content: str | None, reason: str
+    ) -> None:
+        config = tmp_path / "proxies.json"
+        if content:
+            config.write_text(content, "utf-8")
+        error, listening = self.run("--port", "0", "--exit-with-stdin", f"-config={config}").stderr.splitlines()
+        assert str(config) in error and reason in error
+        assert listening.startswith("listening on")
 
     def run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run(

@@ -1,6 +1,6 @@
 """The embedded proxy server: TCP proxies that inject faults, controlled through Toxiproxy's HTTP API.
 
-    python -m rashomon.faults.proxy --host 127.0.0.1 --port 8474 --seed 1 --exit-with-stdin
+    python -m rashomon.faults.proxy --host 127.0.0.1 --port 8474 --seed 1 --config proxies.json --exit-with-stdin
 
 It runs as a separate process, because a busy thread in the same process would delay all proxied traffic. It needs only
 the standard library, so it starts in a tenth of a second and its container image is small.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import codecs
 import contextlib
 import os
 import random
@@ -12,8 +13,10 @@ import signal
 import sys
 import threading
 from collections.abc import Sequence
+from pathlib import Path
 
 from rashomon.faults.proxy.api import Api
+from rashomon.faults.proxy.errors import ApiError
 from rashomon.faults.proxy.http_server import HttpServer
 from rashomon.faults.proxy.table import ProxyTable
 
@@ -33,11 +36,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument(
         "--seed", type=int, help="the random seed for jitter, toxicity and slice sizes (default: random)"
     )
+    parser.add_argument(
+        "--config", "-config", type=Path, metavar="FILE", help="a JSON file with the proxies to create at startup"
+    )
     parser.add_argument("--exit-with-stdin", action="store_true", help="exit when standard input ends")
     options = parser.parse_args(arguments)
     seed = random.SystemRandom().randrange(2**32) if options.seed is None else options.seed
     try:
-        asyncio.run(_serve(options.host, options.port, seed, options.exit_with_stdin))
+        asyncio.run(_serve(options.host, options.port, seed, options.config, options.exit_with_stdin))
     except (OSError, OverflowError) as error:
         reason = os.strerror(error.errno) if isinstance(error, OSError) and error.errno else str(error)
         print(
@@ -48,7 +54,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     return 0
 
 
-async def _serve(host: str, port: int, seed: int, exit_with_stdin: bool) -> None:
+async def _serve(host: str, port: int, seed: int, config: Path | None, exit_with_stdin: bool) -> None:
     """Serve until SIGTERM or SIGINT, or until standard input ends if `exit_with_stdin`.
 
     Raises `OSError` if the API can't listen on its address.
@@ -59,7 +65,10 @@ async def _serve(host: str, port: int, seed: int, exit_with_stdin: bool) -> None
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(signal_number, stop.set)
     table = ProxyTable(seed)
-    http_server = HttpServer(Api(table).handle)
+    api = Api(table)
+    http_server = HttpServer(api.handle)
+    if config:
+        await _load_config(api, config)
     address, real_port = await http_server.start(host, port)
     if exit_with_stdin:
         threading.Thread(target=_wait_for_end_of_stdin, args=(loop, stop), daemon=True).start()
@@ -69,6 +78,17 @@ async def _serve(host: str, port: int, seed: int, exit_with_stdin: bool) -> None
     finally:
         table.close()
         await http_server.stop()
+
+
+async def _load_config(api: Api, config: Path) -> None:
+    """Create the proxies that a file lists. Like Toxiproxy, the server reports a failure and continues, because its
+    clients can still create proxies through the API.
+    """
+    try:
+        await api.populate(config.read_bytes().removeprefix(codecs.BOM_UTF8))
+    except (OSError, ApiError) as error:
+        reason = error.strerror if isinstance(error, OSError) else error
+        print(f"cannot create the proxies of {config}: {reason}", file=sys.stderr, flush=True)
 
 
 def _allow_many_sockets() -> None:

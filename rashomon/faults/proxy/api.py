@@ -73,6 +73,13 @@ class Api:
                 return await methods[request.method](request)
         raise ApiError("404 page not found", 404)
 
+    async def populate(self, content: bytes) -> list[dict[str, Any]]:
+        """Create the proxies of a JSON list, which is the body of `POST /populate` or a configuration file."""
+        bodies = _json(content)
+        if not isinstance(bodies, list) or not all(isinstance(body, dict) for body in bodies):
+            raise ApiError("bad request body: it must be a list of objects", 400)
+        return await self._table.populate(bodies)
+
     async def _version(self, request: HttpRequest) -> HttpResponse:
         return HttpResponse(200, {"version": VERSION, "extensions": EXTENSIONS})
 
@@ -81,10 +88,7 @@ class Api:
         return HttpResponse(204)
 
     async def _populate(self, request: HttpRequest) -> HttpResponse:
-        bodies = _json(request)
-        if not isinstance(bodies, list) or not all(isinstance(body, dict) for body in bodies):
-            raise ApiError("bad request body: it must be a list of objects", 400)
-        return HttpResponse(201, {"proxies": await self._table.populate(bodies)})
+        return HttpResponse(201, {"proxies": await self.populate(request.body)})
 
     async def _list_proxies(self, request: HttpRequest) -> HttpResponse:
         return HttpResponse(200, self._table.describe())
@@ -129,12 +133,10 @@ class Api:
         return HttpResponse(200, {"proxies": self._table.traffic()})
 
 
-def _json(request: HttpRequest) -> Any:
-    """Parse the request's JSON body as Go does: keys are case-insensitive, null means absent, and trailing text is
-    ignored.
-    """
+def _json(content: bytes) -> Any:
+    """Parse JSON as Go does: keys are case-insensitive, null means absent, and trailing text is ignored."""
     try:
-        return _decoder.raw_decode(request.body.decode("utf-8", "replace").lstrip(" \t\r\n"))[0]
+        return _decoder.raw_decode(content.decode("utf-8", "replace").lstrip(" \t\r\n"))[0]
     except (ValueError, RecursionError) as error:
         raise ApiError(f"bad request body: {error}", 400) from error
 
@@ -145,7 +147,7 @@ _decoder = json.JSONDecoder(
 
 
 def _object(request: HttpRequest) -> dict[str, Any]:
-    body = _json(request)
+    body = _json(request.body)
     if not isinstance(body, dict):
         raise ApiError("bad request body: it must be an object", 400)
     return body

@@ -48,6 +48,13 @@ class ClusterNetwork(ABC):
     features are available.
     """
 
+    @property
+    def proxy_server(self) -> str | None:
+        """The name and version of the proxy server that carries the links, such as `Toxiproxy 2.12.0`. None if the
+        network has no proxies, or is not connected.
+        """
+        return None
+
     # Life cycle
 
     def open(self) -> None:  # noqa: B027

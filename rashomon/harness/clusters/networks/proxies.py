@@ -60,6 +60,10 @@ class ProxiedLinks(ClusterNetwork):
             raise ClusterError("the cluster is not up, so it has no network")
         return self._links
 
+    @property
+    def proxy_server(self) -> str | None:
+        return self._links.server_name if self._links else None
+
     def apply(self, changes: Mapping[Link, Condition]) -> None:
         self.links.apply(changes)
 

@@ -1,12 +1,15 @@
 """The network between the containers of docker-compose.yml. Its links are proxies in a Toxiproxy server that runs in
 another container.
+
+The server creates the proxies whenever it starts, from `toxiproxy.json` or `toxiproxy.nine.json` in this directory. A
+test keeps these files equal to `proxy_addresses`.
 """
 
 from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from rashomon.faults.cluster import CLIENT, ClusterError, Link, NetworkError, Ping, all_links
 from rashomon.faults.toxiproxy import ProxyAddress, wait_for_server
@@ -29,14 +32,8 @@ class ProxiesInContainer(ProxiedLinks):
         self._is_open = False
 
     def connect(self) -> None:
-        # Listening on [::] also accepts IPv4. With 0.0.0.0, the original Toxiproxy would restart the proxy on every
-        # /populate.
-        proxies = {
-            link: ProxyAddress(f"[::]:{listen_port(link)}", f"{link.target}:{_PUBLIC_PORT}")
-            for link in all_links(self._host.replicas)
-        }
         self._is_open = True
-        self._create(self._open_api(), proxies)
+        self._create(self._open_api(), proxy_addresses(self._host.replicas))
 
     def close(self) -> None:
         super().close()
@@ -98,3 +95,12 @@ class ProxiesInContainer(ProxiedLinks):
         ):
             return result
         return Ping(link, "refused", result.seconds, "seen in the containers' network; clients see a closed connection")
+
+
+def proxy_addresses(replicas: Sequence[str]) -> dict[Link, ProxyAddress]:
+    """Return the addresses of every link's proxy, from the point of view of the proxy container."""
+    # Listening on [::] also accepts IPv4. With 0.0.0.0, the original Toxiproxy would restart the proxy on every /populate.
+    return {
+        link: ProxyAddress(f"[::]:{listen_port(link)}", f"{link.target}:{_PUBLIC_PORT}")
+        for link in all_links(tuple(replicas))
+    }
