@@ -15,6 +15,7 @@ import json
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -124,6 +125,15 @@ def read_steps(directory: Path, until_ns: int | None = None) -> Sequence[Step] |
             return deque(_parse_steps(file, until_ns), _MAX_STEPS)
     except OSError:
         return None
+
+
+def read_first_steps(directory: Path, count: int) -> list[Step]:
+    """Return at most `count` steps from the start of the run's trace. The list is empty if the run has no trace."""
+    try:
+        with (directory / "trace.jsonl").open(encoding="utf-8", errors="replace") as file:
+            return list(islice(_parse_steps(file, None), count))
+    except OSError:
+        return []
 
 
 def _parse_steps(lines: Iterable[str], until_ns: int | None) -> Iterable[Step]:

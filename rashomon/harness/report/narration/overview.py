@@ -21,7 +21,6 @@ from rashomon.harness.report.narration.narrator import Delivery, Fields, Line, N
 from rashomon.harness.report.narration.relevance import is_background, is_replica_event, is_send_between_replicas
 from rashomon.node.protocol import Protocol, replica_number
 
-_MAX_EVENTS = 200
 _HEALING_STEPS = {"kill": "start", "wipe": "start", "pause": "resume"}
 """For each fault that acts on a replica's process, the kind of trace step that follows when the fault is healed."""
 
@@ -31,8 +30,7 @@ def narrate_overview(
 ) -> list[Line]:
     """Describe a run from its trace, its history and the samples of its replicas' statuses.
 
-    If the run has no trace, as on real replicas, the overview shows no messages. It then shows operations only if the
-    history has at most `_MAX_EVENTS` events.
+    If the run has no trace, as on real replicas, the overview shows no messages.
     """
     narrator = Narrator(protocol, detailed=False)
     lines = [*(_select_steps(steps, protocol, narrator) if steps else _select_operations(events, narrator))]
@@ -92,8 +90,6 @@ def _select_steps(steps: Iterable[Fields], protocol: type[Protocol] | None, narr
 
 
 def _select_operations(events: Sequence[Event], narrator: Narrator) -> Iterator[Line]:
-    if len(events) > _MAX_EVENTS:
-        return
     for event in events:
         if event.get("process") in (NEMESIS, HARNESS):
             continue
