@@ -71,6 +71,8 @@ class RunContext:
     """Whether the system is an external system, defined by a YAML system description and a client class."""
     membership_requirements: str = ""
     """A phrase that says what the user must add to enable membership changes. It is empty if the user cannot enable them."""
+    lacks_sync_tracing: bool = False
+    """Whether the replicas are already running without the tracing of system calls that a power loss would need."""
 
     @property
     def cluster_kind(self) -> ClusterKind:

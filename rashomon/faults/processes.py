@@ -118,6 +118,11 @@ class Kill(ProcessFault):
                 f"{self.name}: the syncs of {run.system} can't be recorded in a {run.cluster} cluster: leave out `power`, "
                 "or use `cluster: local` with a built-in protocol or a system description that has `run`"
             )
+        if self.options.power and run.lacks_sync_tracing:
+            return (
+                f"{self.name}: the replicas of {run.system} were started without tracing their syncs: leave out `power`, "
+                "or use a campaign"
+            )
         return super().unsupported_reason(run)
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:

@@ -12,7 +12,8 @@ from rashomon.faults.cluster import NO_PACKET_FAULTS
 from rashomon.faults.fault import RunContext
 from rashomon.faults.parallel import sequentially
 from rashomon.faults.schedule import plan_injections
-from rashomon.harness.engine.nemesis import MAX_HEALING_PROOF_SECONDS, Nemesis
+from rashomon.harness.engine.injector import MAX_HEALING_PROOF_SECONDS
+from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.validate import validate

@@ -14,18 +14,17 @@ from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
-from rashomon.faults.cluster_kinds import CLUSTER_KINDS
-from rashomon.faults.fault import Fault, RunContext
+from rashomon.faults.fault import Fault
 from rashomon.harness.campaign.check_traits import explored_targets_problem, traits_problem
 from rashomon.harness.campaign.defaults import called_functions, can_serve, functions_of, workload_options
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker
 from rashomon.harness.checkers.options import CheckerOptions
-from rashomon.harness.clusters.capabilities import uses_network_namespaces
+from rashomon.harness.clusters.capabilities import run_context, uses_network_namespaces
 from rashomon.harness.fault_catalog import FAULTS, trigger_problem
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.values import show
-from rashomon.harness.sources import is_description_path, short_name, source_of
+from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.spec import ChecksSpec, FaultChoice, Named, RunSpec, ScenarioFault, ScenarioOperation, Trigger
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.system import System
@@ -349,22 +348,8 @@ def _check_machine(case: RunSpec, system: System, *key_path: str | int) -> None:
 
 def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFault, *key_path: str | int) -> None:
     """Reject a fault that this cluster does not support, or whose target does not exist in it."""
-    context = RunContext(
-        case.cluster,
-        case.replica_names,
-        short_name(case.system.name),
-        system.leader_role,
-        system.has_clocks,
-        system.records_syncs,
-        uses_network_namespaces(case.cluster, system),
-        system.is_attached,
-        case.part_by_replica if case.parts else {},
-        system.changes_members,
-        system.roles,
-        can_be_simulated=any(CLUSTER_KINDS[name].has_virtual_time for name in CLUSTER_KINDS.keys() & system.clusters),
-        is_described=is_description_path(case.system.name),
-        membership_requirements=system.membership_requirements,
-    )
+    parts, hits_packets = case.part_by_replica if case.parts else {}, uses_network_namespaces(case.cluster, system)
+    context = run_context(case.cluster, case.replica_names, system, short_name(case.system.name), parts, hits_packets)
     fault_class = FAULTS[choice.fault]
     if reason := fault_class(fault_class.Options.model_validate(choice.options)).unsupported_reason(context):
         raise validation_error(reason, *key_path)

@@ -6,7 +6,11 @@ still work.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
+from rashomon.faults.fault import RunContext
+from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.system import System
 
 
@@ -20,3 +24,25 @@ def uses_network_namespaces(kind: str, system: System) -> bool:
     from rashomon.harness.clusters.networks import wire_process
 
     return wire_process.why_no_namespaces() is None
+
+
+def run_context(
+    kind: str, replicas: tuple[str, ...], system: System, name: str, parts: Mapping[str, str], hits_packets: bool
+) -> RunContext:
+    """Return the facts from which a fault decides whether a cluster supports it. `name` names the system in messages."""
+    return RunContext(
+        kind,
+        replicas,
+        name,
+        system.leader_role,
+        system.has_clocks,
+        system.records_syncs,
+        hits_packets,
+        system.is_attached,
+        parts,
+        system.changes_members,
+        system.roles,
+        can_be_simulated=any(CLUSTER_KINDS[other].has_virtual_time for other in CLUSTER_KINDS.keys() & system.clusters),
+        is_described=isinstance(system, ExternalSystem),
+        membership_requirements=system.membership_requirements,
+    )

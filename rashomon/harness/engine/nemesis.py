@@ -14,51 +14,30 @@ Each injection runs in its own task, so that a slow measurement does not delay o
 
 An injection lasts at least as long as its measurement. If other faults prevent the measurement, it is repeated while
 the injection is active. The event with the evidence may therefore be recorded late. Its `applied` field gives the time
-at which the fault took effect.
+at which the fault took effect. `injector.py` performs these steps.
 """
 
 from __future__ import annotations
 
-import math
-import random
 import threading
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
-from typing import Any
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 
-from rashomon.faults.cluster import Cluster, ClusterError, Link, NetworkError, PacketsHit
-from rashomon.faults.context import FaultContext
-from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
+from rashomon.faults.cluster import Cluster
+from rashomon.faults.fault import Fault, Injection, RunContext
 from rashomon.faults.schedule import PlannedInjection, max_concurrent
+from rashomon.harness.engine.injector import Cause, FaultAttempt, InjectionListener, Injector
 from rashomon.harness.engine.ordering import StepOrder
 from rashomon.harness.engine.runtime import History, Tasks
 from rashomon.harness.fault_catalog import fault_problem, make_fault
-from rashomon.harness.history.events import NEMESIS
 from rashomon.harness.spec import FaultStream, NemesisSpec
-from rashomon.harness.workloads.client_process import Sleep, Task, Wait
+from rashomon.harness.workloads.client_process import Task, Wait
 
 MAX_ACTIVE_FAULTS = 32
 MAX_ACTIVE_IN_SCENARIO = 250  # a shrunk scenario has a separate injection for each affected replica
 
-REPEAT_SECONDS = 0.3
-"""The delay before an inconclusive measurement of a fault's effect is repeated."""
-MAX_HEALING_PROOF_SECONDS = 3.0
-"""The time limit for repeating an inconclusive measurement of whether a fault was healed."""
 
-
-@dataclass(frozen=True)
-class Cause:
-    """The event on a real replica that triggered a fault injection. See `rashomon.harness.runs.triggers`."""
-
-    event: str
-    """A description of the trigger event, such as `n1 replaced data/dump`."""
-    before_ns: int
-    """The latest time at which the trigger event was known not to have happened yet."""
-    cluster: Cluster
-    """The view of the cluster from which the triggered fault chooses its targets."""
-
-
-class Nemesis:
+class Nemesis(InjectionListener):
     """Injects, measures and heals all faults of one run. Thread-safe; `start` may be called once."""
 
     def __init__(
@@ -78,12 +57,10 @@ class Nemesis:
         """The scheduled injections in time order, followed by the injections that were added during the run."""
         self._spec = spec
         self._context = context
-        self._history = history
         self._tasks = tasks
         self._order = order
         self._max_active = MAX_ACTIVE_FAULTS if spec.streams else MAX_ACTIVE_IN_SCENARIO
-        self._cluster = cluster
-        self._faults = FaultContext.for_cluster(cluster)
+        self._injector = Injector(cluster, history, self)
         self._cleared = False
         self._lock = threading.Lock()
         """Guards the fields below."""
@@ -127,7 +104,7 @@ class Nemesis:
         `inject_after`.
         """
         faults = [(planned, make_fault(planned.fault, planned.options)) for planned in self.plan]
-        self._tasks.start("nemesis", self._follow_schedule(faults, self._now()))
+        self._tasks.start("nemesis", self._follow_schedule(faults, self._injector.now()))
         for number, task in enumerate(triggered, 1):
             self._tasks.start(f"triggered fault {number}", task(self))
 
@@ -168,16 +145,13 @@ class Nemesis:
         """
         if self._cleared:
             return []
-        problems = self._faults.close()
+        problems = self._injector.close()
         self._cleared = not problems and not self._tasks.running()
         return problems
 
     def stop_and_heal(self, timeout_seconds: float) -> list[str]:
         """Call `stop` and then `clear`. This is safe at any time, including after an interrupted call."""
         return [*self.stop(timeout_seconds), *self.clear()]
-
-    def _now(self) -> float:
-        return self._history.now() / 1e9
 
     def _follow_schedule(self, faults: Sequence[tuple[PlannedInjection, Fault]], began: float) -> Task[None]:
         """Start a task for each injection at its scheduled time, counted from `began`."""
@@ -190,8 +164,8 @@ class Nemesis:
                 full = self._running >= self._max_active
                 self._running += not full
             if full:
-                self._record("invoke", "inject", planned)
-                self._record("fail", "inject", planned, error=f"{self._max_active} faults are at work already")
+                self._injector.record("invoke", "inject", planned)
+                self._injector.record("fail", "inject", planned, error=f"{self._max_active} faults are at work already")
                 self._record_step("inject", planned)
                 self._record_step("heal", planned)
             else:
@@ -204,11 +178,12 @@ class Nemesis:
         try:
             if (yield Wait(0.0)):
                 return
-            hit_before = self._packets_hit()
-            injection = yield from self._inject(planned, fault, until, cause)
+            attempt = FaultAttempt(planned, fault)
+            self._describe(planned, f"{planned.fault}: being injected")
+            yield from self._injector.inject(attempt, until, cause)
             self._record_step("inject", planned)
             yield from self._wait_for("heal", planned, until)
-            yield from self._heal(planned, fault, injection, hit_before)
+            yield from self._injector.heal(attempt)
         finally:
             self._record_step("inject", planned)
             self._record_step("heal", planned)
@@ -219,145 +194,24 @@ class Nemesis:
         """Wait until the injection is due to be injected or healed. Returns True if the nemesis was stopped instead."""
         if self._order is not None:
             return (yield from self._order.wait_for(event, planned.number))
-        return bool((yield Wait(max(0.0, at_seconds - self._now()))))
+        return bool((yield Wait(max(0.0, at_seconds - self._injector.now()))))
 
     def _record_step(self, event: str, planned: PlannedInjection) -> None:
         """Record that the injection has begun or ended, if the run follows a scenario's order of events."""
         if self._order is not None:
             self._order.record(event, planned.number)
 
-    def _inject(
-        self, planned: PlannedInjection, fault: Fault, until: float, cause: Cause | None
-    ) -> Task[Injection | None]:
-        """Inject a fault, measure its effect, and record both. Returns None if the injection failed, possibly after a
-        partial effect.
-        """
-        trigger: dict[str, Any] = {} if cause is None else {"trigger": cause.event}
-        context = self._faults if cause is None else replace(self._faults, cluster=cause.cluster)
-        self._record("invoke", "inject", planned, **trigger)
-        self._describe(planned, f"{planned.fault}: being injected")
-        try:
-            injection = fault.inject(context, planned.number, random.Random(planned.seed))
-        except Exception as error:
-            self._record("fail", "inject", planned, error=_error_message(error))
-            return None
-        if cause is not None:
-            trigger["after_ms"] = math.ceil((self._history.now() - cause.before_ns) / 1e6)
+    def injected(self, planned: PlannedInjection, injection: Injection) -> None:
         self._describe(planned, f"{planned.fault} {injection.description}")
         self._record_step("inject", planned)
-        problem = yield from self._run_steps(fault.finish_injecting(self._faults, injection), Wait)
-        applied = self._history.now()
-        if problem:
-            evidence = Evidence(None, f"not fully injected: {problem}")
-        else:
-            evidence = yield from self._measure(
-                lambda: fault.verify(self._faults, injection), Wait(REPEAT_SECONDS), until
-            )
-        if cause is not None:
-            when = f"it took effect at most {trigger['after_ms']:,} ms after {cause.event}"
-            evidence = replace(evidence, detail=f"{evidence.detail}; {when}")
-        self._record(
-            _type(evidence),
-            "inject",
-            planned,
-            targets=list(injection.targets),
-            roles=injection.roles,
-            description=injection.description,
-            links=[str(link) for link in injection.links],
-            evidence=vars(evidence),
-            applied=applied,
-            **trigger,
-        )
-        return injection
 
-    def _packets_hit(self) -> PacketsHit | None:
-        try:
-            return self._cluster.packets_hit()
-        except (NetworkError, ClusterError):
-            return None
+    def released(self, planned: PlannedInjection) -> None:
+        with self._lock:
+            self._descriptions.pop(planned.number, None)
 
-    def _heal(
-        self, planned: PlannedInjection, fault: Fault, injection: Injection | None, hit_before: PacketsHit | None
-    ) -> Task[None]:
-        self._record("invoke", "heal", planned)
-        try:
-            fault.heal(self._faults, injection or Injection(planned.fault, planned.number, (), "failed"))
-        except Exception as error:
-            self._record("fail", "heal", planned, error=_error_message(error))
-            return
-        finally:
-            with self._lock:
-                self._descriptions.pop(planned.number, None)
-        hit = self._packets_hit()
-        extra_fields: dict[str, Any] = {}
-        if injection is not None and injection.links and hit is not None and hit_before is not None:
-            extra_fields["packets"] = _hit_since(hit_before, hit, injection.links)
-        if injection is not None and injection.links:  # links are healed at once; a replica may still be restarting
-            self._record_step("heal", planned)
-        evidence = Evidence(None, "not measured: the fault was not fully injected")
-        problem = injection and (yield from self._run_steps(fault.finish_healing(self._faults, injection), Sleep))
-        applied = self._history.now()
-        if problem:
-            evidence = Evidence(None, f"not fully healed: {problem}")
-        elif injection is not None:
-            # Use `Sleep` so that a stop does not end the retries. A stop heals all other faults, so a retry is then
-            # likely to succeed.
-            deadline = self._now() + MAX_HEALING_PROOF_SECONDS
-            evidence = yield from self._measure(
-                lambda: fault.verify_healed(self._faults, injection), Sleep(REPEAT_SECONDS), deadline
-            )
-        self._record(_type(evidence), "heal", planned, evidence=vars(evidence), applied=applied, **extra_fields)
-
-    def _run_steps(self, steps: Iterator[float], delay: type[Wait] | type[Sleep]) -> Task[str]:
-        """Run the steps of a fault that takes time to inject or heal. Returns an error message, or an empty string on
-        success.
-        """
-        try:
-            for seconds in steps:
-                if (yield delay(seconds)):
-                    break
-        except Exception as error:
-            return _error_message(error)
-        return ""
-
-    def _measure(self, measure: Callable[[], Evidence], delay: Wait | Sleep, deadline: float) -> Task[Evidence]:
-        """Measure a fault's effect. While other faults make the result inconclusive, retry until the deadline or until
-        stopped.
-        """
-        while True:
-            try:
-                evidence = measure()
-            except Exception as error:
-                return Evidence(None, f"not measured: {_error_message(error)}")
-            if evidence.effective is not None or self._now() + delay.seconds > deadline or (yield delay):
-                return evidence
-
-    def _record(self, kind: str, function: str, planned: PlannedInjection, **extra_fields: Any) -> None:
-        event = {"type": kind, "process": NEMESIS, "f": function, "fault": planned.fault, "number": planned.number}
-        self._history.append({**event, **extra_fields})
+    def links_healed(self, planned: PlannedInjection) -> None:
+        self._record_step("heal", planned)
 
     def _describe(self, planned: PlannedInjection, text: str) -> None:
         with self._lock:
             self._descriptions[planned.number] = text
-
-
-def _hit_since(before: PacketsHit, now: PacketsHit, links: Sequence[Link]) -> PacketsHit:
-    """Return how many packets on the given links were affected between two readings of the counters. Zero counts are
-    omitted.
-    """
-    hits: PacketsHit = {}
-    for link in map(str, links):
-        old = before.get(link, {})
-        counts = {effect: count - old.get(effect, 0) for effect, count in now.get(link, {}).items()}
-        if counts := {effect: count for effect, count in counts.items() if count}:
-            hits[link] = counts
-    return hits
-
-
-def _type(evidence: Evidence) -> str:
-    return "ok" if evidence.effective else "info"
-
-
-def _error_message(error: Exception) -> str:
-    """Return a message for an exception. Anything other than a cluster or network error is a bug, so its type is included."""
-    return str(error) if isinstance(error, NetworkError | ClusterError) else f"{type(error).__name__}: {error}"

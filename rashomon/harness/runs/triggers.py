@@ -23,7 +23,8 @@ from rashomon.faults.targets import names_role
 from rashomon.harness.checkers.fault_evidence import never_triggered
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.watches import DirectoryWatch, LogWatch
-from rashomon.harness.engine.nemesis import Cause, Nemesis
+from rashomon.harness.engine.injector import Cause
+from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.report.log_lines import line_pattern, readable

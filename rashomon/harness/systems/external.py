@@ -126,6 +126,10 @@ class ExternalSystem(System):
         self.ready_seconds = self.description.ready_seconds * _TRACING_SLOWDOWN
         return True
 
+    @property
+    def lacks_sync_tracing(self) -> bool:
+        return not self._is_traced
+
     def detached_cluster(self, kind: str | None, replicas: int | None) -> tuple[str, int]:
         return "local", replicas or self.replicas or 3
 

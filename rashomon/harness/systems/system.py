@@ -279,6 +279,11 @@ class System(ABC):
         """
         return False
 
+    @property
+    def lacks_sync_tracing(self) -> bool:
+        """Whether a simulated power loss needs `enable_sync_tracing`, and that method has not been called."""
+        return False
+
     def detached_cluster(self, kind: str | None, replicas: int | None) -> tuple[str, int]:
         """Return the kind and size of the cluster that `rashomon up` starts, given the options that the user passed."""
         return kind or "docker", replicas or 5

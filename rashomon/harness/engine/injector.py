@@ -1,0 +1,239 @@
+"""Injects and heals single faults, measures both, and records the evidence in a history.
+
+The nemesis (`nemesis.py`) calls the injector on a campaign's schedule, and `LiveCluster` (`live_cluster.py`) on request.
+"""
+
+from __future__ import annotations
+
+import math
+import random
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from rashomon.faults.cluster import Cluster, ClusterError, Link, NetworkError, PacketsHit
+from rashomon.faults.context import FaultContext
+from rashomon.faults.fault import Evidence, Fault, Injection
+from rashomon.faults.schedule import PlannedInjection
+from rashomon.harness.engine.runtime import History
+from rashomon.harness.history.events import NEMESIS
+from rashomon.harness.workloads.client_process import Sleep, Task, Wait
+
+REPEAT_SECONDS = 0.3
+"""The delay before an inconclusive measurement of a fault's effect is repeated."""
+MAX_HEALING_PROOF_SECONDS = 3.0
+"""The time limit for repeating an inconclusive measurement of whether a fault was healed."""
+
+
+@dataclass(frozen=True)
+class Cause:
+    """The event on a real replica that triggered a fault injection. See `rashomon.harness.runs.triggers`."""
+
+    event: str
+    """A description of the trigger event, such as `n1 replaced data/dump`."""
+    before_ns: int
+    """The latest time at which the trigger event was known not to have happened yet."""
+    cluster: Cluster
+    """The view of the cluster from which the triggered fault chooses its targets."""
+
+
+@dataclass
+class FaultAttempt:
+    """The progress of one injection, from `Injector.inject` to `Injector.heal`."""
+
+    planned: PlannedInjection
+    fault: Fault
+    injection: Injection | None = None
+    """The result of the fault's `inject` method. None if that method failed, possibly after a partial effect."""
+    packets_before: PacketsHit | None = None
+    """The network's packet counters just before the injection."""
+
+
+@dataclass(frozen=True)
+class StepResult:
+    """The result of injecting or healing a fault."""
+
+    evidence: Evidence
+    error: str = ""
+    """The reason why the step could not be completed, or an empty string if it was completed."""
+
+
+class InjectionListener:
+    """Receives notifications while a fault is injected and healed. The default methods do nothing."""
+
+    def injected(self, planned: PlannedInjection, injection: Injection) -> None:
+        """Note that the fault's `inject` method has returned. Its effect has not been measured yet."""
+
+    def released(self, planned: PlannedInjection) -> None:
+        """Note that the fault's `heal` method has returned or failed."""
+
+    def links_healed(self, planned: PlannedInjection) -> None:
+        """Note that the fault's links work again. A replica may still be restarting."""
+
+
+class Injector:
+    """Injects and heals the faults of one cluster, which may overlap. Thread-safe."""
+
+    def __init__(self, cluster: Cluster, history: History, listener: InjectionListener | None = None) -> None:
+        self._cluster = cluster
+        self._history = history
+        self._listener = listener or InjectionListener()
+        self._faults = FaultContext.for_cluster(cluster)
+        self._healed: set[int] = set()
+        """The numbers of the injections whose healing is in the history, whether it succeeded or not."""
+
+    def inject(self, attempt: FaultAttempt, until: float, cause: Cause | None = None) -> Task[StepResult]:
+        """Inject a fault, measure its effect, and record both. An inconclusive measurement is repeated until the time
+        `until`, in seconds on the history's clock.
+        """
+        planned, fault = attempt.planned, attempt.fault
+        attempt.packets_before = self._packets_hit()
+        trigger: dict[str, Any] = {} if cause is None else {"trigger": cause.event}
+        context = self._faults if cause is None else replace(self._faults, cluster=cause.cluster)
+        self.record("invoke", "inject", planned, **trigger)
+        try:
+            injection = attempt.injection = fault.inject(context, planned.number, random.Random(planned.seed))
+        except Exception as error:
+            return self._fail("inject", planned, error)
+        if cause is not None:
+            trigger["after_ms"] = math.ceil((self._history.now() - cause.before_ns) / 1e6)
+        self._listener.injected(planned, injection)
+        problem = yield from self._run_steps(fault.finish_injecting(self._faults, injection), Wait)
+        applied = self._history.now()
+        if problem:
+            evidence = Evidence(None, f"not fully injected: {problem}")
+        else:
+            evidence = yield from self._measure(
+                lambda: fault.verify(self._faults, injection), Wait(REPEAT_SECONDS), until
+            )
+        if cause is not None:
+            when = f"it took effect at most {trigger['after_ms']:,} ms after {cause.event}"
+            evidence = replace(evidence, detail=f"{evidence.detail}; {when}")
+        self.record(
+            _type(evidence),
+            "inject",
+            planned,
+            targets=list(injection.targets),
+            roles=injection.roles,
+            description=injection.description,
+            links=[str(link) for link in injection.links],
+            evidence=vars(evidence),
+            applied=applied,
+            **trigger,
+        )
+        return StepResult(evidence, problem)
+
+    def heal(self, attempt: FaultAttempt) -> Task[StepResult]:
+        """Heal a fault, measure whether its targets work again, and record both. Call this after every `inject`, even
+        after a failure.
+        """
+        planned, fault, injection = attempt.planned, attempt.fault, attempt.injection
+        self.record("invoke", "heal", planned)
+        try:
+            fault.heal(self._faults, injection or Injection(planned.fault, planned.number, (), "failed"))
+        except Exception as error:
+            return self._fail("heal", planned, error)
+        finally:
+            self._listener.released(planned)
+        hit = self._packets_hit()
+        extra_fields: dict[str, Any] = {}
+        if injection is not None and injection.links:
+            if hit is not None and attempt.packets_before is not None:
+                extra_fields["packets"] = _hit_since(attempt.packets_before, hit, injection.links)
+            self._listener.links_healed(planned)
+        evidence = Evidence(None, "not measured: the fault was not fully injected")
+        problem = injection and (yield from self._run_steps(fault.finish_healing(self._faults, injection), Sleep))
+        applied = self._history.now()
+        if problem:
+            evidence = Evidence(None, f"not fully healed: {problem}")
+        elif injection is not None:
+            # Use `Sleep` so that a stop does not end the retries. A stop heals all other faults, so a retry is then
+            # likely to succeed.
+            deadline = self.now() + MAX_HEALING_PROOF_SECONDS
+            evidence = yield from self._measure(
+                lambda: fault.verify_healed(self._faults, injection), Sleep(REPEAT_SECONDS), deadline
+            )
+        self.record(_type(evidence), "heal", planned, evidence=vars(evidence), applied=applied, **extra_fields)
+        return StepResult(evidence, problem or "")
+
+    def close(self) -> list[str]:
+        """Restore every link and start every replica, even if an injection has not been healed. Later injections fail.
+        Returns a message for each failure.
+        """
+        return self._faults.close()
+
+    def reset(self) -> list[str]:
+        """Restore the cluster as `close` does, but allow later injections. No other call may be in progress."""
+        problems = self.close()
+        self._faults = FaultContext.for_cluster(self._cluster)
+        return problems
+
+    def now(self) -> float:
+        """Return the time in seconds on the history's clock."""
+        return self._history.now() / 1e9
+
+    def record(self, kind: str, function: str, planned: PlannedInjection, **extra_fields: Any) -> None:
+        """Append an event to the history. A history has one healing for each fault, so repeated attempts are left out."""
+        if planned.number in self._healed:
+            return
+        if function == "heal" and kind != "invoke":
+            self._healed.add(planned.number)
+        event = {"type": kind, "process": NEMESIS, "f": function, "fault": planned.fault, "number": planned.number}
+        self._history.append({**event, **extra_fields})
+
+    def _fail(self, function: str, planned: PlannedInjection, error: Exception) -> StepResult:
+        message = _error_message(error)
+        self.record("fail", function, planned, error=message)
+        return StepResult(Evidence(None, f"not measured: {message}"), message)
+
+    def _packets_hit(self) -> PacketsHit | None:
+        try:
+            return self._cluster.packets_hit()
+        except (NetworkError, ClusterError):
+            return None
+
+    def _run_steps(self, steps: Iterator[float], delay: type[Wait] | type[Sleep]) -> Task[str]:
+        """Run the steps of a fault that takes time to inject or heal. Returns an error message, or an empty string on
+        success.
+        """
+        try:
+            for seconds in steps:
+                if (yield delay(seconds)):
+                    break
+        except Exception as error:
+            return _error_message(error)
+        return ""
+
+    def _measure(self, measure: Callable[[], Evidence], delay: Wait | Sleep, deadline: float) -> Task[Evidence]:
+        """Measure a fault's effect. While other faults make the result inconclusive, retry until the deadline or until
+        stopped.
+        """
+        while True:
+            try:
+                evidence = measure()
+            except Exception as error:
+                return Evidence(None, f"not measured: {_error_message(error)}")
+            if evidence.effective is not None or self.now() + delay.seconds > deadline or (yield delay):
+                return evidence
+
+
+def _hit_since(before: PacketsHit, now: PacketsHit, links: Sequence[Link]) -> PacketsHit:
+    """Return how many packets on the given links were affected between two readings of the counters. Zero counts are
+    omitted.
+    """
+    hits: PacketsHit = {}
+    for link in map(str, links):
+        old = before.get(link, {})
+        counts = {effect: count - old.get(effect, 0) for effect, count in now.get(link, {}).items()}
+        if counts := {effect: count for effect, count in counts.items() if count}:
+            hits[link] = counts
+    return hits
+
+
+def _type(evidence: Evidence) -> str:
+    return "ok" if evidence.effective else "info"
+
+
+def _error_message(error: Exception) -> str:
+    """Return a message for an exception. Anything other than a cluster or network error is a bug, so its type is included."""
+    return str(error) if isinstance(error, NetworkError | ClusterError) else f"{type(error).__name__}: {error}"
