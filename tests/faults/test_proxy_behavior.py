@@ -28,6 +28,7 @@ from tests.support.proxy import (
     accept,
     address_of,
     real_server,
+    real_server_params,
     receive,
     receive_to_end,
 )
@@ -35,7 +36,7 @@ from tests.support.proxy import (
 numbers = itertools.count()
 
 
-@pytest.fixture(scope="module", params=["embedded", *(["real"] if real_server() else [])])
+@pytest.fixture(scope="module", params=["embedded", *real_server_params()])
 def api(request: pytest.FixtureRequest) -> Iterator[Api]:
     real = real_server()
     if request.param == "real" and real is not None:

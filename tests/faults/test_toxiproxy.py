@@ -28,6 +28,7 @@ from tests.support.proxy import (
     ProxyProcess,
     eventually,
     real_server,
+    real_server_params,
 )
 from tests.support.snapshots import matches, message_contains, message_matches, wording
 
@@ -79,7 +80,7 @@ class NetworkLab:
         return proxy["enabled"], {(toxic["type"], toxic["stream"]) for toxic in proxy["toxics"]}
 
 
-@pytest.fixture(params=["one tick", "one by one", *(["real"] if real_server() else [])])
+@pytest.fixture(params=["one tick", "one by one", *real_server_params()])
 def lab(request: pytest.FixtureRequest, process: ProxyProcess, upstream: CountingUpstream) -> Iterator[NetworkLab]:
     api = real_server() if request.param == "real" else process.api
     assert api is not None
@@ -88,6 +89,13 @@ def lab(request: pytest.FixtureRequest, process: ProxyProcess, upstream: Countin
     network.create()
     yield NetworkLab(network, api, places)
     network.close()
+
+
+def test_the_network_names_its_server(lab: NetworkLab, process: ProxyProcess) -> None:
+    if lab.api.port == process.port:
+        assert lab.network.server_name == "Rashomon's embedded proxy (Toxiproxy API 2.12.0)"
+    else:
+        assert lab.network.server_name == f"Toxiproxy {lab.api.do('GET', '/version')['version']}"
 
 
 def test_the_network_implements_its_contract(lab: NetworkLab) -> None:
