@@ -189,6 +189,8 @@ class RunResult:
     """Remarks by the harness about the run, such as that it ended early or that the report could not be written."""
     replay: str = ""
     """The shell command that repeats the run."""
+    proxy: str | None = None
+    """The name and version of the proxy server that carried the links, such as `Toxiproxy 2.12.0`. None if there was none."""
     versions: dict[str, str] = field(default_factory=dict)
     """The versions of Python, the operating system and the main packages."""
 

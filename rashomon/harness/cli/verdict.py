@@ -71,6 +71,8 @@ def print_verdict(out: Console, result: RunResult) -> None:
         print_indented(out, f"    note: {escape(note)}", "      ")
     for note in [note for note in result.notes if note not in reason][:5]:
         out.print(f"    note: {escape(note)}")
+    if result.proxy:
+        out.print(f"    proxy: {result.proxy}", markup=False)
     if result.report.exists():  # if there is no report, a note explains why
         out.print(f"    report: {result.report}", markup=False, soft_wrap=True)
     if findings:

@@ -90,6 +90,7 @@ class RealRun:
         self._is_traced = spec.loses_power and system.enable_sync_tracing()
         allow_open_files(_max_open_files(spec.replicas, spec.clients.concurrency))
         with self._create(spec.cluster, spec.replicas, system) as cluster:
+            self._record.proxy = cluster.network.proxy_server
             if cluster.restriction:
                 self._record.note(cluster.restriction)
             if self.interrupt.is_set():

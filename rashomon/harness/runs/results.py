@@ -67,6 +67,7 @@ class RunRecord:
     interrupted: bool = False
     error: str | None = None
     tainted: str | None = None
+    proxy: str | None = None
     last_operation: float | None = None
     """When the last operation returned, in seconds since the start of the run."""
     began: float = field(default_factory=time.monotonic)
@@ -158,6 +159,7 @@ class RunRecord:
             audit=self.audit,
             notes=self.notes,
             replay=shlex.join(["rashomon", "replay", str(self.directory)]),
+            proxy=self.proxy,
             versions=versions(),
             injections=self.injections,
         )
