@@ -56,7 +56,7 @@ def test_the_terminal_indents_each_detail(
 
 def test_the_report_and_the_junit_file_separate_the_headline_from_the_details(tmp_path: Path) -> None:
     page = reported(tmp_path, STALE_READ).report.read_text()
-    assert texts(page, 'p class="reason"') == texts(page, 'p class="sentence"') == [HEADLINE]
+    assert texts(page, 'p class="sentence"') == [HEADLINE] and not texts(page, 'p class="reason"')
     assert texts(page.partition('<ul class="facts">')[2].partition("</ul>")[0], "li") == DETAILS
     failure = next(ElementTree.parse(tmp_path / "junit.xml").iter("failure"))
     assert failure.get("message") == f"violation (expected: valid): {HEADLINE}"

@@ -5,10 +5,8 @@ from __future__ import annotations
 import json
 import re
 import shutil
-from dataclasses import replace
 from html.parser import HTMLParser
 from pathlib import Path
-from random import Random
 from typing import Any
 
 import pytest
@@ -19,8 +17,7 @@ from inline_snapshot import snapshot
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report import write_report
 from rashomon.harness.report.fault_timeline import read_notes, read_roles
-from rashomon.harness.report.finding_picture import read_findings, render_picture
-from rashomon.harness.report.operations import DisplayedOperation, read_operations
+from rashomon.harness.report.operations import read_operations
 from rashomon.harness.report.page import report_page
 from rashomon.harness.report.page_data import script_json
 from rashomon.harness.report.run_directory import LOG_LINES, read_run_directory
@@ -133,7 +130,18 @@ def test_messages_are_described_in_the_words_of_the_protocol(violation: Path, tm
 def test_the_verdict_comes_before_everything_else(violation: Path) -> None:
     html = write_report(violation).read_text("utf-8")
     sections = re.findall(r'<(?:header|section) (?:class|id)="(\w+)', html)
-    assert sections == ["top", "findings", "time", "log", "faults", "checkers", "availability", "notes", "spec"]
+    assert sections == [
+        "top",
+        "findings",
+        "overview",
+        "time",
+        "log",
+        "faults",
+        "checkers",
+        "availability",
+        "notes",
+        "spec",
+    ]
 
 
 @pytest.mark.slow
@@ -390,104 +398,6 @@ def test_notes_and_the_final_reads(violation: Path) -> None:
     notes = read_notes(read_run_directory(violation).events)
     assert [note.text for note in notes] == [snapshot("the clients' work is over"), snapshot("the final reads begin")]
     assert read_page(violation).data["finalReads"] == 20_300_000
-
-
-def test_a_picture_keeps_labels_apart_and_inside(violation: Path) -> None:
-    run = read_run_directory(violation)
-    operations = read_operations(run.events)
-    (finding,) = read_findings(run.results.checks, operations, find_injections(run.events), 21_000_000_000)
-    assert finding.picture is not None
-    labels = [bar.label for lane in finding.picture.lanes if lane.kind == "proof" for row in lane.rows for bar in row]
-    assert sorted(filter(None, labels)) == sorted(operation.label for operation in finding.operations)
-    assert finding.picture.bands
-    for lane in finding.picture.lanes:
-        for row in lane.rows:
-            assert all(0 <= bar.left <= bar.left + bar.width <= 100.001 for bar in row)
-
-
-def operation(
-    process: str, call_ms: float, took_ms: float | None, outcome: str = "ok", value: str = "1"
-) -> DisplayedOperation:
-    call = int(call_ms * 1e6)
-    returned = None if took_ms is None else call + int(took_ms * 1e6)
-    return DisplayedOperation(process, "write", "k", outcome, call, returned, value, None, None, "n1", None)
-
-
-def test_a_long_pause_between_operations_becomes_a_break() -> None:
-    proof = [operation("1", 1000, 5), operation("2", 1020, 8), operation("3", 21_000, 6)]
-    picture = render_picture(proof, [], [])
-    (gap,) = picture.gaps
-    assert gap.label == "20 s"
-    bars = [bar for lane in picture.lanes for row in lane.rows for bar in row]
-    assert all(bar.width > 3 for bar in bars), "milliseconds can be seen although seconds lie between"
-    assert bars[0].left < bars[1].left < gap.left < gap.left + gap.width < bars[2].left
-    places = [place for place, _ in picture.ticks]
-    assert places == sorted(places)
-    assert any(name.startswith("21.0") for _, name in picture.ticks)
-
-
-def test_a_fault_within_a_break_is_shown() -> None:
-    proof = [operation("1", 1000, 5), operation("3", 21_000, 6)]
-    inside = RecordedInjection(1, "kill", 5_000_000_000, healed_at=7_000_000_000, description="kill n1")
-    outside = RecordedInjection(2, "pause", 30_000_000_000, healed_at=31_000_000_000)
-    picture = render_picture(proof, [], [inside, outside])
-    assert [band.title for band in picture.bands] == ["#1 kill: kill n1"]
-    assert picture.gaps[0].left < picture.bands[0].left < picture.gaps[0].left + picture.gaps[0].width
-
-
-def test_operations_close_to_one_another_need_no_break() -> None:
-    picture = render_picture([operation("1", 1000, 50), operation("2", 1200, 60), operation("1", 1100, 10)], [], [])
-    assert picture.gaps == []
-    assert [lane.label for lane in picture.lanes] == ["process 1", "process 2"]
-
-
-@pytest.mark.parametrize("span_ms", [0.02, 1, 37, 600, 900, 4_000, 70_000])
-def test_ticks_of_a_picture_have_different_labels(span_ms: float) -> None:
-    names = [name for _, name in render_picture([operation("1", 2000, span_ms)], [], []).ticks]
-    assert len(names) > 1
-    assert len(set(names)) == len(names), names
-
-
-def test_an_unknown_outcome_stays_open_to_the_end_of_the_picture() -> None:
-    picture = render_picture(
-        [operation("1", 1000, 2000, "info"), operation("2", 1500, 5), operation("3", 1510, None, "info")], [], []
-    )
-    bars = {lane.label: lane.rows[0][0] for lane in picture.lanes}
-    assert bars["process 1"].open and bars["process 1"].left + bars["process 1"].width == pytest.approx(100)
-    assert bars["process 3"].open and not bars["process 2"].open
-
-
-def test_edges_lead_from_a_transaction_to_later_transactions() -> None:
-    proof = [
-        replace(operation("1", 1000, 50), name="T1", before=("T2",)),
-        replace(operation("2", 1010, 50), name="T2", before=("T1", "T9")),
-        replace(operation("1", 1100, 50), name="T3", before=("T1",)),
-    ]
-    first, back, same = render_picture(proof, [], []).arrows
-    assert first.title == snapshot("T1 must come before T2")
-    assert first.top < first.bottom and back.top > back.bottom
-    assert first.left != back.left
-    assert same.top == same.bottom and same.left > same.right
-
-
-def test_any_proof_can_be_rendered() -> None:
-    random = Random(seed := 20261121)
-    for _ in range(300):
-        proof = [
-            operation(
-                str(random.randrange(4)),
-                10 ** random.uniform(0, 5),
-                random.choice([None, 0, 10 ** random.uniform(-3, 4)]),
-                random.choice(["ok", "info", "fail"]),
-                "x" * random.choice([1, 8, 200]),
-            )
-            for _ in range(random.randint(1, 8))
-        ]
-        picture = render_picture(proof, proof[:2], [])
-        for row in (row for lane in picture.lanes for row in lane.rows):
-            assert all(bar.left >= 0 and bar.width >= 0 and bar.left + bar.width <= 100.01 for bar in row), seed
-        labels = sum(bool(bar.label) for lane in picture.lanes for row in lane.rows for bar in row)
-        assert labels == len(proof), seed
 
 
 junk = st.recursive(

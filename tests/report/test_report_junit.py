@@ -52,7 +52,7 @@ def test_a_violation_fails_with_the_sentences_of_its_findings(tmp_path: Path) ->
 def test_page_and_junit_file_say_how_many_operations_are_lost(tmp_path: Path) -> None:
     lost_summary = "at least 7 acknowledged writes are gone"
     directory = write_results(tmp_path / "a", verdict="violation", as_expected=False, gone=lost_summary)
-    assert lost_summary in write_report(directory).read_text("utf-8")
+    assert lost_summary.capitalize() in write_report(directory).read_text("utf-8")
     assert lost_summary in (case_of(directory / "junit.xml").findtext("failure") or "")
 
 

@@ -1,55 +1,44 @@
-"""Renders the operations of a finding as bars on a time axis, with one lane for each client.
+"""Lays out the operations of a finding as bars on a time axis, with one lane for each replica.
 
-    faults     |=== #1 kill: n1 ======== ...
-    process 3   |write 17|                      the operations that prove the finding, with labels
-    process 8                       |read 12|
-    process 5        ||     |-|                 other operations on the same key, in gray
-                2.1 s      ... 5 s ...  7.2 s   long idle periods are omitted
+    faults           #1 kill: n1 (primary)
+                     =====
+    n1     p3 write 17                           the operations that prove the finding, each in its own row
+           |=======|
+              ||  |-|                            other operations on the same key, in gray
+    n2                         p8 read → 12
+                               |======|
+           2.1 s   ⋯ 5 s ⋯     7.2 s             long idle periods are omitted
 
-The picture is plain HTML, with positions in percent of its width. It needs no script, and can be selected and printed.
+If the history names no replicas, each client gets a lane instead.
+
+The picture is a CSS grid, with horizontal positions in percent of its width. The browser wraps the labels, so the picture fits
+any screen. It needs no script, and can be selected and printed.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_right
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
-from itertools import pairwise
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from itertools import count
 
 from rashomon.harness.checkers.finding_lines import FindingLines, split_finding
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.fault_timeline import replica_order
 from rashomon.harness.report.operations import OUTCOME_NAMES, DisplayedOperation, operation_of_finding
-from rashomon.harness.report.text import format_duration, format_seconds, format_time, plain_text
+from rashomon.harness.report.proof_axis import Gap, OrderAxis, Tick, TimeAxis
+from rashomon.harness.report.text import format_duration, format_time, plain_text, shorten
 
 _MAX_OTHER_OPERATIONS = 80
 _MAX_OTHER_LANES = 4
-_MAX_FAULTS = 8
-_MIN_WIDTH_PX = 620
-"""The minimum width of the time axis in pixels (see `.picture` in report.css). Labels are laid out to fit this width."""
-
-_MAX_FAULT_LABEL_LENGTH = 46
-_BREAK_FACTOR = 5  # an idle period is omitted if it is this many times as long as everything else
-_BREAK_PERCENT = 7.0  # the width of the break that replaces an omitted idle period
-_MIN_INTERVAL_SHARE = 0.12  # the minimum relative width of an interval between two breaks
-_MIN_TICK_PERCENT = 9.0  # the minimum distance between two ticks of the axis
-_LETTER_PX = 7.4
-
-# These vertical sizes must match report.css.
-_PICTURE_PADDING_PX = 10
-_LANE_PADDING_PX = 4
-_ROW_PX = {"faults": 24, "proof": 36, "other": 20}
-_TO_MIDDLE_PX = 11
-"""The distance in pixels from the bottom of a row to the middle of its bars."""
-_HALF_BAR_PX = 6
+_MAX_FAULTS = 4
+_MAX_LABEL_LENGTH = 160
+_UNKNOWN_REPLICA = "unknown replica"
 
 
 @dataclass(frozen=True)
 class Bar:
-    """The bar of an operation or a fault in a finding's picture. `left` and `width` are percentages of the picture's
-    width.
-    """
+    """The bar of an operation or a fault. `left` and `width` are percentages of the width of the axis."""
 
     left: float
     width: float
@@ -57,66 +46,60 @@ class Bar:
     open: bool
     """Whether the operation has no known end, so that it may take effect at any later time."""
     title: str
+
+
+@dataclass(frozen=True)
+class Row:
+    """A labeled bar, or the unlabeled bars of the operations that are not part of the proof."""
+
+    bars: list[Bar]
     label: str = ""
-    label_from_right: bool = False
+    client: str = ""
+    """The client that sent the operation. Empty if the lane already names the client."""
+    remark: str = ""
+    """Further facts about the operation: an unsuccessful outcome, retries, and the transactions that it must precede."""
     name: str = ""
-    """The name of the bar's transaction, such as `T1`, by which dependency arrows refer to it. Empty for other bars."""
+    """The name of the row's transaction, such as `T1`, by which dependency arrows refer to it."""
 
 
 @dataclass(frozen=True)
 class Lane:
-    """A horizontal band of a finding's picture, for one client or for all faults. It has several rows if labels would
-    overlap.
-    """
+    """A horizontal band of a finding's picture, for one replica, one client, or all faults."""
 
     label: str
     kind: str
-    """The type of lane: `faults`, `proof` (a client with operations of the finding) or `other` (any other client)."""
-    rows: list[list[Bar]]
-
-
-@dataclass(frozen=True)
-class Band:
-    """The shaded background that marks the duration of a fault in a finding's picture."""
-
-    left: float
-    width: float
-    title: str
-
-
-@dataclass(frozen=True)
-class Gap:
-    """An idle period that is omitted from the time axis. The label gives its duration."""
-
-    left: float
-    width: float
-    label: str
+    """The type of lane: `faults`, `proof` (it has operations of the finding) or `other`."""
+    rows: list[Row]
 
 
 @dataclass(frozen=True)
 class DependencyArrow:
-    """An arrow from a transaction to another transaction that must follow it.
+    """An arrow in the right margin, from a transaction to another transaction that must follow it."""
 
-    The arrow starts at (`left`, `top`) and ends at (`right`, `bottom`). Horizontal positions are percentages of the
-    picture's width, and vertical positions are pixels.
-    """
-
-    left: float
-    top: float
-    right: float
-    bottom: float
+    source: int
+    """The row of the earlier transaction. The rows of all lanes are numbered consecutively, starting at 1."""
+    target: int
+    track: int
+    """The distance from the axis, starting at 1. Arrows on the same track do not overlap."""
     title: str
 
 
 @dataclass(frozen=True)
 class Picture:
-    """The layout of a finding's picture. Each tick is a position on the time axis together with its label."""
+    """The layout of a finding's picture."""
 
     lanes: list[Lane]
-    bands: list[Band]
+    bands: list[Bar]
+    """The durations of the faults, which are shaded across all lanes."""
     gaps: list[Gap]
-    ticks: list[tuple[float, str]]
+    gap_labels: list[Tick]
+    ticks: list[Tick]
     arrows: list[DependencyArrow]
+    has_replicas: bool
+    """Whether the lanes are replicas rather than clients."""
+    has_times: bool
+    has_others: bool
+    """Whether the picture shows operations that are not part of the proof."""
 
 
 @dataclass(frozen=True)
@@ -168,14 +151,15 @@ def _view(
     faults: Sequence[RecordedInjection],
     end: int,
 ) -> FindingView:
-    proof = [operation_of_finding(operation) for operation in finding.operations]
+    proof = _with_attempts([operation_of_finding(operation) for operation in finding.operations], operations)
     prefix_end = finding.prefix_end
     times = [operation.call for operation in proof]
     times += [operation.returned for operation in proof if operation.returned is not None]
     began = min(times, default=0 if prefix_end is None else prefix_end)
     ended = max(times, default=end if prefix_end is None else prefix_end)
-    key_text = None if finding.key is None else plain_text(finding.key, 200)
-    same_key = [operation for operation in operations if operation.key == key_text]
+    key_text = plain_text(finding.key, 200) if finding.key else None
+    has_one_key = all(operation.key == key_text and not operation.is_transaction for operation in proof)
+    same_key = [operation for operation in operations if operation.key == key_text] if has_one_key else []
     return FindingView(
         number=number,
         checker=checker,
@@ -190,6 +174,19 @@ def _view(
     )
 
 
+def _with_attempts(
+    proof: Sequence[DisplayedOperation], operations: Sequence[DisplayedOperation]
+) -> list[DisplayedOperation]:
+    """Add the retries from the history to the operations of a finding, which records only the last attempt."""
+    retried = {(operation.process, operation.call): operation for operation in operations if operation.retries}
+    return [
+        replace(operation, attempts=recorded.attempts, first_replica=recorded.first_replica)
+        if (recorded := retried.get((operation.process, operation.call)))
+        else operation
+        for operation in proof
+    ]
+
+
 def render_picture(
     proof: Sequence[DisplayedOperation], same_key: Sequence[DisplayedOperation], faults: Sequence[RecordedInjection]
 ) -> Picture:
@@ -198,68 +195,118 @@ def render_picture(
     The operations in `proof` get labeled bars, and determine the time axis. The operations in `same_key` get gray bars
     if they overlap the visible part of the axis.
     """
-    axis = _TimeAxis(proof)
+    has_times = not any(operation.span for operation in proof)
+    spans = [(operation.call, max(operation.call, _certain_end(operation) or 0)) for operation in proof]
+    axis = TimeAxis(spans) if has_times else OrderAxis(spans)
+    others = _nearby(axis, proof, same_key) if has_times else []
+    has_replicas = any(operation.replica for operation in proof)
+    fault_lanes = _fault_lanes(axis, faults)
+    lanes = [*fault_lanes, *_operation_lanes(axis, proof, others, has_replicas)]
+    return Picture(
+        lanes=lanes,
+        bands=[bar for lane in fault_lanes for row in lane.rows for bar in row.bars],
+        gaps=axis.gaps(),
+        gap_labels=axis.gap_labels(),
+        ticks=axis.ticks(),
+        arrows=_arrows(lanes, proof),
+        has_replicas=has_replicas,
+        has_times=has_times,
+        has_others=bool(others),
+    )
+
+
+def _nearby(
+    axis: TimeAxis, proof: Sequence[DisplayedOperation], same_key: Sequence[DisplayedOperation]
+) -> list[DisplayedOperation]:
+    """Return the operations that are not part of the proof, and that a client was waiting for in a visible period."""
     proving = {(operation.process, operation.call) for operation in proof}
-    others = [
+    return [
         operation
         for operation in same_key
-        if (operation.process, operation.call) not in proving and axis.shows(operation.call, _certain_end(operation))
+        if (operation.process, operation.call) not in proving and axis.shows(operation.call, operation.returned)
     ][:_MAX_OTHER_OPERATIONS]
-    # Include faults that occurred during an omitted idle period, because they are often the cause.
-    shown = [
+
+
+def _fault_lanes(axis: TimeAxis, faults: Sequence[RecordedInjection]) -> list[Lane]:
+    """Return the lane of the faults that overlap the axis, or no lane if there are none.
+
+    Faults during an omitted idle period are included, because they are often the cause.
+    """
+    active = [
         fault for fault in faults if fault.began < axis.ended and (fault.ended is None or fault.ended > axis.began)
     ]
-    bands = [Band(*axis.span(fault.began, fault.ended), _fault_label(fault)) for fault in shown[:_MAX_FAULTS]]
-    title = "faults" if len(bands) == len(shown) else f"{len(bands)} of {len(shown)} faults"
-    lanes = [Lane(title, "faults", _rows(_fault_bar(band) for band in bands))] if bands else []
-    processes = list(dict.fromkeys(operation.process for operation in proof))
-    for process in processes:
-        rows = _rows(_bar(axis, operation, operation.label) for operation in _operations_of(process, proof))
-        rows[0][:0] = [_bar(axis, operation) for operation in _operations_of(process, others)]
-        lanes.append(Lane(f"process {process}", "proof", rows))
-    other_processes = sorted({operation.process for operation in others} - set(processes), key=replica_order)
-    lanes += [
-        Lane(f"process {process}", "other", [[_bar(axis, operation) for operation in _operations_of(process, others)]])
-        for process in other_processes[:_MAX_OTHER_LANES]
+    rows = [
+        Row([Bar(*axis.span(fault.began, fault.ended), "fault", False, label)], shorten(label, _MAX_LABEL_LENGTH))
+        for fault in active[:_MAX_FAULTS]
+        for label in [_fault_label(fault)]
     ]
-    return Picture(lanes, bands, axis.gaps(), axis.ticks(), _arrows(lanes, proof))
+    title = "faults" if len(rows) == len(active) else f"{len(rows)} of {len(active)} faults"
+    return [Lane(title, "faults", rows)] if rows else []
+
+
+def _fault_label(fault: RecordedInjection) -> str:
+    only_names_targets = fault.description in ("", " ".join(fault.targets))
+    description = fault.targets_with_roles if only_names_targets else fault.description
+    return plain_text(f"#{fault.number} {fault.fault}" + (f": {description}" if description else ""))
+
+
+def _operation_lanes(
+    axis: TimeAxis, proof: Sequence[DisplayedOperation], others: Sequence[DisplayedOperation], has_replicas: bool
+) -> list[Lane]:
+    """Return a lane for each replica, or else for each client. The lanes of the proof are in order of their first call."""
+    lane_of: Callable[[DisplayedOperation], str] = (
+        (lambda operation: operation.replica or _UNKNOWN_REPLICA)
+        if has_replicas
+        else (lambda operation: operation.client)
+    )
+    has_several_keys = len({operation.key for operation in proof}) > 1
+    rows_by_lane: dict[str, list[Row]] = {}
+    for operation in sorted(proof, key=lambda operation: operation.call):
+        label = operation.label_with_key if has_several_keys else operation.label
+        row = Row(
+            bars=[_bar(axis, operation, _certain_end(operation))],
+            label=label if operation.is_transaction else shorten(label, _MAX_LABEL_LENGTH),
+            client=operation.client if has_replicas else "",
+            remark=_remark(operation),
+            name=operation.name,
+        )
+        rows_by_lane.setdefault(lane_of(operation), []).append(row)
+    other_bars: dict[str, list[Bar]] = {}
+    for operation in others:
+        other_bars.setdefault(lane_of(operation), []).append(_bar(axis, operation, operation.returned))
+    lanes = [
+        Lane(name, "proof", [*rows, Row(other_bars[name])] if name in other_bars else rows)
+        for name, rows in rows_by_lane.items()
+    ]
+    other_names = sorted(other_bars.keys() - rows_by_lane.keys(), key=replica_order)[:_MAX_OTHER_LANES]
+    return [*lanes, *(Lane(name, "other", [Row(other_bars[name])]) for name in other_names)]
+
+
+def _remark(operation: DisplayedOperation) -> str:
+    outcome = {"ok": "", "fail": "failed", "info": OUTCOME_NAMES["info"]}[operation.outcome]
+    order = f"must precede {', '.join(operation.before)}" if operation.before else ""
+    return "; ".join(filter(None, (operation.span, outcome, operation.retries, order)))
 
 
 def _arrows(lanes: Sequence[Lane], proof: Sequence[DisplayedOperation]) -> list[DependencyArrow]:
-    """Return the dependency arrows between transactions. Each attaches to its bars at a different offset, to avoid
-    overlap.
-    """
-    bars_by_name: dict[str, tuple[Bar, float]] = {}
-    """For each transaction name, its bar and the vertical position of the bar's middle."""
-    top = float(_PICTURE_PADDING_PX)
-    for lane in lanes:
-        height = _ROW_PX[lane.kind]
-        for row in lane.rows:
-            top += height
-            bars_by_name |= {bar.name: (bar, top - _TO_MIDDLE_PX) for bar in row if bar.name}
-        top += _LANE_PADDING_PX
-    pairs = [
-        (operation.name, later)
+    """Return the dependency arrows between transactions. Short arrows get the inner tracks."""
+    rows = [row for lane in lanes for row in lane.rows]
+    row_by_name = {row.name: number for number, row in enumerate(rows, 1) if row.name}
+    edges = [
+        (row_by_name[operation.name], row_by_name[later], f"{operation.name} must precede {later}")
         for operation in proof
         for later in operation.before
-        if {operation.name, later} <= bars_by_name.keys()
+        if operation.name != later and {operation.name, later} <= row_by_name.keys()
     ]
+    taken: set[tuple[int, int]] = set()
+    """The track and the row of each gap between two rows that an arrow passes."""
     arrows = []
-    for number, (name, later) in enumerate(pairs, 1):
-        (source, begin), (target, end) = bars_by_name[name], bars_by_name[later]
-        share = number / (len(pairs) + 1)
-        left, right = source.left + share * source.width, target.left + share * target.width
-        half = _HALF_BAR_PX if begin < end else -_HALF_BAR_PX if begin > end else 0
-        arrows.append(
-            DependencyArrow(
-                round(left, 3), begin + half, round(right, 3), end - half, f"{name} must come before {later}"
-            )
-        )
+    for source, target, title in sorted(edges, key=lambda edge: abs(edge[0] - edge[1])):
+        passed = range(min(source, target), max(source, target))
+        track = next(track for track in count(1) if taken.isdisjoint((track, row) for row in passed))
+        taken.update((track, row) for row in passed)
+        arrows.append(DependencyArrow(source, target, track, title))
     return arrows
-
-
-def _operations_of(process: str, operations: Sequence[DisplayedOperation]) -> list[DisplayedOperation]:
-    return [operation for operation in operations if operation.process == process]
 
 
 def _certain_end(operation: DisplayedOperation) -> int | None:
@@ -267,161 +314,9 @@ def _certain_end(operation: DisplayedOperation) -> int | None:
     return None if operation.outcome == "info" else operation.returned
 
 
-def _fault_label(fault: RecordedInjection) -> str:
-    return plain_text(f"#{fault.number} {fault.fault}" + (f": {fault.description}" if fault.description else ""))
-
-
-def _fault_bar(band: Band) -> Bar:
-    label = (
-        band.title if len(band.title) <= _MAX_FAULT_LABEL_LENGTH else f"{band.title[: _MAX_FAULT_LABEL_LENGTH - 1]}…"
-    )
-    return Bar(band.left, band.width, "fault", False, band.title, label, _from_right(band.left, band.width, label))
-
-
-class _TimeAxis:
-    """Maps times in nanoseconds to horizontal positions in percent.
-
-    The operations of a finding often take milliseconds, but lie many seconds apart. Long idle periods between them are
-    therefore compressed into short breaks. The rest of the axis is linear.
-    """
-
-    def __init__(self, proof: Sequence[DisplayedOperation]) -> None:
-        busy = _merge([(operation.call, _certain_end(operation) or operation.call) for operation in proof])
-        groups = _merge(busy, _longest_linear_gap(busy))
-        linear_duration = sum(ended - began for began, ended in groups)
-        margin = max(linear_duration * 0.08, 200_000)
-        self.intervals = [(began - margin, ended + margin) for began, ended in groups]
-        self.breaks = [(earlier[1], later[0]) for earlier, later in pairwise(self.intervals)]
-        self.began, self.ended = self.intervals[0][0], self.intervals[-1][1]
-        self._times, self._positions = self._known_positions()
-
-    def _known_positions(self) -> tuple[list[float], list[float]]:
-        """Return the times at which the axis's intervals begin and end, and their positions. Other times are interpolated."""
-        linear_duration = sum(ended - began for began, ended in self.intervals)
-        # Widths are proportional to durations, but short intervals stay visible.
-        shares = [max((ended - began) / linear_duration, _MIN_INTERVAL_SHARE) for began, ended in self.intervals]
-        unit = (100 - _BREAK_PERCENT * len(self.breaks)) / sum(shares)
-        times: list[float] = []
-        positions: list[float] = []
-        position = 0.0
-        for (began, ended), share in zip(self.intervals, shares, strict=True):
-            times += [began, ended]
-            positions += [position, position + share * unit]
-            position += share * unit + _BREAK_PERCENT
-        return times, positions
-
-    def percent(self, time: float) -> float:
-        if time <= self.began or time >= self.ended:
-            return 0.0 if time <= self.began else 100.0
-        after = bisect_right(self._times, time)
-        (t0, t1), (p0, p1) = self._times[after - 1 : after + 1], self._positions[after - 1 : after + 1]
-        return round(p0 + (time - t0) / (t1 - t0) * (p1 - p0), 3)
-
-    def shows(self, began: int, ended: int | None) -> bool:
-        """Return whether any part of a time span is visible, rather than outside the axis or inside a break."""
-        return any(
-            began <= interval_end and (ended is None or ended >= interval_began)
-            for interval_began, interval_end in self.intervals
-        )
-
-    def span(self, began: int, ended: int | None) -> tuple[float, float]:
-        left = self.percent(began)
-        return left, round((100.0 if ended is None else self.percent(ended)) - left, 3)
-
-    def gaps(self) -> list[Gap]:
-        """Return the breaks in the axis, each labeled with the omitted duration."""
-        return [
-            Gap(
-                self.percent(began),
-                round(self.percent(ended) - self.percent(began), 3),
-                format_seconds((ended - began) / 1e9),
-            )
-            for began, ended in self.breaks
-        ]
-
-    def ticks(self) -> list[tuple[float, str]]:
-        """Return the position and label of each tick. Ticks lie at round times, and far enough apart to be readable."""
-        step = _round_step(sum(ended - began for began, ended in self.intervals) / 6)
-        decimals = next(digits for digits in range(10) if step * 10**digits % 10**9 == 0)
-        ticks: list[tuple[float, str]] = []
-        for began, ended in self.intervals:
-            times = range(max(0, -(-int(began) // step) * step), int(ended) + 1, step)
-            for time in times or [int((began + ended) / 2)]:
-                position = self.percent(time)
-                if not ticks or position - ticks[-1][0] > _MIN_TICK_PERCENT:
-                    ticks.append((position, f"{time / 1e9:.{max(decimals, 0 if times else 3)}f} s"))
-        return ticks
-
-
-def _merge(spans: Sequence[tuple[float, float]], gap: float = 0) -> list[tuple[float, float]]:
-    """Sort time spans, and merge spans that are at most `gap` apart."""
-    merged: list[tuple[float, float]] = []
-    for began, ended in sorted(spans):
-        if merged and began - merged[-1][1] <= gap:
-            merged[-1] = (merged[-1][0], max(merged[-1][1], ended))
-        else:
-            merged.append((began, ended))
-    return merged
-
-
-def _longest_linear_gap(busy: Sequence[tuple[float, float]]) -> float:
-    """Return the longest idle period that is shown to scale. Longer idle periods become breaks in the axis."""
-    linear_duration = sum(ended - began for began, ended in busy) + 200_000
-    longest = 0.0
-    for gap in sorted(later[0] - earlier[1] for earlier, later in pairwise(busy)):
-        if gap > linear_duration * _BREAK_FACTOR:
-            break
-        linear_duration += gap
-        longest = gap
-    return longest
-
-
-def _round_step(minimum: float) -> int:
-    size = 1
-    while True:
-        for factor in (1, 2, 5):
-            if size * factor >= minimum:
-                return size * factor
-        size *= 10
-
-
-def _bar(axis: _TimeAxis, operation: DisplayedOperation, label: str = "") -> Bar:
-    left, width = axis.span(operation.call, _certain_end(operation))
+def _bar(axis: TimeAxis, operation: DisplayedOperation, end: int | None) -> Bar:
     duration = format_duration(operation.call, operation.returned)
-    title = (
-        f"process {operation.process}: {operation.label} on {operation.replica or '?'}, {OUTCOME_NAMES[operation.outcome]}, "
-        f"{format_time(operation.call)} to {format_time(operation.returned)} ({duration})"
-    )
-    is_open, name = _certain_end(operation) is None, operation.name if label else ""
-    return Bar(left, width, operation.outcome, is_open, title, label, _from_right(left, width, label), name)
-
-
-def _label_width(label: str) -> float:
-    """Return the width of a label as a percentage of the picture's minimum width."""
-    return len(label) * _LETTER_PX / _MIN_WIDTH_PX * 100
-
-
-def _from_right(left: float, width: float, label: str) -> bool:
-    """Return whether to align a label with the right end of its bar, because it would otherwise overflow the picture.
-
-    If the label fits on neither side, it takes the side with more room.
-    """
-    return left + _label_width(label) > 100 and left + width > 100 - left
-
-
-def _rows(bars: Iterable[Bar]) -> list[list[Bar]]:
-    """Distribute bars over rows. Each bar goes into the first row where it and its label overlap nothing else."""
-    rows: list[list[Bar]] = []
-    taken: list[float] = []
-    for bar in sorted(bars, key=lambda bar: bar.left):
-        label_width, right = _label_width(bar.label), bar.left + bar.width
-        first, last = (
-            (min(bar.left, right - label_width), right) if bar.label_from_right else (bar.left, bar.left + label_width)
-        )
-        row = next((position for position, end in enumerate(taken) if first > end), len(rows))
-        if row == len(rows):
-            rows.append([])
-            taken.append(-100.0)
-        rows[row].append(bar)
-        taken[row] = max(last, right)
-    return rows
+    when = operation.span or f"{format_time(operation.call)} to {format_time(operation.returned)} ({duration})"
+    replica = f" at {operation.replica}" if operation.replica else ""
+    title = f"{operation.client}: {operation.label}{replica}, {OUTCOME_NAMES[operation.outcome]}, {when}"
+    return Bar(*axis.span(operation.call, end), operation.outcome, end is None, title)

@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
-from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.history.operations import TRANSACTION, TXN
 from rashomon.harness.history.values import show_steps
-from rashomon.harness.report.text import as_integer, as_number, plain_text, value_text
+from rashomon.harness.report.text import as_integer, as_list, as_number, plain_text, value_text
 
 OUTCOMES = ("ok", "fail", "info")
 OUTCOME_NAMES = {"ok": "ok", "fail": "fail", "info": "unknown outcome"}
@@ -42,14 +42,44 @@ class DisplayedOperation:
     """The name that a finding's text uses for this transaction, such as `T1`. Empty for other operations."""
     before: tuple[str, ...] = ()
     """The names of the transactions that this transaction must precede."""
+    attempts: int = 1
+    """How often the client sent the operation. `replica` received the last attempt."""
+    first_replica: str | None = None
+    """The replica that received the first attempt."""
+    span: str = ""
+    """The operation's position in a history without timestamps, such as `line 3 - 4`. Its times are then only an order."""
+
+    @property
+    def is_transaction(self) -> bool:
+        return self.f in (TRANSACTION, TXN)
+
+    @property
+    def client(self) -> str:
+        """The name that the text of a finding uses for the process, such as `p3`."""
+        return f"p{self.process}" if self.process.isdecimal() else self.process
 
     @property
     def label(self) -> str:
         """A short description of the operation, such as `write 17`, `read → 17` or `T1: r x 17; append y 18`."""
-        if self.f == TRANSACTION:
+        return self._label(None)
+
+    @property
+    def label_with_key(self) -> str:
+        """The label with the operation's key, such as `write x 17`."""
+        return self._label(self.key)
+
+    def _label(self, key: str | None) -> str:
+        if self.is_transaction:
             return f"{self.name}: {self.value}" if self.name else self.value or ""
-        text = self.f if self.value is None else f"{self.f} {self.value}"
+        text = " ".join(part for part in (self.f, key, self.value) if part is not None)
         return text if self.result is None else f"{text} → {self.result}"
+
+    @property
+    def retries(self) -> str:
+        """A phrase such as `3 attempts, first sent to n1`. Empty if the operation was sent only once."""
+        attempts = f"{self.attempts} attempts" if self.attempts > 1 else ""
+        first = f"first sent to {self.first_replica}" if self.first_replica not in (None, self.replica) else ""
+        return ", ".join(filter(None, (attempts, first)))
 
 
 def read_operations(events: Iterable[Event]) -> list[DisplayedOperation]:
@@ -80,7 +110,7 @@ def operation_of_finding(operation: dict[str, Any]) -> DisplayedOperation:
     return DisplayedOperation(
         process=plain_text(operation.get("process"), 40),
         f=plain_text(operation.get("f"), 60),
-        key=_optional(operation.get("key"), 200),
+        key=_key(operation),
         outcome=outcome if outcome in OUTCOMES else "info",
         call=as_integer(operation.get("call")) or 0,
         returned=as_integer(operation.get("return")),
@@ -90,7 +120,8 @@ def operation_of_finding(operation: dict[str, Any]) -> DisplayedOperation:
         replica=_optional(operation.get("replica"), 40),
         index=as_integer(operation.get("index")),
         name=plain_text(operation.get("name", ""), 20),
-        before=tuple(plain_text(name, 20) for name in operation.get("before") or ()),
+        before=tuple(plain_text(name, 20) for name in as_list(operation.get("before"))),
+        span=plain_text(operation.get("span") or "", 60),
     )
 
 
@@ -106,7 +137,7 @@ def _operation(process: str, invoked: Event, completed: Event | None) -> Display
     return DisplayedOperation(
         process=process,
         f=plain_text(invoked.get("f"), 60),
-        key=_optional(invoked.get("key"), 200),
+        key=_key(invoked),
         outcome=last.get("type", "info"),
         call=as_integer(invoked.get("time")) or 0,
         returned=as_integer(last.get("time")),
@@ -115,14 +146,21 @@ def _operation(process: str, invoked: Event, completed: Event | None) -> Display
         error=_optional(last.get("error"), 300),
         replica=_optional(last.get("replica", invoked.get("replica")), 40),
         index=as_integer(invoked.get("index")),
+        attempts=as_integer(last.get("attempts")) or 1,
+        first_replica=_optional(invoked.get("replica"), 40),
     )
 
 
 def _steps(invoked: Mapping[str, Any], completed: Mapping[str, Any]) -> str | None:
     """Format the steps of a transaction, including the values that it read. Return None for any other operation."""
-    if invoked.get("f") != TRANSACTION:
+    if invoked.get("f") not in (TRANSACTION, TXN):
         return None
     return plain_text(show_steps(completed.get("result") or invoked.get("value")))
+
+
+def _key(operation: Mapping[str, Any]) -> str | None:
+    key = operation.get("key")
+    return None if key == "" else _optional(key, 200)
 
 
 def _value(value: Any) -> str | None:

@@ -18,7 +18,7 @@ from rashomon.harness.report.log_lines import Entry, merge_with_events, read_log
 from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.operations import DisplayedOperation, read_operations
 from rashomon.harness.report.page_data import page_data, script_json
-from rashomon.harness.report.page_header import key_figures, page_warnings, strongest_model
+from rashomon.harness.report.page_header import key_figures, lead_lines, loss_line, page_warnings, strongest_model
 from rashomon.harness.report.page_messages import narrative, sequence_diagram
 from rashomon.harness.report.page_settings import setup_rows
 from rashomon.harness.report.page_tables import availability_statistics, check_rows, error_rows, recovery_rows
@@ -63,6 +63,7 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         max(len(operations), sum(summary.operations.values())),
         log.lines,
     )
+    why = summary.kept or (why_lost(findings[0], read_steps(run.path) or ()) if findings else "")
     script = scripts()
     html = render(
         "report.html",
@@ -71,7 +72,9 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         script=script,
         data=script_json(data),
         run=summary,
-        why=summary.kept or (why_lost(findings[0], read_steps(run.path) or ()) if findings else ""),
+        lead=lead_lines(summary, findings, why),
+        lost=loss_line(summary),
+        has_times=True,
         accidents=causes.group_by_cause(),
         figures=[*strongest_model(run.results), *key_figures(summary)],
         setup=setup_rows(run.results, faults),

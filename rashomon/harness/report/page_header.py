@@ -1,9 +1,11 @@
-"""Prepares the warnings and key figures of a report."""
+"""Prepares the opening lines, the warnings and the key figures of a report."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
+from rashomon.harness.report.finding_picture import FindingView
 from rashomon.harness.report.page_tables import error_rows
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.summary import Summary
@@ -21,6 +23,26 @@ class KeyFigure:
     name: str
     value: str
     hint: str = ""
+
+
+def lead_lines(summary: Summary, findings: Sequence[FindingView], why: str) -> list[str]:
+    """Return the lines below the headline: the explanation `why`, and the reason for the verdict.
+
+    The proof follows directly, so the lines of its text are omitted here.
+    """
+    in_proof = {line for finding in findings for line in finding.sentence.split("\n")}
+    reason = [line for line in summary.reason_lines(summary.headline) if line not in in_proof]
+    return list(filter(None, [why, *reason]))
+
+
+def loss_line(summary: Summary) -> str:
+    """Return the sentence about lost operations. If the headline is its first clause, return only the remainder."""
+    line = summary.gone
+    if line.casefold().startswith(summary.headline.casefold()):
+        line = line[len(summary.headline) :].lstrip(":; ")
+        if line.startswith("("):
+            line = line[1:].replace(")", "", 1)
+    return f"{line[:1].upper()}{line[1:]}"
 
 
 def strongest_model(result: RunResult) -> list[KeyFigure]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
+from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.report.text import (
     as_dictionaries,
     as_integer,
@@ -35,12 +36,19 @@ class CheckRow:
     statistics: dict[str, Any]
 
 
+def _check_sentence(check: CheckResult) -> str:
+    """Return the summary of a check. Some checkers use the text of a finding, which the report has already shown."""
+    if any(finding.sentence == check.sentence for finding in check.findings):
+        return "see the proof above"
+    return plain_text(check.sentence or "No summary was recorded.", 2000)
+
+
 def check_rows(result: RunResult) -> list[CheckRow]:
     return [
         CheckRow(
             checker=plain_text(check.checker, 60),
             verdict=check.verdict,
-            sentence=plain_text(check.sentence or "No summary was recorded.", 2000),
+            sentence=_check_sentence(check),
             statistics=check.statistics,
         )
         for check in result.checks

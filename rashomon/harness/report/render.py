@@ -15,6 +15,7 @@ from typing import Any
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
 
+from rashomon.harness.checkers.finding_lines import is_same_sentence
 from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.history.values import visible
 from rashomon.harness.report import text
@@ -74,7 +75,9 @@ def _environment() -> Environment:
         first_line,
     ]
     environment.filters.update({function.__name__: function for function in formats})
-    environment.globals.update(outcome_names=OUTCOME_NAMES, format_duration=text.format_duration)
+    environment.globals.update(
+        outcome_names=OUTCOME_NAMES, format_duration=text.format_duration, is_same_sentence=is_same_sentence
+    )
     return environment
 
 
