@@ -20,8 +20,16 @@ from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.history.operations import pair_events
 from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec import RunSpec, SimulationSpec
-from rashomon.harness.studies.cost import Variant, variants_of
+from rashomon.harness.studies.cost import (
+    FUNCTIONS,
+    MeasuredLatency,
+    Variant,
+    measure_cost,
+    measure_latency,
+    variants_of,
+)
 from rashomon.node.protocols import PROTOCOLS
+from rashomon.node.protocols.paxos import Paxos
 from tests.support import ROOT
 from tests.support.snapshots import message_contains, wording
 
@@ -108,7 +116,7 @@ def test_a_balancer_is_sent_no_content() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("replicas", "ocean_ms"), [(3, 40.0), (5, 55.0)])
+@pytest.mark.parametrize(("replicas", "ocean_ms"), [(5, 75.0)])
 @pytest.mark.parametrize(
     ("protocol", "function", "waited_for", "sent_to_each"),
     [
@@ -128,6 +136,17 @@ def test_the_table_agrees_with_a_calculation(
         ways / 2, len(sent_to_each) * (replicas - 1), client_ms + ways * 0.25, client_ms + ways * ocean_ms
     )
     assert measure(Variant(protocol), function, replicas, ocean_ms) == calculated
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("variant", variants_of(PROTOCOLS), ids=str)
+def test_latency_is_the_round_trips_times_the_delay_at_any_distance(variant: Variant) -> None:
+    for function in FUNCTIONS:
+        counted = measure_cost(variant, function, 3)
+        assert not counted.messages_depend_on_timer and not counted.delays_depend_on_timer
+        for between_ms in (0.25, 33.3, 150, 500):
+            expected = MeasuredLatency(pytest.approx(0.5 + 2 * counted.round_trips * between_ms))
+            assert measure_latency(variant, function, 3, between_ms) == expected, (function, between_ms)
 
 
 def test_every_protocol_is_measured_including_a_new_protocol() -> None:
@@ -152,9 +171,42 @@ def test_the_command_prints_the_table_and_renders_it(tmp_path: Path) -> None:
     assert [length / lengths[2] * 200.5 for length in lengths] == pytest.approx([100.5, 0.5, 200.5, 0.5], abs=0.1)
 
 
-def test_a_distance_beyond_the_timeouts_gives_no_figure(tmp_path: Path) -> None:
-    code, printed = cost(tmp_path, "--systems", "paxos", "--ocean-ms", "500")
-    assert code == 0 and "paxos 2 10 1.5 - " in printed and snapshot("timeouts are too short") in wording(printed)
+class Impatient(Paxos):
+    """Retries after 15 ms, which is less than a round trip over any long distance."""
+
+    def __init__(self, io, machine, options):
+        super().__init__(io, machine, options.model_copy(update={"retry_seconds": 0.015}))
+
+
+class Batching(Paxos):
+    """Holds each write for 30 ms before it proposes the value."""
+
+    def on_request(self, request):
+        if request.operation["f"] == "read":
+            super().on_request(request)
+        else:
+            self.held = request
+            self.io.set_timer("batch", 0.03)
+
+    def on_timer(self, name):
+        super().on_request(self.held) if name == "batch" else super().on_timer(name)
+
+
+def test_short_timeouts_of_a_custom_protocol_do_not_change_its_figures(tmp_path: Path) -> None:
+    code, printed = cost(tmp_path, "--systems", f"{__name__}:Impatient", "--ocean-ms", "500")
+    assert code == 0 and " 2 10 1.5 2000.5 0 0 0.5 0.5" in printed and "*" not in printed
+
+
+def test_figures_that_include_the_wait_for_a_timer_are_marked(tmp_path: Path) -> None:
+    code, printed = cost(tmp_path, "--systems", f"{__name__}:Batching")
+    assert code == 0 and "* 10 31.5* 190.5* 0 0 0.5 0.5" in printed
+    assert snapshot("* The figure depends on a timer") in wording(printed)
+    assert "write 190.5*" in (tmp_path / "cost.svg").read_text()
+
+
+def test_an_operation_that_never_succeeds_gives_no_figure(tmp_path: Path) -> None:
+    code, printed = cost(tmp_path, "--systems", f"{__name__}:Batching", "--ocean-ms", "500")
+    assert code == 0 and "31.5* - " in printed and snapshot("A dash means") in wording(printed)
 
 
 @pytest.mark.parametrize(
