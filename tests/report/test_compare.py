@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import json
+import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -9,20 +12,52 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 
 from rashomon.harness.cli.main import main
-from rashomon.harness.report.compare import ComparedStep, align, find_divergence
+from rashomon.harness.report.compare import ComparedStep, align, compare_runs, comparison_page, read_compared_run
+from rashomon.harness.report.compare_outcomes import compare_outcomes, read_completed_operations
 from rashomon.harness.report.narration.narrator import Line
 from tests.support.snapshots import wording
 
 REQUEST = Line(1, "request", "client sends to n1: read x", "n1")
-KILLED = Line(0, "fault", "n1 is killed", "n1")
 
 
 def reply(result, time=9):
     return Line(time, "reply", f"n2 replies: {result}", "n2")
 
 
-def leads(replica, time=5):
-    return Line(time, "role", f"{replica} becomes leader", replica)
+def history(*operations):
+    """Build a sequential history from pairs of a request and a completion. A completion of None leaves it pending."""
+    events = []
+    for number, (request, completion) in enumerate(operations):
+        common = {"process": 0, "replica": "n1", "key": "x", **request}
+        events.append({**common, "time": 10 * number, "type": "invoke"})
+        events += [{**common, "time": 10 * number + 5, **completion}] if completion else []
+    return events
+
+
+def outcomes(first, second):
+    return compare_outcomes(read_completed_operations(history(*first)), read_completed_operations(history(*second)))
+
+
+def returns(result):
+    return {"type": "ok", "result": result}
+
+
+def play(results, systems, campaign="lost-write"):
+    arguments = ["compare", str(campaign), "--results", str(results), *(["--systems", systems] if systems else [])]
+    done = CliRunner().invoke(main, arguments)
+    assert done.exit_code == 0, done.output
+    return " ".join(done.output.split()), next(results.glob("*/compare.html")).read_text("utf-8")
+
+
+READ, WRITE = {"f": "read", "value": None}, {"f": "write", "value": 1}
+
+
+@pytest.fixture(scope="module")
+def lost_write(tmp_path_factory):
+    """The directories of the run that loses the write, and of the run that keeps it."""
+    results = tmp_path_factory.mktemp("compared")
+    play(results, None)
+    return next(results.glob("lost-write/*primary*")), next(results.glob("lost-write/*paxos*"))
 
 
 def test_an_event_of_both_runs_is_in_one_row():
@@ -31,27 +66,106 @@ def test_an_event_of_both_runs_is_in_one_row():
     assert rows == [ComparedStep(REQUEST, REQUEST), ComparedStep(None, message), ComparedStep(reply(1), reply(2))]
 
 
-def test_runs_diverge_at_the_takeover_before_the_first_differing_reply():
-    first, second = [KILLED, leads("n2"), reply("null")], [KILLED, leads("n3"), reply(1)]
-    rows = align(first, second)
-    assert rows[find_divergence(rows)] == ComparedStep(leads("n2"), leads("n3"))
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [
+        ({"type": "fail", "error": "not the primary"}, {"type": "fail", "error": "not the leader"}),
+        ({"type": "info", "error": "timed out"}, {"type": "info", "error": "connection closed"}),
+        (returns(1), {**returns(1), "replica": "n2", "attempts": 2}),
+        (returns({"a": 1, "b": 2}), returns({"b": 2, "a": 1})),
+        (returns(None), {"type": "ok"}),
+    ],
+)
+def test_wording_retries_and_the_responding_replica_are_not_differences(first, second):
+    assert outcomes([(READ, first)], [(READ, second)]).kind == "same"
 
 
-def test_a_takeover_by_another_replica_than_the_responder_is_not_the_divergence():
-    rows = align([KILLED, leads("n3"), reply("ok")], [KILLED, leads("n3"), reply("not the leader")])
-    assert rows[find_divergence(rows)] == ComparedStep(reply("ok"), reply("not the leader"))
+@pytest.mark.parametrize(
+    ("first", "second", "contrast"),
+    [
+        (returns(1), returns(None), "returns 1 on the left, but returns null on the right"),
+        (returns(0), returns(False), "returns 0 on the left, but returns false on the right"),
+        (returns("ok"), {"type": "fail", "error": "ok"}, "but fails on the right"),
+        ({"type": "fail", "error": "no"}, {"type": "info", "error": "no"}, "but has an unknown outcome on the right"),
+        (returns([0] * 500 + [1]), returns([0] * 500 + [2]), "returns different values"),
+    ],
+)
+def test_different_outcomes_are_found(first, second, contrast):
+    compared = outcomes([(WRITE, {"type": "ok"}), (READ, first)], [(WRITE, {"type": "ok"}), (READ, second)])
+    assert compared.kind == "different outcomes" and contrast in compared.sentence
 
 
-def test_without_a_takeover_runs_diverge_at_the_reply():
-    rows = align([KILLED, reply("null")], [KILLED, reply(1)])
-    assert rows[find_divergence(rows)] == ComparedStep(reply("null"), reply(1))
+def test_outcomes_after_different_requests_are_not_compared():
+    first = [(READ, returns(None)), (WRITE, {"type": "ok"}), (READ, returns(1))]
+    second = [(READ, returns(None)), ({**WRITE, "value": 2}, {"type": "ok"}), (READ, returns(2))]
+    assert outcomes(first, second).kind == "different requests"
+    assert outcomes(first[1:], second[1:]).kind == outcomes(first, []).kind == "unrelated"
 
 
-def test_runs_with_the_same_replies_diverge_at_the_first_unshared_event():
-    message = Line(2, "message", "n1 -> n2: accept", "n1")
-    assert find_divergence(align([REQUEST, reply(1)], [REQUEST, message, reply(1)])) is None
-    rows = align([REQUEST, reply(1)], [REQUEST, KILLED, reply(1)])
-    assert rows[find_divergence(rows)] == ComparedStep(None, KILLED)
+def test_an_operation_that_was_cut_off_has_no_outcome():
+    compared = outcomes([(WRITE, {"type": "ok"}), (READ, returns(1))], [(WRITE, {"type": "ok"}), (READ, None)])
+    assert compared.kind == "same" and snapshot("The rest are not compared") in wording(compared.sentence)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("systems", ["primary-backup,raft", "raft,multi-paxos"])
+def test_protocols_that_give_the_same_results_do_not_diverge(tmp_path, systems):
+    printed, page = play(tmp_path, systems)
+    assert 'class="marked"' not in page and "<mark>" not in page
+    assert snapshot("All 3 operations have the same outcomes in both runs.") in wording(printed)
+
+
+def test_variants_with_different_numeric_options_have_different_titles(tmp_path):
+    campaign = tmp_path / "quorums.yaml"
+    campaign.write_text(
+        "systems: [{quorum: {read_quorum: 2}}, {quorum: {read_quorum: 3}}]\nreplicas: 3\nworkloads: {register: {cas: 0}}\n"
+        "duration_seconds: 1\nscenario: {operations: [{at_seconds: 0.1, process: 0, replica: n1, f: read, key: x}]}\n"
+    )
+    printed, _ = play(tmp_path, None, campaign)
+    assert printed.startswith("quorum(read_quorum=2) quorum(read_quorum=3)")
+
+
+@pytest.mark.parametrize("kept", [slice(0), slice(150), slice(150, None)], ids=["empty", "no end", "no start"])
+def test_a_partial_trace_changes_neither_the_difference_nor_the_faults(lost_write, tmp_path, kept):
+    trace = shutil.copytree(lost_write[0], tmp_path / "run") / "trace.jsonl"
+    trace.write_text("".join(trace.read_text().splitlines(keepends=True)[kept]))
+    run = read_compared_run(trace.parent)
+    comparison = compare_runs((run, read_compared_run(lost_write[1])))
+    assert comparison.rows[comparison.divergence].first.text == "n2 becomes primary"
+    assert [line.text for line in run.events if line.kind == "fault"] == ["n1 is killed", "n1 restarts"]
+    assert bool(run.warnings) == (kept != slice(0))
+
+
+@pytest.mark.parametrize("name", ["history.jsonl", "results.json", "run.yaml", "statuses.jsonl", "trace.jsonl"])
+@pytest.mark.parametrize("text", ["", '{"time": 0, "what": "request", "replica": "n1", "process": 0}\n'])
+def test_a_damaged_run_gets_a_page_without_a_false_difference(lost_write, tmp_path, name, text):
+    (shutil.copytree(lost_write[0], tmp_path / "run") / name).write_text(text)
+    page = comparison_page(
+        "Two runs", (read_compared_run(tmp_path / "run"), read_compared_run(lost_write[0])), tmp_path
+    )
+    assert "A write was lost" in page and 'class="marked"' not in page
+
+
+def test_randomized_runs_with_different_seeds_are_not_compared(lost_write):
+    first, second = (read_compared_run(directory) for directory in lost_write)
+    second = replace(second, settings={**second.settings, "seed": "2"})
+    assert compare_runs((first, second)).outcomes.kind == "different outcomes"  # a scenario lists its operations
+    comparison = compare_runs((replace(first, is_randomized=True), replace(second, is_randomized=True)))
+    assert comparison.divergence is None and "seed (1 versus 2)" in comparison.notes[0]
+
+
+def test_a_late_difference_in_a_long_run_is_shown(tmp_path):
+    runs = []
+    for result in (1, "<b>"):
+        directory = tmp_path / str(len(runs))
+        directory.mkdir()
+        events = history(*[(READ, returns(1))] * 1000, (READ, returns(result)), *[(READ, returns(1))] * 100)
+        (directory / "history.jsonl").write_text("".join(f"{json.dumps(event)}\n" for event in events))
+        runs.append(read_compared_run(directory))
+    comparison = compare_runs(tuple(runs))
+    assert [event.text for event in comparison.rows[comparison.divergence]] == ["n1 replies: 1", 'n1 replies: "<b>"']
+    assert comparison.rows[0].first.text == snapshot("(1,981 events are omitted)")
+    assert "<b>" not in comparison_page("Two runs", tuple(runs), tmp_path)
 
 
 @pytest.mark.slow

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 from rich.console import Console
-from rich.markup import escape
+from rich.table import Table
 from rich.text import Text
 
 from rashomon.harness.campaign.expectation import Expectation
@@ -17,11 +17,12 @@ from rashomon.harness.cli.terminal import VERDICT_STYLE, console, plain_table
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import write_atomically
 from rashomon.harness.report import write_index
-from rashomon.harness.report.compare import ComparedRun, align, comparison_page, find_divergence, read_compared_run
+from rashomon.harness.report.compare import ComparedRun, RunComparison, compare_runs, comparison_page, read_compared_run
 from rashomon.harness.report.index import COMPARISON
 from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.run import NoProgress, run
 
+_SIDES = ("Left run", "Right run")
 _MIN_SIDE_BY_SIDE_WIDTH = 80
 """The minimum terminal width for two columns. A narrower terminal shows one run below the other."""
 
@@ -35,6 +36,9 @@ def compare_command(runs: tuple[Path, ...], systems: tuple[str, ...], results: P
 
     Pass either two run directories or one SCENARIO. A SCENARIO is a campaign with a fixed script of operations and
     faults. The command simulates that script on two systems.
+
+    Only the outcomes of client operations are compared: success and its result, failure, or an unknown outcome. Error
+    messages, retries and timing do not count as differences.
 
     Examples:
 
@@ -52,7 +56,7 @@ def compare_command(runs: tuple[Path, ...], systems: tuple[str, ...], results: P
     if len(runs) != 2 or systems:
         raise BadInput("name either two run directories, or one campaign with a scenario")
     for directory in runs:
-        if not (directory / "run.yaml").is_file():
+        if not any((directory / name).is_file() for name in ("run.yaml", "history.jsonl", "results.json")):
             raise BadInput(f"{directory}: is not a run directory: name two run directories, such as results/latest")
     _compare(out, (runs[0], runs[1]), results / COMPARISON)
 
@@ -93,29 +97,44 @@ def _compare(out: Console, directories: tuple[Path, Path], page: Path, title: st
 
 
 def print_comparison(out: Console, runs: tuple[ComparedRun, ComparedRun]) -> None:
-    """Print the traces of both runs, side by side if the terminal is wide enough."""
-    rows = align(runs[0].events, runs[1].events)
-    divergence = find_divergence(rows)
+    """Print the events of both runs, side by side if the terminal is wide enough, and then how their outcomes differ."""
+    comparison = compare_runs(runs)
     if out.width < _MIN_SIDE_BY_SIDE_WIDTH:
-        for compared in runs:
-            out.print(f"\n[bold]{escape(compared.name)}[/]")
-            for line in compared.events:
-                out.print(f"{line.time_ns / 1e9:7.3f}  {escape(line.text)}")
-            out.print(_headline(compared), Text(compared.reason), sep="\n")
-        return
+        _print_one_below_the_other(out, runs, comparison)
+    else:
+        out.print(_table(runs, comparison))
+    out.print()
+    warnings = [f"{_SIDES[side]}: {warning}" for side, compared in enumerate(runs) for warning in compared.warnings]
+    for sentence in (comparison.outcomes.sentence, *comparison.notes, *warnings):
+        out.print(Text(sentence))
+
+
+def _print_one_below_the_other(out: Console, runs: tuple[ComparedRun, ComparedRun], comparison: RunComparison) -> None:
+    for side, compared in enumerate(runs):
+        out.print(Text(f"\n{_SIDES[side]}: {comparison.titles[side]}", "bold"))
+        for index, row in enumerate(comparison.rows):
+            if line := row[side]:
+                out.print(
+                    Text(f"{line.time_ns / 1e9:7.3f}  {line.text}", "bold" if index == comparison.divergence else "")
+                )
+        out.print(_headline(compared), Text(compared.reason), sep="\n")
+
+
+def _table(runs: tuple[ComparedRun, ComparedRun], comparison: RunComparison) -> Table:
     table = plain_table(expand=True)
-    for compared in runs:
-        table.add_column("", justify="right", width=6, style="dim")
-        table.add_column(escape(compared.name), ratio=1)
-    for index, row in enumerate(rows):
+    time_width = max([6, *(len(f"{event.time_ns / 1e9:.3f}") for row in comparison.rows for event in row.events)])
+    for title in comparison.titles:
+        table.add_column("", justify="right", width=time_width, style="dim")
+        table.add_column(Text(title), ratio=1)
+    for index, row in enumerate(comparison.rows):
         cells: list[Text] = []
         for event in row:
             cells += [Text(f"{event.time_ns / 1e9:.3f}"), Text(event.text)] if event else [Text(), Text()]
-        table.add_row(*cells, style="bold" if index == divergence else None)
+        table.add_row(*cells, style="bold" if index == comparison.divergence else None)
     table.add_row()
     table.add_row(*(cell for compared in runs for cell in ("", _headline(compared))))
     table.add_row(*(cell for compared in runs for cell in ("", Text(compared.reason))))
-    out.print(table)
+    return table
 
 
 def _headline(compared: ComparedRun) -> Text:

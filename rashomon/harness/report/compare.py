@@ -7,48 +7,44 @@
     1.040  n2 becomes primary                     1.190  n2 becomes leader              <- the runs diverge here
     2.000  n2 replies: null                       2.003  n2 replies: 1
 
-Two protocols exchange different messages from the start, so only replies to clients are compared. The runs diverge at
-the first reply that differs. If the replica that sent this reply had earlier taken over as leader, they diverge at that
-failover, because one run lost data there and the other did not.
+Two protocols exchange different messages from the start, so only the outcomes of client operations are compared (see
+`compare_outcomes`). The runs diverge at the first outcome that differs. If the replica that served this operation had
+just taken over as leader, they diverge at that failover, because one run lost data there and the other did not.
 """
 
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from difflib import SequenceMatcher
+from itertools import groupby
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote
 
-from rashomon.harness.checkers.finding_text import first_line
-from rashomon.harness.report.headline import headline, read_causes, why_lost
-from rashomon.harness.report.narration.narrator import Line
-from rashomon.harness.report.narration.overview import narrate_overview
+from rashomon.harness.report.compare_outcomes import ComparedOperation, OutcomeComparison, compare_outcomes
+from rashomon.harness.report.compared_run import ComparedRun, column_titles, different_settings, read_compared_run
+from rashomon.harness.report.narration.narrator import Line, Narrator
 from rashomon.harness.report.render import policy, render, style
-from rashomon.harness.report.run_directory import read_run_directory
-from rashomon.harness.report.sequence_diagram import find_protocol, read_steps
-from rashomon.harness.report.summary import Summary, summarize
-from rashomon.harness.report.text import as_dictionary
+from rashomon.harness.report.text import plain_text
 
-_MAX_EVENTS = 500
+__all__ = [
+    "ComparedRun",
+    "ComparedStep",
+    "RunComparison",
+    "align",
+    "compare_runs",
+    "comparison_page",
+    "read_compared_run",
+]
 
-
-@dataclass(frozen=True)
-class ComparedRun:
-    """One of two runs that are shown side by side, with its verdict and its narrated events."""
-
-    directory: Path
-    case: str
-    name: str
-    """The name of the system, with its non-numeric options: `primary-backup(replication=async)`."""
-    verdict: str
-    headline: str
-    reason: str
-    events: Sequence[Line]
-    """The first 500 narrated events of the run."""
+_MAX_EVENTS = 300
+"""A run with at most this many events is shown in full."""
+_CONTEXT_EVENTS = 20
+"""The number of events that a longer run shows before and after its first difference."""
+_MAX_LANDMARKS = 200
+"""The maximum number of faults and leader changes that a longer run shows in addition."""
 
 
 class ComparedStep(NamedTuple):
@@ -65,45 +61,82 @@ class ComparedStep(NamedTuple):
     def time_ns(self) -> int:
         return min(event.time_ns for event in self.events)
 
-    @property
-    def has_different_replies(self) -> bool:
-        """Whether both events are replies to a client, and the replies differ."""
-        first, second = self
-        return first is not None and second is not None and first.kind == "reply" and first.text != second.text
+
+@dataclass(frozen=True)
+class RunComparison:
+    """Everything that the terminal and the page show about two runs, apart from their verdicts."""
+
+    titles: tuple[str, str]
+    rows: list[ComparedStep]
+    outcomes: OutcomeComparison
+    differing_events: tuple[Line | None, Line | None]
+    """For each run, the event that shows the first difference."""
+    divergence: int | None
+    """The index of the row at which the runs diverge, or None if no difference was found."""
+    notes: list[str]
+    """Sentences that a reader needs in order not to misread the comparison."""
 
 
-def read_compared_run(directory: Path) -> ComparedRun:
-    """Read a run directory for a comparison. Raises `BadInput` if the directory contains symbolic links."""
-    run = read_run_directory(directory)
-    summary = summarize(run.results)
-    causes = read_causes(run)
-    protocol = find_protocol(str(as_dictionary(run.spec.get("system")).get("name")))
-    steps = read_steps(directory) or ()
-    events = narrate_overview(steps, run.events, run.statuses, protocol)
-    title = headline(summary, causes)
-    return ComparedRun(
-        directory=directory,
-        case=summary.case,
-        name=_system(summary.case, str(as_dictionary(run.spec.get("workload")).get("name"))),
-        verdict=summary.verdict,
-        headline=title,
-        reason=summary.kept
-        or (why_lost(causes.findings[0], steps) if causes.findings else "")
-        or _reason(summary, title),
-        events=events[:_MAX_EVENTS],
+def compare_runs(runs: tuple[ComparedRun, ComparedRun]) -> RunComparison:
+    """Compare the outcomes of two runs, and align their events."""
+    outcomes = _compare_outcomes(runs)
+    marks: list[Line | None] = [None, None]
+    if outcomes.difference is not None:
+        at_reply = outcomes.kind == "different outcomes"
+        marks = [
+            _find_event(run, operation, at_reply) for run, operation in zip(runs, outcomes.difference, strict=True)
+        ]
+    first, second = (_excerpt(run.events, mark) for run, mark in zip(runs, marks, strict=True))
+    rows = _interleave(first, second) if outcomes.kind == "unrelated" else align(first, second)
+    return RunComparison(
+        titles=column_titles(runs),
+        rows=rows,
+        outcomes=outcomes,
+        differing_events=(marks[0], marks[1]),
+        divergence=_find_divergence(rows, marks, outcomes),
+        notes=_notes(runs, outcomes),
     )
 
 
-def _reason(summary: Summary, title: str) -> str:
-    """Return the first line of a run's reason, or its second line if the first is already shown as the title."""
-    return first_line("\n".join(summary.reason_lines(title)))
+def _compare_outcomes(runs: tuple[ComparedRun, ComparedRun]) -> OutcomeComparison:
+    """Compare the outcomes, unless the runs could have operations in common only by coincidence."""
+    causes = [f"{setting}s" for setting in different_settings(runs) if setting in ("workload", "seed")]
+    if causes and all(run.is_randomized for run in runs):
+        sentence = f"The operations come from different {' and '.join(causes)}, so their outcomes cannot be compared."
+        return OutcomeComparison("unrelated", sentence)
+    return compare_outcomes(runs[0].operations, runs[1].operations)
 
 
-def _system(case: str, workload: str) -> str:
-    """Extract the system from the name of a case, and drop its numeric options: `primary-backup(replication=async)`."""
-    return re.sub(r", \w+=[\d.]+|(?<=\()\w+=[\d.]+(, |(?=\)))", "", case.partition(f", {workload}")[0]).removesuffix(
-        "()"
-    )
+def _find_event(run: ComparedRun, operation: ComparedOperation, at_reply: bool) -> Line | None:
+    """Return the event that shows the outcome of an operation, or its request if there was no reply or `at_reply` is false."""
+    (displayed, invocation, completion), narrator = operation, Narrator(None, detailed=False)
+    during = [line for line in run.events if displayed.call <= line.time_ns <= (displayed.returned or 0)]
+    if not during:  # the operation never reached a replica
+        return None
+    reply = narrator.reply(0, str(completion.get("replica")), displayed.process, invocation, completion)
+    replies = [line for line in during if at_reply and line.text == plain_text(reply.text)]
+    request = narrator.request(0, str(invocation.get("replica")), displayed.process, invocation)
+    requests = [line for line in during if line.text == plain_text(request.text)]
+    # If a replica was down, the trace contains no request to it.
+    return replies[-1] if replies else (requests or during)[0]
+
+
+def _excerpt(events: Sequence[Line], mark: Line | None) -> Sequence[Line]:
+    """Reduce a long run to its faults, its leader changes, and the events around `mark` or at the start."""
+    if len(events) <= _MAX_EVENTS:
+        return events
+    center = 0 if mark is None else events.index(mark)
+    landmarks = [index for index, line in enumerate(events) if line.kind in ("fault", "role")]
+    kept = {
+        *sorted(landmarks, key=lambda index: abs(index - center))[:_MAX_LANDMARKS],
+        *range(center - _CONTEXT_EVENTS, center + _CONTEXT_EVENTS + 1),
+    }
+    excerpt: list[Line] = []
+    for is_kept, indexes in groupby(range(len(events)), kept.__contains__):
+        lines = [events[index] for index in indexes]
+        omission = Line(lines[0].time_ns, "note", f"({len(lines):,} events are omitted)")
+        excerpt += lines if is_kept or len(lines) == 1 else [omission]
+    return excerpt
 
 
 def align(first: Sequence[Line], second: Sequence[Line]) -> list[ComparedStep]:
@@ -117,52 +150,73 @@ def align(first: Sequence[Line], second: Sequence[Line]) -> list[ComparedStep]:
         if operation == "equal":
             rows += map(ComparedStep, left, right)
         else:
-            alone = [
-                *(ComparedStep(line, None) for line in left),
-                *(ComparedStep(None, line) for line in right),
-            ]
-            rows += sorted(alone, key=lambda row: row.time_ns)
+            rows += _interleave(left, right)
     return rows
+
+
+def _interleave(first: Sequence[Line], second: Sequence[Line]) -> list[ComparedStep]:
+    """Give each event a separate row, in the order of time."""
+    rows = [*(ComparedStep(line, None) for line in first), *(ComparedStep(None, line) for line in second)]
+    return sorted(rows, key=lambda row: row.time_ns)
 
 
 def _matching_key(line: Line) -> tuple[str, str]:
     """Return the key by which events of two runs are matched. It ignores a reply's content and a new leader's name."""
     if line.kind == "reply":
         return line.kind, line.replica
-    return line.kind, "" if line.kind == "role" else line.text
+    return line.kind, "" if line.kind in ("role", "note") else line.text
 
 
-def find_divergence(rows: Sequence[ComparedStep]) -> int | None:
-    """Return the index of the row at which two runs diverge, or None if they do not.
+def _find_divergence(
+    rows: Sequence[ComparedStep], marks: Sequence[Line | None], outcomes: OutcomeComparison
+) -> int | None:
+    """Return the index of the first row that contains one of `marks`, or of the failover that led to it.
 
-    The runs diverge at the first pair of replies that differ. If the replying replica became the leader before that
-    reply, they diverge at this leader change instead. If no replies differ, they diverge at the first request, reply,
-    fault or leader change that only one run has.
+    A failover counts only if both runs returned a result, and the new leader had not replied to any client before.
     """
-    differing = next((index for index, row in enumerate(rows) if row.has_different_replies), None)
-    if differing is None:
-        kinds = ("request", "reply", "fault", "role")
-        return next((index for index, row in enumerate(rows) if None in row and row.events[0].kind in kinds), None)
-    replier = rows[differing].events[0].replica
-    takeovers = [
-        index
-        for index, row in enumerate(rows[:differing])
-        if any(event.kind == "role" and event.replica == replier for event in row.events)
-    ]
-    return takeovers[-1] if takeovers else differing
+    marked = (
+        (index, side)
+        for index, row in enumerate(rows)
+        for side, event in enumerate(row)
+        if event and event is marks[side]
+    )
+    index, side = next(marked, (None, 0))
+    if index is None or outcomes.difference is None or outcomes.kind != "different outcomes":
+        return index
+    if any(operation.displayed.outcome != "ok" for operation in outcomes.difference):
+        return index
+    replica = outcomes.difference[side].displayed.replica
+    for earlier in reversed(range(index)):
+        event = rows[earlier][side]
+        if event is None:
+            continue
+        if event.kind == "role" and event.replica == replica:
+            return earlier
+        if event.kind in ("role", "note") or (event.kind == "reply" and event.replica == replica):
+            break
+    return index
+
+
+def _notes(runs: tuple[ComparedRun, ComparedRun], outcomes: OutcomeComparison) -> list[str]:
+    notes = []
+    if settings := different_settings(runs):
+        differences = (f"{name} ({runs[0].settings[name]} versus {runs[1].settings[name]})" for name in settings)
+        notes.append(f"The runs have different settings: {', '.join(differences)}.")
+    if outcomes.kind == "different outcomes" and all(run.verdict == "valid" for run in runs):
+        notes.append("Both runs are valid, so this difference is not a violation.")
+    if outcomes.kind == "different outcomes" and any(run.is_randomized for run in runs):
+        notes.append("Operations of concurrent clients can have different outcomes because of timing alone.")
+    return notes
 
 
 def comparison_page(title: str, runs: tuple[ComparedRun, ComparedRun], directory: Path) -> str:
     """Return the HTML page that shows two runs side by side. Its links to their reports are relative to `directory`."""
-    rows = align(runs[0].events, runs[1].events)
     return render(
         "compare.html",
         title=title,
         runs=runs,
         links=[_link(directory, compared.directory / "report.html") for compared in runs],
-        rows=rows,
-        divergence=find_divergence(rows),
-        replies_differ=any(row.has_different_replies for row in rows),
+        comparison=compare_runs(runs),
         style=style("base.css", "compare.css"),
         policy=policy(),
     )

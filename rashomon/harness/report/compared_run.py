@@ -1,0 +1,142 @@
+"""Reads a run for a comparison, and names two runs so that a reader can tell them apart."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from rashomon.harness.checkers.finding_text import first_line
+from rashomon.harness.report.compare_outcomes import ComparedOperation, read_completed_operations
+from rashomon.harness.report.headline import headline, read_causes, why_lost
+from rashomon.harness.report.narration.narrator import Fields, Line
+from rashomon.harness.report.narration.overview import narrate_overview
+from rashomon.harness.report.run_directory import RunDirectory, read_run_directory
+from rashomon.harness.report.sequence_diagram import find_protocol, read_first_steps
+from rashomon.harness.report.summary import summarize
+from rashomon.harness.report.text import format_date, format_time, name_with_options, plain_text
+from rashomon.harness.run_result import RunResult
+
+_MAX_STEPS = 100_000
+_MAX_TRACED_OPERATIONS = 200
+"""A run with more operations is shown without its messages, which could not be attributed to operations by eye."""
+_MAX_NAMED_OPTIONS = 3
+_DAMAGED_DATA = (AttributeError, KeyError, RecursionError, TypeError, ValueError)
+"""The exceptions that narrating can raise if the fields of a stored event are missing or have the wrong type."""
+
+
+@dataclass(frozen=True)
+class ComparedRun:
+    """One of two runs that are shown side by side, with its verdict and its narrated events."""
+
+    directory: Path
+    case: str
+    name: str
+    """The name of the system, with its non-numeric options: `primary-backup(replication=async)`."""
+    verdict: str
+    headline: str
+    reason: str
+    events: Sequence[Line]
+    operations: Sequence[ComparedOperation]
+    options: Mapping[str, str]
+    """All options of the system, formatted for display."""
+    settings: Mapping[str, str]
+    """The other settings that can distinguish two runs, such as the workload and the seed. Unknown settings are left out."""
+    is_randomized: bool
+    """Whether the operations were generated from the seed, and not listed in a scenario."""
+    started: str
+    warnings: Sequence[str]
+    """One sentence for each reason why the events are incomplete."""
+
+
+def read_compared_run(directory: Path) -> ComparedRun:
+    """Read a run directory for a comparison. Raises `BadInput` if the directory contains symbolic links."""
+    run = read_run_directory(directory)
+    summary, causes, system = summarize(run.results), read_causes(run), run.results.system
+    warnings = [*run.problems, *["The run was interrupted."] * summary.interrupted]
+    operations = read_completed_operations(run.events)
+    steps = read_first_steps(directory, _MAX_STEPS) if len(operations) <= _MAX_TRACED_OPERATIONS else []
+    if steps and steps[0]["time"] > 0:
+        warnings.append("Messages between replicas are not shown, because the start of the trace was not kept.")
+        steps = []
+    try:
+        events = _narrate(run, steps, warnings)
+        why = why_lost(causes.findings[0], steps) if causes.findings else ""
+    except _DAMAGED_DATA:
+        warnings.append("The events cannot be shown, because the history or the trace is damaged.")
+        events, why = [], ""
+    title = summary.headline or headline(summary, causes)
+    return ComparedRun(
+        directory=directory,
+        case=summary.case,
+        name=_system_name(summary.case, run.results),
+        verdict=summary.verdict,
+        headline=title,
+        reason=summary.kept or why or first_line("\n".join(summary.reason_lines(title))),
+        events=events,
+        operations=operations,
+        options={plain_text(option): plain_text(value) for option, value in system.options.items()},
+        settings=_settings(run.results),
+        is_randomized=bool(run.spec) and not run.spec.get("scenario"),
+        started=format_date(summary.started),
+        warnings=warnings,
+    )
+
+
+def _settings(result: RunResult) -> dict[str, str]:
+    settings = {
+        "workload": result.workload.name,
+        "faults": result.nemesis,
+        "cluster": result.cluster,
+        "replicas": result.replicas,
+        "seed": result.seed,
+        "campaign": result.campaign,
+    }
+    return {name: plain_text(value, 200) for name, value in settings.items() if value not in (None, "")}
+
+
+def _narrate(run: RunDirectory, steps: Sequence[Fields], warnings: list[str]) -> list[Line]:
+    """Describe the whole run: from its trace as far as that reaches, and from its history after that."""
+    protocol = find_protocol(run.results.system.name)
+    lines = narrate_overview((), run.events, run.statuses, protocol)
+    if steps:
+        end_ns = steps[-1]["time"]
+        later = [line for line in lines if line.time_ns > end_ns]
+        if any(line.kind == "request" for line in later):
+            warnings.append(f"The trace ends at {format_time(end_ns)}, so later messages and retries are not shown.")
+        traced = narrate_overview(steps, run.events, run.statuses, protocol)
+        lines = [*(line for line in traced if line.time_ns <= end_ns), *later]
+    return [line._replace(text=plain_text(line.text)) for line in lines]
+
+
+def _system_name(case: str, result: RunResult) -> str:
+    """Extract the system from the name of a case, and drop its numeric options: `primary-backup(replication=async)`."""
+    system, separator, _ = case.partition(f", {name_with_options(result.workload.name)}")
+    if not separator and result.system.name:  # a search names its cases differently
+        return name_with_options(result.system.name, bugs=result.system.bugs)
+    return re.sub(r", \w+=[\d.]+(?=[,)])|(?<=\()\w+=[\d.]+(, |(?=\)))", "", system).removesuffix("()")
+
+
+def different_settings(runs: tuple[ComparedRun, ComparedRun]) -> list[str]:
+    """Return the names of the settings in which two runs differ, apart from their systems."""
+    return [setting for setting, value in runs[0].settings.items() if value != runs[1].settings.get(setting, value)]
+
+
+def column_titles(runs: tuple[ComparedRun, ComparedRun]) -> tuple[str, str]:
+    """Return a short title for each run. Runs with the same name are distinguished by the first thing that differs."""
+    first, second = runs
+    if first.name != second.name:
+        return first.name, second.name
+    options = [option for option, value in first.options.items() if value != second.options.get(option, value)]
+    settings = different_settings(runs)
+
+    def title(run: ComparedRun) -> str:
+        if options:
+            values = ", ".join(f"{option}={run.options[option]}" for option in options[:_MAX_NAMED_OPTIONS])
+            return f"{run.name[:-1]}, {values})" if run.name.endswith(")") else f"{run.name}({values})"
+        if settings:
+            return f"{run.name}, {settings[0]}: {run.settings[settings[0]]}"
+        return f"{run.name}, {run.started if first.started != second.started else plain_text(run.directory.name)}"
+
+    return title(first), title(second)
