@@ -26,6 +26,7 @@ from pydantic_core import PydanticCustomError
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS, ClusterKind
 from rashomon.harness.fault_catalog import FAULTS, trigger_problem
 from rashomon.harness.files import write_atomically
+from rashomon.harness.point_spec import PointSpec
 from rashomon.harness.sources import short_name, source_of
 from rashomon.node.protocol import SERVER, SPARE
 from rashomon.node.registry import unknown_name
@@ -619,11 +620,13 @@ class ScenarioStep(Spec):
     at_seconds: float = Field(description="The planned time of the event, in seconds after the clients start.")
 
 
-class ScenarioSpec(Spec):
+class ScenarioSpec(ExtensibleSpec):
     """An explicit list of all operations and faults of a run, used instead of randomly generated ones.
 
     You can write a scenario by hand, and `rashomon shrink` produces one as its result.
     """
+
+    added = ("point",)
 
     name: str = Field(
         default="scenario",
@@ -651,6 +654,10 @@ class ScenarioSpec(Spec):
         default_factory=list,
         description="The order in which events must occur on a real cluster. If empty, each operation and fault simply starts "
         "at its scheduled time.",
+    )
+    point: PointSpec | None = Field(
+        default=None,
+        description="What the scenario demonstrates, and the events that show it. The point never changes the verdict.",
     )
 
     def operations_by_time(self) -> list[ScenarioOperation]:

@@ -179,6 +179,8 @@ class Io(ABC):
     """The names of all other replicas, in numeric order."""
     random: random.Random
     """A seeded random generator, which must be the protocol's only source of randomness."""
+    records_states: bool = False
+    """Whether calls of `state_changed` are recorded. If not, a protocol can skip the work of preparing them."""
 
     @functools.cached_property
     def replicas(self) -> tuple[str, ...]:
@@ -243,6 +245,12 @@ class Io(ABC):
     @abstractmethod
     def log(self, text: str) -> None:
         """Write a line of text to the replica's log file."""
+
+    def state_changed(self, subject: str, before: str, after: str) -> None:  # noqa: B027
+        """Report that something in this replica changed its state, as in `state_changed("x", "invalid", "read-only")`.
+
+        The story of a scenario shows these changes, and its point can require them. They have no other effect.
+        """
 
 
 class ProtocolOptions(BaseModel):
@@ -421,6 +429,16 @@ class Protocol(ABC):
     def describe(cls, message: Mapping[str, Any]) -> str:
         """Describe a message or journal record in a few words, using `message_templates`."""
         return describe_message(message, cls.message_templates)
+
+    @classmethod
+    def routine_traffic(cls, message: Mapping[str, Any]) -> str | None:
+        """Return a name for the routine traffic that a message belongs to, such as `replication within group 1`, or None
+        if the message matters.
+
+        The story of a scenario counts routine messages under this name instead of showing them. It does the same for
+        `background_messages`, without calling this method.
+        """
+        return None
 
 
 def _join(names: Iterable[str]) -> str:

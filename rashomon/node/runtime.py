@@ -140,6 +140,7 @@ class _RuntimeIo(Io):
         self.parts = {replica: parts.get(replica, SERVER) for replica in self.replicas}
         if is_newcomer:
             self.first_members = ()
+        self.records_states = runtime.action_log is not None
         self._runtime = runtime
 
     def now(self) -> float:
@@ -183,6 +184,12 @@ class _RuntimeIo(Io):
     def log(self, text: str) -> None:
         log.info("%s", text)
         self._runtime.has_logged = True
+
+    def state_changed(self, subject: str, before: str, after: str) -> None:
+        if self._runtime.action_log is not None:
+            self._runtime.action_log.note(
+                "state", {"subject": str(subject), "before": str(before), "after": str(after)}
+            )
 
 
 class Runtime:

@@ -59,6 +59,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, PlainValidat
 import rashomon
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.faults.targets import part_problem
+from rashomon.harness.campaign.check_point import check_point
 from rashomon.harness.campaign.defaults import complete_case, complete_scenario, default_workload
 from rashomon.harness.campaign.expectation import Expectation, check_anomaly_names, parse_expectation
 from rashomon.harness.campaign.validate import (
@@ -385,6 +386,8 @@ class Overrides(BaseModel):
         changes = self.model_dump(exclude_none=True, exclude={"defaults"})
         if entry.get("scenario"):  # a scenario has fixed times and replica names
             changes = {key: value for key, value in changes.items() if key not in ("duration_seconds", "replicas")}
+            if self.systems is not None and isinstance(entry["scenario"], dict):  # the point is about another system
+                changes["scenario"] = {**entry["scenario"], "point": None}
         if "seed" in changes:
             changes["seeds"] = changes.pop("seed")
         return {**entry, **changes}
@@ -655,6 +658,7 @@ def _make_cases(
         check_anomaly_names(case)
         if case.scenario is not None:
             check_scenario(case, system)
+            check_point(case, case.scenario)
             case = complete_scenario(case, own_keys)
         for seed in entry.seeds:
             yield case.model_copy(update={"seed": seed, "case": f"{name}, seed {seed}"})

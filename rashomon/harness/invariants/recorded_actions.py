@@ -33,7 +33,7 @@ def check_recorded_actions(
     monitor = InvariantMonitor(protocol, machine, options, spec.replica_names, invariants, model, spec.initial_members)
     starts = itertools.count(1)
     offsets: dict[str, int] = {}  # request tokens restart at 1 with each incarnation, but must be unique here
-    for time_ns, replica, line in heapq.merge(*(_lines(replica, path) for replica, path in files.items())):
+    for time_ns, replica, line in heapq.merge(*(action_lines(replica, path) for replica, path in files.items())):
         if time_ns > until_ns or "end" in line:
             break
         if "acts" in line:
@@ -64,7 +64,8 @@ class _ActionLine(dict[str, Any]):
         return False
 
 
-def _lines(replica: str, path: Path) -> Iterator[tuple[int, str, _ActionLine]]:
+def action_lines(replica: str, path: Path) -> Iterator[tuple[int, str, _ActionLine]]:
+    """Yield the time, the replica and the content of each complete line of an action log."""
     with path.open("rb") as file:
         for text in file:
             try:

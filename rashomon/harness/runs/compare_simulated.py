@@ -19,7 +19,8 @@ from rashomon.harness.report.run_directory import read_results
 Label = Literal["same", "differs", "note"]
 
 _HISTORY = "history.jsonl"
-_INTERNAL_FILES = ("statuses.jsonl", "trace.jsonl")
+_TRACE = "trace.jsonl"
+_INTERNAL_FILES = ("statuses.jsonl", _TRACE)
 _CLIENT_FIELDS = ("time", "type", "process", "f", "key", "value", "result", "replica")
 _FAULT_FIELDS = ("time", "type", "process", "f", "fault", "number", "targets", "links")
 _MAX_LINE_LENGTH = 200
@@ -75,9 +76,15 @@ def _essential_fields(line: _Line) -> str:
 def _compare_internals(name: str, left: list[_Line], right: list[_Line], was_interrupted: bool) -> tuple[Label, str]:
     # Earlier versions did not take an extra status sample when a role changed, so ignore those samples.
     left, right = ([line for line in lines if _field(line, "changed") is not True] for lines in (left, right))
+    # Their traces had no changes of state, and ended before the end of a scenario.
+    is_trace = name == _TRACE
+    if is_trace and not all(any(_field(line, "what") == "state" for line in lines) for lines in (left, right)):
+        left, right = ([line for line in lines if _field(line, "what") != "state"] for lines in (left, right))
     for old, new in zip(left, right, strict=False):
         if not _agree_on_common_fields(old.data, new.data):
             return "note", _describe_difference(name, old, new)
+    if is_trace and 0 < len(left) < len(right):
+        return "same", f"{name} is the same up to the end of the shorter trace: {len(left)} lines"
     if len(left) != len(right) and not was_interrupted:
         return "note", f"{name} has {len(left)} lines in the first run and {len(right)} in the second"
     return "same", f"{name} is the same in all fields that both runs record: {min(len(left), len(right))} lines"

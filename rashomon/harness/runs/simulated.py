@@ -7,14 +7,13 @@ from collections.abc import Callable
 
 from rashomon.harness.checkers.result import worst
 from rashomon.harness.engine.phases import ProgressDisplay
+from rashomon.harness.report.trace_file import MAX_TRACED_OPERATIONS
 from rashomon.harness.run_result import SurvivingWrite
 from rashomon.harness.runs.results import RunRecord
 from rashomon.harness.runs.surviving_write import find_surviving_write
 from rashomon.harness.simulator.run import SimulationResult, simulate, write_result, write_trace
 from rashomon.harness.spec import RunSpec
 
-_MAX_TRACED_OPERATIONS = 200
-"""A scenario with more operations than this gets a trace only if it has a finding."""
 _TRACE_AFTER_NS = 1_000_000_000  # how long the trace continues after the last event of interest
 
 Simulate = Callable[[RunSpec, ProgressDisplay, threading.Event], SimulationResult]
@@ -48,24 +47,22 @@ class SimulatedRun:
     def save_trace(self) -> None:
         """If the run has a finding or is a short scenario, simulate it again with tracing enabled, and save the trace.
 
-        A randomized run is traced until shortly after its first finding. A scenario is traced until shortly after its
-        last finding. The trace of a short scenario also covers all its successful operations. If a scenario is valid,
-        this method also determines which replicas preserved a write (see `rashomon.harness.runs.surviving_write`).
+        A randomized run is traced until shortly after its first finding. A short scenario is traced completely, and a
+        long scenario until shortly after its last finding. If a scenario is valid, this method
+        also determines which replicas preserved a write (see `rashomon.harness.runs.surviving_write`).
         """
         record, scenario = self._record, self.spec.scenario
         if self.interrupt.is_set():
             return
         ends = [finding.prefix_end for check in record.checks for finding in check.findings]
-        if not ends and (scenario is None or len(scenario.operations) > _MAX_TRACED_OPERATIONS):
+        is_short_scenario = scenario is not None and len(scenario.operations) <= MAX_TRACED_OPERATIONS
+        if not ends and not is_short_scenario:
             return
-        history = list(record.saved_history()) if scenario is not None else []
         known = [end for end in ends if end is not None]
-        if scenario is not None and len(scenario.operations) <= _MAX_TRACED_OPERATIONS:
-            known += [event["time"] for event in history if event["type"] == "ok"]
         until = min if scenario is None else max
-        until_ns = until(known) + _TRACE_AFTER_NS if known else None
+        until_ns = until(known) + _TRACE_AFTER_NS if known and not is_short_scenario else None
         trace = simulate(self.spec, trace=True, until_ns=until_ns).trace or []
         write_trace(self.directory, trace)
         if scenario is not None and worst(check.verdict for check in record.checks) == "valid":
-            kept = find_surviving_write(self.spec, history, trace)
+            kept = find_surviving_write(self.spec, list(record.saved_history()), trace)
             record.kept = SurvivingWrite(list(kept.kept_by), kept.sentence) if kept else None

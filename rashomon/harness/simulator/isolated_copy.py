@@ -26,6 +26,8 @@ MAX_TIMERS = 500  # the most timers, including heartbeats, that a copy may fire 
 class IsolatedIo:
     """The `Io` of a protocol's isolated copy. It has a clock and timers, and discards all messages and journal writes."""
 
+    records_states = False
+
     def __init__(self, original: Any, now: float, timers: Mapping[str, float]) -> None:
         self.id, self.peers, self.random = original.id, original.peers, random.Random(0)
         self.replicas, self.majority = original.replicas, original.majority
@@ -50,7 +52,7 @@ class IsolatedIo:
 
     def send(self, *_: Any) -> None: ...
 
-    append = compact = log = send
+    append = compact = log = state_changed = send
 
 
 def replies_when_isolated(

@@ -67,6 +67,7 @@ class ReplicaIo(Io):
         if replica.is_newcomer:
             self.first_members = ()
         self.random = rng_for_incarnation(replica.world.seed, replica.id, replica.incarnation)
+        self.records_states = replica.trace is not None
         self._replica = replica
         self.now = replica.clock.now  # type: ignore[method-assign]  # called so often that one call less is noticeable
 
@@ -116,6 +117,9 @@ class ReplicaIo(Io):
     def log(self, text: str) -> None:
         self._replica.log(str(text))
 
+    def state_changed(self, subject: str, before: str, after: str) -> None:
+        self._replica.add_step("state", subject=str(subject), before=str(before), after=str(after))
+
 
 class SilentIo(ReplicaIo):
     """An `Io` that discards all output. It is used to test whether a protocol can recover from a compacted journal."""
@@ -133,6 +137,8 @@ class SilentIo(ReplicaIo):
     def cancel_timer(self, name: str) -> None: ...
 
     def log(self, text: str) -> None: ...
+
+    def state_changed(self, subject: str, before: str, after: str) -> None: ...
 
 
 class SimulatedReplica:

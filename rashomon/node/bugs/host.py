@@ -30,6 +30,7 @@ class DelayedJournal(Io):
         self.peers = real.peers
         self.parts = real.parts
         self.random: random.Random = real.random
+        self.records_states = real.records_states
         self._real = real
         self._write_after_seconds = write_after_seconds
         self._held_back: list[Callable[[], None]] = []
@@ -72,6 +73,9 @@ class DelayedJournal(Io):
 
     def log(self, text: str) -> None:
         self._real.log(text)
+
+    def state_changed(self, subject: str, before: str, after: str) -> None:
+        self._real.state_changed(subject, before, after)
 
 
 class RepliesBeforeSync(Bug):

@@ -103,6 +103,7 @@ class GroupIo(Io):
         self.id = host.io.id
         self.peers = tuple(member for member in members if member != self.id)
         self.random = host.io.random
+        self.records_states = host.io.records_states
         self._host = host
         self._group = group
         self.waiting: dict[int, OnOutcome] = {}
@@ -133,6 +134,9 @@ class GroupIo(Io):
 
     def log(self, text: str) -> None:
         self._host.io.log(f"{self._group}: {text}")
+
+    def state_changed(self, subject: str, before: str, after: str) -> None:
+        self._host.io.state_changed(subject, before, after)
 
 
 class Group:

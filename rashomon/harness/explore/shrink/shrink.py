@@ -92,6 +92,8 @@ def shrink(
     `RunFailed` if time runs out before that is known, or while the run is still too large to show. After cancellation,
     `KeyboardInterrupt` is raised instead of `RunFailed`.
     """
+    if spec.scenario is not None and spec.scenario.point is not None:  # it refers to steps that shrinking removes
+        spec = spec.model_copy(update={"scenario": spec.scenario.model_copy(update={"point": None})})
     budget = ShrinkBudget(limit_seconds, max_attempts, cancelled)
     deadline = budget.interrupt(_END_OF_ORIGINAL_RUN, EXTRA_SECONDS)
     simulated, finding = _simulate_until_found(spec, kind, found_at_ns, deadline)

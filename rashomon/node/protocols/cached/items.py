@@ -18,6 +18,7 @@ write lock.
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable
 from typing import Any
 
 INVALID, READ_ONLY, WRITE_ONLY, READ_LOCK, WRITE_LOCK = "invalid", "read-only", "write-only", "read-lock", "write-lock"
@@ -39,7 +40,9 @@ TRANSITIONS = {
 
 
 class Items:
-    def __init__(self) -> None:
+    def __init__(self, on_change: Callable[[str, str, str], None] | None = None) -> None:
+        """`on_change` is called with the key, the old state and the new state whenever an item changes its state."""
+        self._on_change = on_change
         self.states: dict[str, str] = {}
         """The state of each cached item, by key. Invalid items are omitted."""
         self.copies: dict[str, list[Any]] = {}
@@ -57,6 +60,8 @@ class Items:
         if state == before:
             return
         self.transitions[TRANSITIONS.get((before, state), f"{before} to {state}")] += 1
+        if self._on_change is not None:
+            self._on_change(key, before, state)
         if state not in WRITABLE:
             self.changed.discard(key)
         if state == INVALID:

@@ -73,7 +73,7 @@ system", 1988; Gray and Cheriton, "Leases", 1989; Thekkath, Mann and Lee, "Frang
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, ClassVar
 
 from rashomon.node.describe import MessageTemplates
@@ -172,7 +172,8 @@ class Cached(GroupHost):
         self.log = self.log_class(log_io, options.client_log == "replicated", options.retry_seconds)
         self.cluster = {SERVERS: servers, **{f"log of {owner}": self.log.replicas_of(owner) for owner in io.replicas}}
         concurrency = self.locking if options.concurrency == "locking" else self.optimistic
-        self.cache = self.cache_class(self, self.log, concurrency(Items(), options), options)
+        items = Items(io.state_changed if io.records_states else None)
+        self.cache = self.cache_class(self, self.log, concurrency(items, options), options)
         self.paxos: Group | None = None
         if io.id in servers:
             self.paxos = Group(self, SERVERS, servers, MultiPaxos, self.store_class(), options.for_paxos())
@@ -189,6 +190,10 @@ class Cached(GroupHost):
     @classmethod
     def needs_all(cls, options: Any) -> bool:
         return not options.has_leases or (options.writes_back and options.client_log == "local")
+
+    @classmethod
+    def routine_traffic(cls, message: Mapping[str, Any]) -> str | None:
+        return "replication among the servers" if message.get("group") == SERVERS else None
 
     def recover(self, records: Sequence[Record]) -> None:
         self.read_journal(records)

@@ -83,7 +83,7 @@ clocks.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, ClassVar
 
 from rashomon.node.machine import Machine
@@ -198,6 +198,8 @@ class Partitioned(GroupHost):
         """The value of each group's change counter when `_notice_changes` last examined that group."""
         self.led: set[str] = set()
         """The groups that this replica was leading when `_notice_changes` last examined them."""
+        self.reported_locks: dict[str, set[str]] = {}
+        """The keys of each group that were locked when `_report_locks` last examined that group."""
 
     @classmethod
     def state_class(
@@ -211,6 +213,27 @@ class Partitioned(GroupHost):
     @classmethod
     def needs_all(cls, options: Any) -> bool:
         return bool(options.coordinator == "single")
+
+    @classmethod
+    def routine_traffic(cls, message: Mapping[str, Any]) -> str | None:
+        if "group" in message:
+            return f"replication within {message['group']}"
+        if "view" in (message["type"], message.get("to")):
+            return "lease requests to the map"
+        return "redirects to a group's leader" if message["type"] == "answer" and message["result"] is None else None
+
+    @classmethod
+    def describe(cls, message: Mapping[str, Any]) -> str:
+        match message:
+            case {"type": "answer", "to": "lock", "result": ["yes", _]}:
+                return "votes yes, and keeps its locks until it learns the decision"
+            case {"type": "answer", "to": "lock", "result": ["no", [_, str(reason)]]}:
+                return f"votes no: {reason}"
+            case {"type": "answer", "to": "finish", "result": ["finished"]}:
+                return "has applied the decision"
+            case {"type": "answer", "to": str(command), "result": ["ok", _]}:
+                return f"response to {command}: ok"
+        return super().describe(message)
 
     def _make_group(self, name: str) -> Group:
         protocol, options = self.options.protocol_class_of(name), self.options.for_group(name)
@@ -299,12 +322,21 @@ class Partitioned(GroupHost):
                 self.begin_to_lead(group)
             elif not leads:
                 self.led.discard(name)
+            if self.io.records_states and name != MAP:
+                self._report_locks(group)
             self.commands[name].update()
             if name != MAP:
                 self.coordinators[name].update()
             elif self.move:
                 self.move.update()
         return noticed
+
+    def _report_locks(self, group: Group) -> None:
+        """On a group's leader, report the keys that in-doubt transactions have locked or released."""
+        locked = {key for held in group.state.locked.values() for key in held["keys"]}
+        before, self.reported_locks[group.name] = self.reported_locks.get(group.name, set()), locked
+        for key in sorted(locked ^ before) if group.is_leader else ():
+            self.io.state_changed(key, *(("unlocked", "locked") if key in locked else ("locked", "unlocked")))
 
     def begin_to_lead(self, group: Group) -> None:
         """Called when this replica becomes a group's leader. All unfinished work that it must resume is in the group's
