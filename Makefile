@@ -67,7 +67,7 @@ reference: $(VENV)/.dev  ## regenerate the pages in docs/reference/ from the cod
 bench: $(VENV)/.dev  ## run the benchmarks, each compared with a peer or baseline
 	@for file in bench/*.py; do echo "== $$file"; $(BIN)/python $$file || exit 1; done
 
-images: $(VENV)/.dev  ## build the container images; works without access to a registry
+images:  ## build the container images; works without access to a registry
 	@scripts/build-images
 
 clean:  ## remove the virtual environment and caches; keeps results/

@@ -18,6 +18,10 @@ jobs:
     # The image comes with Python 3.12, Docker, Compose and Chromium.
     runs-on: ubuntu-24.04
     timeout-minutes: 60
+    env:
+      # With an explicit image, scripts/build-images fails instead of substituting the embedded proxy.
+      TOXIPROXY_IMAGE: ghcr.io/shopify/toxiproxy:2.12.0
+      TOXIPROXY_URL: http://127.0.0.1:8474
     steps:
       - uses: actions/checkout@v4
         with:
@@ -27,6 +31,13 @@ jobs:
       - name: Allow unprivileged user namespaces
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
 
-      # .ci/run installs the systems under test, such as etcd and PostgreSQL, only if it runs as root.
+      # The tests' proxies connect to services on the loopback address, so this server needs the host's network.
+      - name: Start Toxiproxy
+        run: |
+          docker run --detach --network host "$TOXIPROXY_IMAGE" -host=127.0.0.1
+          curl --fail --silent --show-error --retry 10 --retry-connrefused --retry-delay 1 "$TOXIPROXY_URL/version"
+
+      # .ci/run installs the systems under test, such as etcd and PostgreSQL, only if it runs as root. sudo drops the
+      # variables that it is not told to preserve.
       - name: Lint and test
-        run: sudo --set-home .ci/run
+        run: sudo --set-home --preserve-env=TOXIPROXY_IMAGE,TOXIPROXY_URL .ci/run

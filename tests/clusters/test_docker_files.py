@@ -25,6 +25,7 @@ from tests.support import ROOT
 from tests.support.snapshots import message_contains, wording
 
 docker_engine = pytest.importorskip("rashomon.harness.clusters.hosts.docker.engine")
+container_host = pytest.importorskip("rashomon.harness.clusters.hosts.containers")
 network = pytest.importorskip("rashomon.harness.clusters.networks.proxies_in_container")
 
 SERVICES: dict[str, dict[str, Any]] = yaml.safe_load((ROOT / "docker-compose.yml").read_text("utf-8"))["services"]
@@ -150,3 +151,51 @@ def test_a_port_that_is_taken_is_named(complaint: str) -> None:
     assert wording(compose._with_advice(compose._reason(printed))).startswith(
         snapshot("the port 127.0.0.1:28001 is in use: ")
     )
+
+
+def proxy_container(status: str, *checks: tuple[int, str], running: bool = True) -> Any:
+    """Return the proxy's container as `docker inspect` shows it, with the exit code and output of its health checks."""
+    health = {"Status": status, "Log": [{"ExitCode": code, "Output": output} for code, output in checks]}
+    return docker_engine._parse_container(
+        {
+            "Id": "0123456789abcdef",
+            "Config": {"Labels": {docker_engine.LABEL: "toxiproxy"}, "Env": []},
+            "HostConfig": {"PortBindings": {}},
+            "NetworkSettings": {"Networks": {}},
+            "State": {"Running": running, "Paused": False, "ExitCode": 0 if running else 2, "Health": health},
+        }
+    )
+
+
+@pytest.mark.parametrize(
+    "container",
+    [
+        proxy_container("starting"),
+        proxy_container("starting", (1, "connection refused")),
+        proxy_container("unhealthy", (1, "connection refused"), (-1, "Health check exceeded timeout (30s)")),
+    ],
+)
+def test_a_late_health_check_is_blamed_on_the_machine(container: Any) -> None:
+    (note,) = container_host.explain_health([container])
+    assert snapshot("this machine is slow (load average ") in wording(note)
+    assert "toxiproxy" in note
+
+
+@pytest.mark.parametrize(
+    ("container", "reason"),
+    [
+        (proxy_container("unhealthy", (-1, "exceeded timeout"), (1, "proxy not found\n")), "(proxy not found)"),
+        (proxy_container("unhealthy", running=False), "code 2"),
+    ],
+)
+def test_a_failed_health_check_is_blamed_on_the_container(container: Any, reason: str) -> None:
+    with pytest.raises(ClusterError, match="docker logs 0123456789ab`") as caught:
+        container_host.explain_health([container])
+    assert reason in str(caught.value)
+
+
+def test_the_workflow_tests_with_the_image_of_the_compose_file() -> None:
+    workflow = yaml.safe_load((ROOT / ".github" / "workflows" / "ci.yml").read_text("utf-8"))
+    image = workflow["jobs"]["test"]["env"]["TOXIPROXY_IMAGE"]
+    assert SERVICES["toxiproxy"]["image"] == f"${{TOXIPROXY_IMAGE:-{image}}}"
+    assert f"real_toxiproxy={image}\n" in (ROOT / "scripts" / "build-images").read_text("utf-8")

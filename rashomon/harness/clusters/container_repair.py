@@ -22,5 +22,4 @@ def clean_up_containers(facts: Mapping[str, Any]) -> str:
     RealCluster(
         host, ProxiesInContainer(host), BuiltinReplicas("multi-paxos"), len(host.replicas), kind="docker"
     ).repair()
-    started.remove_started()
-    return "its containers are running again and all links are restored"
+    return "; ".join(["its containers are running again and all links are restored", *started.undo()])

@@ -110,6 +110,8 @@ class RealRun:
                 self._explain_stall(cluster, history)
                 if checks_invariants:
                     self._check_recorded_actions(history, until_ns)
+        for note in cluster.host.shutdown_notes:
+            self._record.note(note)
 
     def _run_phases(self, cluster: RealCluster, system: System, workload: Workload, history: HistoryWriter) -> None:
         spec = self.spec

@@ -2,9 +2,9 @@
 
 Clusters of more than five replicas use docker-compose.nine.yml. A machine can have only one such cluster.
 
-Containers that are already running are reused, and are left running and healthy. Other containers are started for the
-run and removed afterwards. The ports and the token are read from the containers, so that only docker-compose.yml
-defines them.
+Containers that are already running are reused, and are left running and healthy, with the service that they provided
+before the run. Other containers are started for the run and removed afterwards. The ports and the token are read from
+the containers, so that only docker-compose.yml defines them.
 """
 
 from __future__ import annotations
@@ -12,26 +12,29 @@ from __future__ import annotations
 import secrets
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
-from functools import partial
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import IO, Any
 
 from rashomon.faults.cluster import CLIENT, ClusterError, Link, ReplicaState
 from rashomon.faults.cluster_kinds import MAX_DOCKER_REPLICAS
-from rashomon.harness.clusters.children import HOST
+from rashomon.harness.clusters.children import HOST, READY_SECONDS
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.engine import Container, Engine, save_log
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
+from rashomon.harness.clusters.hosts.standing_service import StandingService
+from rashomon.harness.clusters.machine_load import describe_load
 from rashomon.harness.clusters.records import ClusterRecord, try_lock
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.system import Place, System
 from rashomon.node.protocol import replica_number
+from rashomon.node.registry import UnknownName
 
 TOXIPROXY = "toxiproxy"
 """The name of the compose service that runs the proxy server."""
 CONTROL_PORT, API_PORT = 8001, 28474
 _HEALTHY_SECONDS = 30.0
+_HEALTH_POLL_SECONDS = 0.2
 _STOP_SECONDS = 10.0
 
 
@@ -64,14 +67,30 @@ class Containers(Host):
         self._lock = lock_containers()
         self._engine = engine = Engine()
         containers = engine.containers()
-        stopped = [part for part in self._parts if part not in containers or containers[part].state == "down"]
+        missing = [part for part in self._parts if part not in containers]
         project = self._repairs or next((container.project for container in containers.values()), compose.PROJECT)
         self.outlives_run = bool(self._repairs) or any(container.state != "down" for container in containers.values())
+        started = StartedParts(project, self.outlives_run, missing, self._parts)
         if not self._repairs:
-            started = StartedParts(project, self.outlives_run, stopped, self._parts)
             self._record = ClusterRecord.begin("docker", **started.as_facts())
-        self._bring_up(project, stopped)
+        # A cluster that stays up is healed as a whole, including the replicas that the run does not use.
+        wanted = {*self._parts, *(containers if self.outlives_run else ())}
+        running = {part for part, container in containers.items() if container.state != "down"}
+        self._bring_up(project, sorted(wanted - running))
+        if self._record and self.outlives_run and (service := self._find_service(containers)):
+            self._record.facts |= replace(started, service=service).as_facts()
+            self._record.save()
         self._since = time.time()
+
+    def _find_service(self, containers: Mapping[str, Container]) -> StandingService | None:
+        """Return the service of the first replica in `containers`, which may still be starting."""
+        if not (places := _places(containers)):
+            return None
+        first, container = places[0], containers[places[0].replica]
+        wait_until(
+            lambda: bool(StandingService.of(first)) or not self.engine.container(container.id).running, READY_SECONDS
+        )
+        return StandingService.of(first)
 
     def _bring_up(self, project: str, parts: Sequence[str]) -> None:
         """Start the given services with the same token as the existing containers, and resume all paused containers."""
@@ -95,7 +114,7 @@ class Containers(Host):
         """
         try:
             if self._record:
-                StartedParts.from_facts(self._record.facts).remove_started()
+                self.shutdown_notes += StartedParts.from_facts(self._record.facts).undo()
                 self._record.remove()
         finally:
             self._record = None
@@ -114,12 +133,14 @@ class Containers(Host):
         self.outlives_run = False  # so that shutting down skips the repair
 
     def wait_until_healthy(self) -> None:
-        for part in self._containers:
-            if not wait_until(partial(self._is_healthy, part), _HEALTHY_SECONDS):
-                raise ClusterError(f"{part} did not become healthy again: see `docker logs`")
+        """Wait for Docker's health checks. Only a check that ran to its end and failed is an error."""
+        if wait_until(lambda: not self._not_healthy(), _HEALTHY_SECONDS, _HEALTH_POLL_SECONDS):
+            return
+        self.shutdown_notes += explain_health(self._not_healthy())
 
-    def _is_healthy(self, part: str) -> bool:
-        return self.inspect(part).health in ("healthy", "none")
+    def _not_healthy(self) -> list[Container]:
+        containers = map(self.inspect, self._containers)
+        return [container for container in containers if container.health not in ("healthy", "none")]
 
     # Containers
 
@@ -134,6 +155,10 @@ class Containers(Host):
         current state.
         """
         return self._containers[part]
+
+    def all_replicas(self) -> list[str]:
+        """Return the replicas that have a container. A run may use only the first of them."""
+        return [place.replica for place in _places(self.engine.containers())]
 
     def inspect(self, part: str) -> Container:
         """Return the current state of a container."""
@@ -193,22 +218,57 @@ class StartedParts:
     was_up: bool
     """Whether any container was running before the run. If so, only the services in `started` are removed."""
     started: Sequence[str]
-    """The compose services that this run started."""
+    """The compose services that had no container before this run."""
     parts: Sequence[str]
     """All compose services that this run uses."""
+    service: StandingService | None = None
+    """The service that the containers provided before the run, if they were up."""
 
     def as_facts(self) -> dict[str, Any]:
-        return {"project": self.project, "was_up": self.was_up, "added": [*self.started], "parts": [*self.parts]}
+        facts = {"project": self.project, "was_up": self.was_up, "added": [*self.started], "parts": [*self.parts]}
+        return facts | {"service": self.service and asdict(self.service)}
 
     @classmethod
     def from_facts(cls, facts: Mapping[str, Any]) -> StartedParts:
-        return cls(str(facts["project"]), bool(facts["was_up"]), list(facts["added"]), list(facts["parts"]))
+        service = StandingService(**facts["service"]) if facts.get("service") else None
+        return cls(str(facts["project"]), bool(facts["was_up"]), list(facts["added"]), list(facts["parts"]), service)
 
-    def remove_started(self) -> None:
+    def undo(self) -> tuple[str, ...]:
+        """Remove the containers that the run has added, and let the others provide their earlier service again. Returns
+        notes for the user.
+        """
         if not self.was_up:
             compose.down(self.project)
-        else:
-            compose.remove(self.project, self.started)
+            return ()
+        compose.remove(self.project, self.started)
+        if self.service is None:
+            return ()
+        try:
+            with Engine() as engine:
+                self.service.restore(_places(engine.containers()))
+        except (ClusterError, UnknownName) as error:
+            advice = "remove them with `rashomon down`, and start them again"
+            return (f"the containers could not return to {self.service.protocol} after the run ({error}): {advice}",)
+        return ()
+
+
+def explain_health(containers: Sequence[Container]) -> tuple[str, ...]:
+    """Return a note about these containers, which are not healthy, if their health checks are merely late.
+
+    Raises `ClusterError` if a container has stopped, or if its latest check ran to its end and failed.
+    """
+    for container in containers:
+        problem = container.health_failure if container.running else f"it exited with code {container.exit_code}"
+        if problem:
+            raise ClusterError(
+                f"{container.part} did not become healthy again ({problem}): see `docker logs {container.id[:12]}`"
+            )
+    if not containers:
+        return ()
+    return (
+        f"this machine is slow ({describe_load()}), so Docker's health checks of "
+        f"{', '.join(container.part for container in containers)} did not finish in time; the containers are still running",
+    )
 
 
 def running_replicas() -> Iterator[tuple[Place, Container, int]]:
@@ -219,12 +279,18 @@ def running_replicas() -> Iterator[tuple[Place, Container, int]]:
         containers = engine.containers()
     if TOXIPROXY not in containers:
         return
-    for part in sorted(containers.keys() - {TOXIPROXY}, key=replica_number):
-        yield (
-            _with_ports(Place(part, HOST, 0, 0), containers[part]),
-            containers[part],
-            containers[TOXIPROXY].ports[listen_port(Link(CLIENT, part))],
-        )
+    for place in _places(containers):
+        yield place, containers[place.replica], containers[TOXIPROXY].ports[listen_port(Link(CLIENT, place.replica))]
+
+
+def _places(containers: Mapping[str, Container]) -> list[Place]:
+    """Return the places of the replicas in `containers`, ordered by number. Each has all the others as its peers."""
+    replicas = sorted(containers.keys() - {TOXIPROXY}, key=replica_number)
+    places = []
+    for replica in replicas:
+        peers = {peer: f"{TOXIPROXY}:{listen_port(Link(replica, peer))}" for peer in replicas if peer != replica}
+        places.append(_with_ports(Place(replica, HOST, 0, 0, peers=peers), containers[replica]))
+    return places
 
 
 def _with_ports(place: Place, container: Container) -> Place:

@@ -39,6 +39,9 @@ class Host(ABC):
     can_grow: bool = True
     """Whether the host can start additional replicas after the cluster has started."""
 
+    shutdown_notes: tuple[str, ...] = ()
+    """Notes for the run's results about problems while the cluster was shut down. Valid after `close`."""
+
     # Life cycle
 
     def open(self) -> None:  # noqa: B027

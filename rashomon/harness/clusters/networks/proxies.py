@@ -21,6 +21,7 @@ from rashomon.faults.cluster import CLEAR, CLIENT, ClusterError, Condition, Link
 from rashomon.faults.proxy.address import split_address
 from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork, wait_for_server
 from rashomon.harness.clusters.children import HOST, READY_SECONDS, Children
+from rashomon.harness.clusters.machine_load import describe_load, is_overloaded
 from rashomon.harness.clusters.networks.network import ClusterNetwork
 from rashomon.harness.clusters.programs.forward import has_port
 from rashomon.harness.clusters.programs.inside import WEB_PROXY
@@ -72,7 +73,8 @@ class ProxiedLinks(ClusterNetwork):
 
     @property
     def tainted(self) -> str | None:
-        return self.links.tainted
+        reason = self.links.tainted
+        return f"{reason}; this machine is overloaded ({describe_load()})" if reason and is_overloaded() else reason
 
     def ping_without_replica(self, link: Link, timeout_seconds: float) -> Ping:
         """Measure the response time of the proxy server, by timing a request that removes all impairments from the

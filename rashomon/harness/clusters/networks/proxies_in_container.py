@@ -12,11 +12,13 @@ import time
 from collections.abc import Mapping, Sequence
 
 from rashomon.faults.cluster import CLIENT, ClusterError, Link, NetworkError, Ping, all_links
-from rashomon.faults.toxiproxy import ProxyAddress, wait_for_server
+from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork, wait_for_server
 from rashomon.harness.clusters.children import HOST, READY_SECONDS
 from rashomon.harness.clusters.hosts.containers import API_PORT, TOXIPROXY, Containers, listen_port
+from rashomon.harness.clusters.machine_load import describe_load
 from rashomon.harness.clusters.networks.network import ping
 from rashomon.harness.clusters.networks.proxies import ProxiedLinks
+from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.system import Place, System
 
 _CLI = "/toxiproxy-cli"
@@ -33,7 +35,16 @@ class ProxiesInContainer(ProxiedLinks):
 
     def connect(self) -> None:
         self._is_open = True
-        self._create(self._open_api(), proxy_addresses(self._host.replicas))
+        port, proxies = self._open_api(), proxy_addresses(self._host.replicas)
+        self._create(port, proxies)
+        # Clear the links of replicas that the run does not use too, since they may have faults that were injected by hand.
+        every_proxy = proxy_addresses(self._host.all_replicas())
+        if unused := {link: address for link, address in every_proxy.items() if link not in proxies}:
+            others = ToxiproxyNetwork(HOST, port, unused)
+            try:
+                others.create()
+            finally:
+                others.detach()
 
     def close(self) -> None:
         super().close()
@@ -57,10 +68,20 @@ class ProxiesInContainer(ProxiedLinks):
                 return port
             except NetworkError as error:
                 if time.monotonic() > deadline:
-                    raise ClusterError(
-                        f"Toxiproxy's API could not be opened on port {port}: if the images are older than this code, "
-                        "run `make images` in a clone of the Rashomon repository"
-                    ) from error
+                    raise ClusterError(self._explain_closed_api(port)) from error
+
+    def _explain_closed_api(self, port: int) -> str:
+        container = self._host.inspect(TOXIPROXY)
+        if container.running and not container.health_failure:
+            return (
+                f"the proxy server is running, but its API did not respond on port {port} within {READY_SECONDS:.0f} s; "
+                f"this machine is probably too slow ({describe_load()}): reduce the load, or use --cluster local"
+            )
+        reason = container.health_failure if container.running else last_line(self._host.engine.end_of_log(container))
+        return (
+            f"the proxy server does not work ({reason}): if the images are older than this code, run `make images` in a "
+            "clone of the Rashomon repository"
+        )
 
     def restart_server(self) -> None:
         container = self._host.container(TOXIPROXY)

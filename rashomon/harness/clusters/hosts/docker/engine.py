@@ -20,6 +20,7 @@ from rashomon.faults.parallel import in_parallel
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.context import engine_address
 from rashomon.harness.systems.builtin_replicas import root_cause_message
+from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.redact import redact
 
 LABEL = "rashomon.part"
@@ -48,6 +49,8 @@ class Container:
     """The container's IP address in each Docker network. The addresses are empty while the container is down."""
     token: str
     """The RASHOMON_TOKEN of a replica; empty for the proxy server."""
+    health_failure: str | None = None
+    """Why the latest health check failed. None unless the container is unhealthy, and None if the check timed out."""
 
     @property
     def state(self) -> ReplicaState:
@@ -207,7 +210,16 @@ def _parse_container(raw: Mapping[str, Any]) -> Container:
         ports={int(inside.partition("/")[0]): int(outside[0]["HostPort"]) for inside, outside in bindings.items()},
         addresses={name: str(network["IPAddress"]) for name, network in raw["NetworkSettings"]["Networks"].items()},
         token=dict(entry.partition("=")[::2] for entry in raw["Config"]["Env"] or ()).get("RASHOMON_TOKEN", ""),
+        health_failure=_health_failure(state.get("Health") or {}),
     )
+
+
+def _health_failure(health: Mapping[str, Any]) -> str | None:
+    # Docker records the exit code -1 for a check that timed out.
+    latest = (health.get("Log") or [{"ExitCode": 0}])[-1]
+    if health.get("Status") != "unhealthy" or latest["ExitCode"] <= 0:
+        return None
+    return redact(last_line(latest["Output"])) if latest["Output"].strip() else "its health check failed"
 
 
 @contextlib.contextmanager
