@@ -134,7 +134,14 @@ class RunResult:
     mismatch: str | None = None
     """A sentence that says how the anomalies found differ from the expected ones. None if there is no such difference."""
     silent_replicas: list[str] = field(default_factory=list)
-    """The replicas that served no operation after all faults were healed. They do not affect the verdict."""
+    """The replicas that served no operation after all faults were healed. See `require.all_replicas_recover`."""
+    failover_seconds: float | None = None
+    """The longest time from a fault taking effect to the return of the first successful write that was called after that.
+
+    It is a lower bound if no such write succeeded, and None if no write was sent after a fault.
+    """
+    failover: str | None = None
+    """The longest failover time with its fault, such as `1.140 s after kill #1 of n2 (leader)`."""
     reason: str = ""
     """The reason for the verdict. For a violation this is the text of the first finding, which can have several lines."""
     rests_on: str | None = None

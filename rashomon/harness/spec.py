@@ -27,6 +27,7 @@ from rashomon.faults.cluster_kinds import CLUSTER_KINDS, ClusterKind
 from rashomon.harness.fault_catalog import FAULTS, trigger_problem
 from rashomon.harness.files import write_atomically
 from rashomon.harness.point_spec import PointSpec
+from rashomon.harness.require_spec import RequireSpec
 from rashomon.harness.sources import short_name, source_of
 from rashomon.node.protocol import SERVER, SPARE
 from rashomon.node.registry import unknown_name
@@ -678,7 +679,7 @@ class CodeFile(Spec):
 class RunSpec(ExtensibleSpec):
     """The complete specification of a run, with everything that is needed to repeat it. It is stored as `run.yaml`."""
 
-    added = ("parts", "patient_final_reads", "expected_anomalies", "tolerated_anomalies")
+    added = ("parts", "patient_final_reads", "expected_anomalies", "tolerated_anomalies", "require")
 
     campaign: str = Field(description="The name of the campaign that the run belongs to.")
     case: str = Field(
@@ -746,6 +747,10 @@ class RunSpec(ExtensibleSpec):
     )
     checks: ChecksSpec = Field(
         default_factory=ChecksSpec, description="The checkers that verify the run, with their options and limits."
+    )
+    require: RequireSpec = Field(
+        default_factory=RequireSpec,
+        description="Limits on availability and latency, such as `{failover_seconds: 3}`. A broken limit is a violation.",
     )
     expect: Literal["valid", "violation", "unknown"] = Field(
         default="valid",

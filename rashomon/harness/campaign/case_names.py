@@ -1,8 +1,12 @@
-"""Derives names from the name of a case, such as `raft, register, kill, seed 7`."""
+"""Makes the names of cases, such as `raft, register, kill, seed 7`, unique, and derives other names from them."""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
+from typing import Any
+
+from rashomon.harness.spec import Named, RunSpec
 
 SHRUNK = " shrunk"
 """The suffix that `rashomon shrink` adds to the name of a case."""
@@ -11,3 +15,32 @@ SHRUNK = " shrunk"
 def without_seed(name: str) -> str:
     """Return the name of a case without its seed suffix, such as `, seed 7`."""
     return re.sub(r", seed \d+", "", name)
+
+
+def with_unique_names(cases: Sequence[RunSpec]) -> list[RunSpec]:
+    """Make case names unique, by adding the client settings that differ, or else a suffix such as ` (2)`."""
+    cases = _name_clients(cases)
+    counts: dict[str, int] = {}
+    unique = []
+    for case in cases:
+        number = counts[case.case] = counts.get(case.case, 0) + 1
+        unique.append(case if number == 1 else case.model_copy(update={"case": f"{case.case} ({number})"}))
+    return unique
+
+
+def _name_clients(cases: Sequence[RunSpec]) -> list[RunSpec]:
+    """Extend identical case names with the client settings that differ, as in `raft, register, kill, clients(mode=n2),
+    seed 1`.
+    """
+    values: dict[tuple[str, str], set[Any]] = {}
+    for case in cases:
+        for key, value in case.clients:
+            values.setdefault((case.case, key), set()).add(value)
+    named = []
+    for case in cases:
+        if options := {key: value for key, value in case.clients if len(values[case.case, key]) > 1}:
+            name = case.case.removesuffix(f", seed {case.seed}")
+            clients = Named(name="clients", options=options)
+            case = case.model_copy(update={"case": f"{name}, {clients}, seed {case.seed}"})
+        named.append(case)
+    return named

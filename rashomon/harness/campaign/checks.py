@@ -12,6 +12,7 @@ from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.checkers.liveness import NO_PROGRESS, Liveness
 from rashomon.harness.checkers.models import MODELS
+from rashomon.harness.checkers.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operation_errors import OperationError
@@ -31,12 +32,13 @@ def checker_names(spec: RunSpec) -> tuple[str, ...]:
 
     The list always includes `liveness`, because no system is allowed to crash, regardless of its consistency model. For
     an external system it also includes `client`, because a client that misreads responses makes every other verdict
-    doubtful.
+    doubtful. If the case has limits, `requirements` comes last, so that other violations are reported first.
     """
     names = tuple(spec.checks.checkers) or default_checkers(spec)
     has_external_client = not spec.cluster_kind.has_virtual_time and spec.system.name not in PROTOCOLS.paths
     always = (Liveness.name, ClientErrors.name) if has_external_client else (Liveness.name,)
-    return (*names, *(name for name in always if name not in names))
+    names = (*names, *(name for name in always if name not in names))
+    return (*(name for name in names if name != REQUIREMENTS), REQUIREMENTS) if spec.require else names
 
 
 def make_checkers(spec: RunSpec, without: Collection[str] = ()) -> list[Checker]:
@@ -60,7 +62,9 @@ def check_options(spec: RunSpec, limits: Limits | None = None) -> CheckOptions:
 
     Raises `rashomon.node.registry.UnknownName` if the workload names an unknown model.
     """
-    model = WORKLOADS[spec.workload.name].model
+    workload = WORKLOADS[spec.workload.name]
+    model = workload.model
+    tests_liveness = spec.cluster_kind.has_virtual_time and spec.simulation.liveness_seconds > 0
     return CheckOptions(
         limits=limits or Limits(spec.checks.time_limit_seconds, spec.checks.memory_limit_mb),
         model=MODELS[model]() if model else None,
@@ -68,6 +72,12 @@ def check_options(spec: RunSpec, limits: Limits | None = None) -> CheckOptions:
         faults_expected=bool(spec.nemesis.streams),
         scenario=None if spec.scenario is None else _expected_operations(spec.scenario),
         recovery_seconds=spec.recovery_seconds,
+        require=spec.require,
+        is_read=workload.is_read,
+        client_timeout_seconds=spec.clients.timeout_seconds,
+        clients_are_pinned=spec.clients.mode == "pinned",
+        clients_reach_all_replicas=spec.replicas == 1 or spec.clients.reach_all_replicas(spec.replicas),
+        liveness_test_at_seconds=spec.duration_seconds if tests_liveness else None,
     )
 
 

@@ -196,7 +196,7 @@ def _complete_clients(case: RunSpec, system: System) -> ClientsSpec:
 
 
 def _complete_checks(case: RunSpec, system: System) -> ChecksSpec:
-    """Return the checker settings, with each checker's `level` option defaulting to the system's isolation level."""
+    """Return the checker settings, with the options `level` and `leader_role` defaulting to those of the system."""
     options = dict(case.checks.options)
     level = system.isolation_level(case.system.options)
     for name in checker_names(case):
@@ -204,6 +204,8 @@ def _complete_checks(case: RunSpec, system: System) -> ChecksSpec:
         if level and "level" in fields and "level" not in options.get(name, {}):
             reason = {"reason": system.isolation_level_reason(case.system.options)} if "reason" in fields else {}
             options[name] = {"level": level, **reason, **options.get(name, {})}
+        if system.leader_role and "leader_role" in fields:
+            options[name] = {"leader_role": system.leader_role, **options.get(name, {})}
     return case.checks.model_copy(update={"options": options})
 
 

@@ -28,6 +28,7 @@ This example shows the syntax::
     clients: {concurrency: 10, rate_per_second: 100, mode: leader, timeout_seconds: 2, attempts: 3}  # mode: or pinned, or n2
     minimum_operations: 50
     checks: {time_limit_seconds: 60}
+    require: {failover_seconds: 3, reads: {p95_ms: 20}}  # limits on availability and latency
     simulation: {delay_ms: 5, lost: 0.01}             # network, disks and clocks of a simulated cluster
     scenario: {name: ..., operations: [...], faults: [...]}  # explicit operations and faults instead of random ones
     explore: {replicas: [3, 5], network: false}       # what `rashomon explore` may randomize
@@ -59,9 +60,11 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, PlainValidat
 import rashomon
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.faults.targets import part_problem
+from rashomon.harness.campaign.case_names import with_unique_names
 from rashomon.harness.campaign.check_point import check_point
 from rashomon.harness.campaign.defaults import complete_case, complete_scenario, default_workload
 from rashomon.harness.campaign.expectation import Expectation, check_anomaly_names, parse_expectation
+from rashomon.harness.campaign.misplaced_limits import limit_advice, reject_misplaced_limits
 from rashomon.harness.campaign.validate import (
     check_checker_options,
     check_client,
@@ -77,6 +80,7 @@ from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.values import show
+from rashomon.harness.require_spec import RequireSpec
 from rashomon.harness.sources import is_description_path, short_name, source_of
 from rashomon.harness.spec import (
     ChecksSpec,
@@ -328,6 +332,7 @@ class _CampaignEntry(BaseModel):
     minimum_operations: int = Field(default=50, ge=0)
     clients: ClientsSpec = ClientsSpec()
     checks: ChecksSpec = ChecksSpec()
+    require: RequireSpec = RequireSpec()
     simulation: SimulationSpec = SimulationSpec()
     explore: ExploreSpec | None = None
     scenario: ScenarioSpec | None = None
@@ -535,7 +540,8 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> li
             raise document.error(sentence, (key,))
     for key in top:
         if key not in _CampaignEntry.model_fields:
-            raise document.error(unknown_name("key", key, [*_File.model_fields, *_CampaignEntry.model_fields]), (key,))
+            known = [*_File.model_fields, *_CampaignEntry.model_fields]
+            raise document.error(limit_advice(key) or unknown_name("key", key, known), (key,))
     try:
         file = _File.model_validate(file_keys)
     except ValidationError as error:
@@ -550,6 +556,7 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> li
         located = _locate_systems(overrides.apply({**top, **entry}), path.parent)
         for system_number, merged in overrides.by_system(located):
             try:
+                reject_misplaced_limits(merged)
                 merged, parts = _split_parts(merged)
                 checked = _CampaignEntry.model_validate(merged)
                 systems_by_name |= {named.name: system for named, system in checked.systems}
@@ -567,7 +574,7 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> li
             path,
             system,
         )
-    return _with_unique_names(specs)
+    return with_unique_names(specs)
 
 
 def _split_parts(entry: dict[str, Any]) -> tuple[dict[str, Any], dict[str, int]]:
@@ -697,32 +704,3 @@ def _count_replicas(entry: _CampaignEntry, named: SystemSpec, system: System, *k
     if "replicas" in entry.model_fields_set and entry.replicas != number:
         raise validation_error(f"{short_name(named.name)} has {number} replicas, not {entry.replicas}", *key_path)
     return number
-
-
-def _with_unique_names(cases: Sequence[RunSpec]) -> list[RunSpec]:
-    """Make case names unique, by adding the client settings that differ, or else a suffix such as ` (2)`."""
-    cases = _name_clients(cases)
-    counts: dict[str, int] = {}
-    unique = []
-    for case in cases:
-        number = counts[case.case] = counts.get(case.case, 0) + 1
-        unique.append(case if number == 1 else case.model_copy(update={"case": f"{case.case} ({number})"}))
-    return unique
-
-
-def _name_clients(cases: Sequence[RunSpec]) -> list[RunSpec]:
-    """Extend identical case names with the client settings that differ, as in `raft, register, kill, clients(mode=n2),
-    seed 1`.
-    """
-    values: dict[tuple[str, str], set[Any]] = {}
-    for case in cases:
-        for key, value in case.clients:
-            values.setdefault((case.case, key), set()).add(value)
-    named = []
-    for case in cases:
-        if options := {key: value for key, value in case.clients if len(values[case.case, key]) > 1}:
-            name = case.case.removesuffix(f", seed {case.seed}")
-            clients = Named(name="clients", options=options)
-            case = case.model_copy(update={"case": f"{name}, {clients}, seed {case.seed}"})
-        named.append(case)
-    return named

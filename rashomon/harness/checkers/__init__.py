@@ -22,6 +22,7 @@ CHECKERS = Registry(
         "lock": "rashomon.harness.checkers.models.lock.single_pass:LockChecker",
         "mailbox": "rashomon.harness.checkers.models.mailbox.single_pass:MailboxChecker",
         "queue": "rashomon.harness.checkers.models.queue.single_pass:QueueChecker",
+        "requirements": "rashomon.harness.checkers.requirements.checker:Requirements",
         "scenario": "rashomon.harness.checkers.scenario:ScenarioChecker",
         "sequential": "rashomon.harness.checkers.sequential:Sequential",
         "set": "rashomon.harness.checkers.models.set.single_pass:SetChecker",

@@ -85,8 +85,14 @@ OTHER_ANOMALIES: tuple[str, ...] = (
     # Liveness
     "no progress",
     "replica crashed",
+    # Limits under `require`
+    "slow failover",
+    "long outage",
+    "high latency",
+    "low success rate",
+    "replica not recovered",
 )
-"""The names of further anomalies, which the `isolation`, `bank` and `liveness` checkers report.
+"""The names of further anomalies, which the `isolation`, `bank`, `liveness` and `requirements` checkers report.
 
 A campaign can list any of these names under `expect`.
 """

@@ -6,11 +6,16 @@ The statistics look like this::
      "longest_unavailable_seconds": 2.31, "longest_unavailable_window": [12.02, 14.33],
      "recoveries": [{"number": 3, "fault": "kill", "healed_at": 14.1, "seconds": 0.23}],
      "progress": [{"number": 3, "fault": "kill", "from": 11.1, "to": 14.1, "busy_seconds": 3.0, "succeeded": 12,
-                   "per_second": 4.0}]}
+                   "per_second": 4.0}],
+     "failover_seconds": 1.14, "failover": "1.140 s after kill #3 of n1 (leader)",
+     "failovers": [{"number": 3, "fault": "kill", "at": 11.1, "seconds": 1.14, "ended": true}]}
 
 Times are seconds since the start of the run. `recoveries` gives the time from the healing of each fault to the next
 success, or null if there was none. `progress` gives the number of successes while each fault was active, and how long
 clients had pending operations during that time.
+
+`failovers` gives the time from each verified fault to the return of the first successful write that was called after it.
+If no write succeeded, `ended` is false and the time is a lower bound. `failover_seconds` is the longest of these times.
 
 The service counts as unavailable between two successes while operations are pending. If no operation is pending for a
 second or more, that time is not counted. The time spent on the final reads is not counted either, because a final read
@@ -26,21 +31,21 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
+from rashomon.harness.checkers.calls import read_calls
 from rashomon.harness.checkers.checker import Checker, CheckOptions
+from rashomon.harness.checkers.downtime import PAUSE_NS, CallIndex, calls_around_faults, describe_fault
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 
-_PAUSE_NS = 1_000_000_000
-"""The clients count as idle if no operation is pending for this many nanoseconds."""
-
 
 class Availability(Checker):
-    """Measures availability: the fraction of operations that succeeded, the longest outage, and the recovery time after
-    faults.
+    """Measures availability: the fraction of operations that succeeded, the longest outage, the failover time, and the
+    recovery time after faults.
 
     An outage is a period in which operations are pending and none succeeds, for example during a failover. This checker
-    never reports a violation. Its verdict is `unknown` if no client sent an operation, and `valid` otherwise.
+    never reports a violation. Its verdict is `unknown` if no client sent an operation, and `valid` otherwise. To
+    fail a run that is too slow, set limits under `require`.
     """
 
     name = "availability"
@@ -50,6 +55,7 @@ class Availability(Checker):
         statistics = measure(history)
         if statistics is None:
             return CheckResult(self.name, "unknown", "there is nothing to measure: no client sent an operation")
+        statistics |= _measure_failovers(history, options)
         return CheckResult(self.name, "valid", _sentence(statistics), statistics=statistics)
 
 
@@ -57,6 +63,37 @@ def measure(history: Sequence[Event]) -> dict[str, Any] | None:
     """Return the availability statistics of a history (see the module docstring), or None if no client sent an operation."""
     operations, successes, busy = _scan_history(history)
     return _measure(operations, successes, busy, find_injections(history)) if busy else None
+
+
+def _measure_failovers(history: Sequence[Event], options: CheckOptions) -> dict[str, Any]:
+    """Return the statistics about failovers. They are empty unless a write was sent after a verified fault."""
+    faults = [injection for injection in find_injections(history) if injection.proof == "verified"]
+    if not faults:
+        return {}
+    index = CallIndex(calls_around_faults(read_calls(history, options), faults), writes=True)
+    failovers = [(fault, failover) for fault in faults if (failover := index.failover(fault))]
+    if not failovers:
+        return {}
+    fault, longest = max(failovers, key=lambda pair: pair[1].length)
+    text = f"{_seconds(longest.length):.3f} s after {describe_fault(fault)}"
+    if longest.success is None:
+        text = f"at least {text}, because no later write succeeded"
+    elif longest.length - index.proved(longest) >= PAUSE_NS:
+        text = f"at most {text}, with too few writes for a precise time"
+    return {
+        "failover_seconds": _seconds(longest.length),
+        "failover": text,
+        "failovers": [
+            {
+                "number": fault.number,
+                "fault": fault.fault,
+                "at": _seconds(failover.begin),
+                "seconds": _seconds(failover.length),
+                "ended": failover.success is not None,
+            }
+            for fault, failover in failovers
+        ],
+    }
 
 
 class _Window(NamedTuple):
@@ -102,7 +139,7 @@ def _scan_history(history: Iterable[Event]) -> tuple[int, list[int], list[_Windo
 
 
 def _add_window(windows: list[_Window], begin: int, end: int) -> None:
-    if windows and begin - windows[-1].end < _PAUSE_NS:
+    if windows and begin - windows[-1].end < PAUSE_NS:
         windows[-1] = _Window(windows[-1].begin, end)
     else:
         windows.append(_Window(begin, end))
@@ -181,6 +218,8 @@ def _sentence(statistics: dict[str, Any]) -> str:
     if window is not None:
         sentence += f"; the longest time without a success was {statistics['longest_unavailable_seconds']:.3f} s"
         sentence += f" (from {window[0]:.3f} s to {window[1]:.3f} s)"
+    if "failover" in statistics:
+        sentence += f"; the longest failover took {statistics['failover']}"
     waits = [recovery["seconds"] for recovery in statistics["recoveries"]]
     known = [wait for wait in waits if wait is not None]
     if known:

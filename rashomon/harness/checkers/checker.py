@@ -53,6 +53,8 @@ from rashomon.harness.history.events import Event
 
 if TYPE_CHECKING:
     from rashomon.harness.checkers.options import CheckerOptions  # needs pydantic, and `rashomon check` doesn't
+    from rashomon.harness.require_spec import RequireSpec
+    from rashomon.node.machine import Operation
 
 
 @dataclass(frozen=True)
@@ -111,6 +113,10 @@ class ExpectedOperation(NamedTuple):
     """The acceptable results if the operation succeeds, or None if any result is acceptable."""
 
 
+def _is_named_read(operation: Operation) -> bool:
+    return operation["f"] == "read"
+
+
 @dataclass(frozen=True)
 class CheckOptions:
     """The options that a run passes to all of its checkers. Each checker reads only the options that it needs."""
@@ -130,6 +136,18 @@ class CheckOptions:
 
     If None, the wait is assumed to have started when the last fault was healed.
     """
+    require: RequireSpec | None = None
+    """The limits on availability and latency, used by the `requirements` checker."""
+    is_read: Callable[[Operation], bool] = field(default=_is_named_read)
+    """A function that returns whether an operation is a read. Every other operation counts as a write."""
+    client_timeout_seconds: float | None = None
+    """How long clients waited for the response to a request, or None if that is unknown."""
+    clients_are_pinned: bool = False
+    """Whether each client always used the same replica."""
+    clients_reach_all_replicas: bool = True
+    """Whether the clients together try every replica while operations keep failing."""
+    liveness_test_at_seconds: float | None = None
+    """When the simulator began to impair replicas for its liveness test, or None if the run had no such test."""
 
 
 class CheckerTraits(NamedTuple):

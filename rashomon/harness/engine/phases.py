@@ -22,9 +22,11 @@ from rashomon.faults.fault import RunContext
 from rashomon.harness.checkers.liveness import PROGRESS, SILENT, STALLED, observation
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.final_reads import PatientFinalReads
+from rashomon.harness.engine.machine_watch import watch_machine
 from rashomon.harness.engine.monitor import Leaders, LinkPings, RunCluster, role_of
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.ordering import StepOrder
+from rashomon.harness.engine.replica_recovery import ReplicaRecovery
 from rashomon.harness.engine.runtime import History, TaskRuntime
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput, RunFailed
@@ -39,6 +41,7 @@ from rashomon.harness.workloads.workload import Workload
 _log = logging.getLogger(__name__)
 
 HEALING_SECONDS = 30.0
+_FAILOVER_MARGIN_SECONDS = 1.0
 _POWER_SECONDS = 90.0
 """Extra time for healing when an external system loses power, because the trace of its replicas' writes has to be
 replayed first.
@@ -150,12 +153,16 @@ class Phases:
         written.
         """
         self._monitoring_tasks.start("statuses", self._monitoring)
+        if self._spec.require and not self._spec.cluster_kind.has_virtual_time:
+            self._monitoring_tasks.start("machine watch", watch_machine(self._history))
         self.clients.start()
         self.nemesis.start(triggered)
         self._work()
         self._heal()
         if self._spec.scenario is None:
             recovered = not self._must_end() and self._await_recovery()
+            if recovered and self._spec.require.longest_wait_seconds:
+                self._await_last_failover()
         else:
             recovered = self._spec.patient_final_reads
         for name in self.clients.stop():
@@ -235,6 +242,15 @@ class Phases:
             self.stalled_since = self.clients.outcomes.last_ok_at
         return recovered_at is not None
 
+    def _await_last_failover(self) -> None:
+        """Keep the clients working until the last fault has had all the time that the limits allow for a failover."""
+        if self.nemesis.plan:
+            last_seconds = max(planned.at_seconds for planned in self.nemesis.plan)
+            until_seconds = last_seconds + self._spec.require.longest_wait_seconds + _FAILOVER_MARGIN_SECONDS
+            seconds = min(until_seconds - self._history.now() / 1e9, self._spec.recovery_seconds)
+            if seconds > 0:
+                self._runtime.wait(seconds, None, self._tick)
+
     def _record_stall(self, healed_at: int, pings: LinkPings) -> None:
         """Record in the history that no operation succeeded in time after healing. Call this after the clients have
         stopped.
@@ -296,6 +312,10 @@ class Phases:
     def _run_final_reads(self) -> None:
         show_phase(self._progress, "final reads")
         self._history.note(FINAL_READS)
+        if self._spec.require.all_replicas_recover:
+            uses_only_leader = self._leaders is not None
+            recovery = ReplicaRecovery(self._spec, self._workload, self._cluster, self.clients, uses_only_leader)
+            recovery.run(self._history, self._tick)
         if self._spec.patient_final_reads:
             show = partial(show_phase, self._progress)
             failed = PatientFinalReads(

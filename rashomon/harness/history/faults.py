@@ -97,6 +97,11 @@ class RecordedInjection:
         ends = {end for link in self.links for end in link.split("->")}
         return {*self.targets, *ends} - {CLIENT}
 
+    def spared(self, role: str) -> bool:
+        """Return whether the fault certainly missed replicas with this role: all that it affected reported other roles."""
+        roles = [self.roles.get(replica) for replica in self.replicas]
+        return bool(roles) and None not in roles and role not in roles
+
 
 def find_injections(history: Iterable[Event]) -> list[RecordedInjection]:
     """Return the fault injections in a history, in the order in which they began. Malformed events are skipped."""

@@ -96,11 +96,5 @@ def _untested_categories(injections: Sequence[RecordedInjection], leader_role: s
             yield NETWORK
         if "crash" not in categories:
             yield CRASH
-    if leader_role is not None and all(_spared_leader(injection, leader_role) for injection in injections):
+    if leader_role is not None and all(injection.spared(leader_role) for injection in injections):
         yield LEADER
-
-
-def _spared_leader(injection: RecordedInjection, leader_role: str) -> bool:
-    """Return whether the injection certainly missed the leader: every affected replica reported a different role."""
-    roles = [injection.roles.get(replica) for replica in injection.replicas]
-    return bool(roles) and None not in roles and leader_role not in roles

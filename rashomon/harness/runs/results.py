@@ -15,8 +15,12 @@ from dataclasses import dataclass, field, fields
 from datetime import datetime
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
+from typing import Any
 
+from rashomon.harness.campaign.checks import check_options, checker_names
 from rashomon.harness.campaign.expectation import Expectation, anomalies_of
+from rashomon.harness.checkers.availability import Availability
+from rashomon.harness.checkers.checker import run_checker
 from rashomon.harness.checkers.error_counts import ErrorCount, count_errors
 from rashomon.harness.checkers.liveness import Liveness
 from rashomon.harness.checkers.result import CheckResult, Verdict, worst
@@ -61,6 +65,8 @@ class RunRecord:
     kept: SurvivingWrite | None = None
     """The replicas that preserved a write after a fault hit the replica that acknowledged it. None unless this was proved."""
     checks: list[CheckResult] = field(default_factory=list)
+    availability: dict[str, Any] = field(default_factory=dict)
+    """The statistics of the `availability` checker, if the case does not list it. Every run reports its failover time."""
     audit: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     seconds: dict[str, float | None] = field(default_factory=lambda: dict.fromkeys(SECONDS))
@@ -107,6 +113,8 @@ class RunRecord:
         self.evidence_summary = self._summarize_evidence(successes, non_client_events)
         self.caveats = caveats(history)
         self.injections = find_injections(non_client_events)
+        if self.injections and Availability.name not in checker_names(self.spec):
+            self.availability = run_checker(Availability(), history, check_options(self.spec)).statistics
         with suppress(OSError):
             self.log_warnings = new_warnings(self.directory, self.injections, min(successes, default=0))
         self.notes = [*notes_in(non_client_events), *self.notes]
@@ -117,7 +125,8 @@ class RunRecord:
         verdict, reason = self._verdict(self.operations.ok)
         expectation = Expectation.from_spec(spec)
         anomalies = anomalies_of(self.checks) if verdict == "violation" else []
-        liveness = next((check.statistics for check in self.checks if check.checker == Liveness.name), {})
+        statistics = {check.checker: check.statistics for check in self.checks}
+        liveness, availability = statistics.get(Liveness.name, {}), statistics.get(Availability.name, self.availability)
         return RunResult(
             directory=self.directory,
             campaign=spec.campaign,
@@ -137,6 +146,8 @@ class RunRecord:
             anomalies=anomalies,
             mismatch=expectation.mismatch(anomalies),
             silent_replicas=list(liveness.get("silent_replicas", ())),
+            failover_seconds=availability.get("failover_seconds"),
+            failover=availability.get("failover"),
             reason=reason,
             rests_on=self.evidence_summary if verdict == "valid" else None,
             caveats=self.caveats if verdict != "violation" else [],

@@ -22,6 +22,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cache
 from typing import Any, ClassVar, NamedTuple
 
 from pydantic import BaseModel, ConfigDict
@@ -29,8 +30,9 @@ from pydantic import BaseModel, ConfigDict
 from rashomon.harness.checkers.linearizable.explain.lost_operations import keys_with_lost_operations
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import TRANSACTION
-from rashomon.node.machine import Operation
+from rashomon.harness.history.operations import TRANSACTION, HistoryOperation
+from rashomon.node.machine import Machine, Operation
+from rashomon.node.machines import MACHINES
 from rashomon.node.machines.transactions import Transactions
 
 Memory = dict[str, Any]
@@ -70,6 +72,22 @@ class FinalOperation(NamedTuple):
 def keys_of(operation: Operation) -> list[str]:
     """Return the key of an operation, or the keys of the steps of a transaction."""
     return [key for _, key, _ in operation["value"]] if operation["f"] == TRANSACTION else [operation["key"]]
+
+
+@cache
+def _read_test(machine_name: str, model_name: str) -> Callable[[Operation], bool]:
+    """Return the function that recognizes reads: the state machine's if it declares any, and otherwise the model's."""
+    machine: type[Machine] = MACHINES[machine_name or Transactions.name]
+    overrides_test = any("is_query" in vars(base) for base in machine.__mro__ if base is not Machine)
+    if machine.queries or overrides_test or not model_name:
+        return machine.is_query
+    model = MODELS[model_name]()
+
+    def is_pure_whatever_its_result(operation: Operation) -> bool:
+        f, key, value = operation["f"], operation["key"], operation["value"]
+        return bool(model.pure(HistoryOperation(0, f, key, value, None, "info", 0, None, None, 0, 0, None)))
+
+    return is_pure_whatever_its_result
 
 
 class Workload(ABC):
@@ -141,6 +159,15 @@ class Workload(ABC):
     def has_transactions(cls) -> bool:
         """Return whether the workload's operations are transactions."""
         return cls.machine in ("", Transactions.name)
+
+    @classmethod
+    def is_read(cls, operation: Operation) -> bool:
+        """Return whether an operation counts as a read, and not as a write, for failover times and for limits.
+
+        By default, the reads are the state machine's `queries`. If the state machine declares none, they are the
+        operations that the model declares `pure` whatever their result. A transaction is a read if all its steps are.
+        """
+        return _read_test(cls.machine, cls.model)(operation)
 
     def planned_part(self, operation: Operation) -> Any:
         """Return the fields of an operation that `plan` chooses and `bind` never changes. They do not depend on earlier

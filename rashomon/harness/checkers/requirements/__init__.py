@@ -1,0 +1,8 @@
+"""The `requirements` checker, which verifies the limits that a campaign sets under `require`.
+
+checker.py     combines the assessments of all limits into a verdict
+assessment.py  the result for one limit, and the facts about the run that all limits need
+waits.py       `failover_seconds` and `outage_seconds`
+rates.py       `p95_ms` and `success_rate`
+recovery.py    `all_replicas_recover`
+"""

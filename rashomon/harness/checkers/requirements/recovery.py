@@ -1,0 +1,53 @@
+"""Checks the limit `all_replicas_recover`.
+
+After healing, `engine.replica_recovery` waits for every replica and records the replicas that did not recover::
+
+    {"type": "info", "process": "harness", "f": "replicas awaited", "value": "n3 did not respond normally within 60 s",
+     "replicas": ["n3"], "since": 20412000000}
+"""
+
+from __future__ import annotations
+
+from rashomon.harness.checkers.describe import seconds
+from rashomon.harness.checkers.downtime import describe_fault
+from rashomon.harness.checkers.requirements.assessment import CLIENT_BUG, Assessment, ObservedRun, most_common_error
+
+REPLICAS_AWAITED = "replicas awaited"
+NOT_RECOVERED = "replica not recovered"
+
+
+def assess_recovery(run: ObservedRun) -> Assessment:
+    """Check that every replica responded normally after all faults were healed."""
+    event = next((event for event in run.harness_events if event.get("f") == REPLICAS_AWAITED), None)
+    if not run.faults:
+        return Assessment("unknown", run.no_fault)
+    if event is None:
+        return Assessment("unknown", "the run has no final reads, because it is a scenario, ended early, or stalled")
+    replicas, since, time = list(event["replicas"]), int(event["since"]), int(event["time"])
+    if not replicas:
+        return Assessment("valid", "all replicas recovered")
+    if doubt := event.get("doubt") or _doubt(run, replicas, since, time):
+        return Assessment("unknown", f"{event['value']}, but {doubt}")
+    failures = [call for call in run.calls if call.replica in replicas and not call.succeeded]
+    hits = [fault for fault in run.faults if not fault.replicas.isdisjoint(replicas)]
+    lines = [
+        f"{' and '.join(replicas)} did not recover after the faults were healed.",
+        f"The last fault there was {describe_fault(hits[-1])} at {seconds(hits[-1].began)}." if hits else "",
+        f"From {seconds(since)} on, {event['value']}.",
+        most_common_error(failures),
+    ]
+    return run.violation(NOT_RECOVERED, lines, failures[-1:], time, None)
+
+
+def _doubt(run: ObservedRun, replicas: list[str], since: int, time: int) -> str | None:
+    """Return why the replicas may be healthy although they did not respond normally, or None."""
+    if run.delays.follows_freeze(since, time) or 2 * run.delays.within(since, time) > time - since:
+        return run.delays.doubt(since, time)
+    if any(call.hit_client_bug for call in run.calls[-len(run.calls) // 10 :] if call.replica in replicas):
+        return CLIENT_BUG
+    early = [call for call in run.calls if call.ended < run.injections[0].begun_at]
+    if run.leader_role is None and {call.replica for call in early} > {
+        call.replica for call in early if call.succeeded
+    }:
+        return "some replicas served nothing before the faults either: if they are standbys, add a `leader_role`"
+    return None
