@@ -42,7 +42,7 @@ from tests.support.sample_run import SampleRun, sample_spec, some_faults
 COUNT = int(os.environ.get("RASHOMON_FUZZ", "12"))
 FIRST_SEED = int(os.environ.get("RASHOMON_FUZZ_SEED", "0"))
 TEXT_FORMATS = ("jsonl", "edn", "jepsen-log", "csv")
-COMMANDS_WITH_EFFECT = {"serve", "up", "status", "down", "doctor", "demo", "cost", "isolation"}
+COMMANDS_WITH_EFFECT = {"serve", "up", "status", "fault", "heal", "down", "doctor", "demo", "cost", "isolation"}
 """They use clusters and ports, which others may need, or run for a minute."""
 
 pytestmark = pytest.mark.timeout(max(120, COUNT * 10))

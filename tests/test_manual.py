@@ -14,6 +14,7 @@ from inline_snapshot import snapshot
 
 from docs.tools.examples import Step, activated_environment, execute, steps_of
 from rashomon.harness.cli.main import COMMANDS
+from rashomon.harness.fault_catalog import FAULTS
 from tests.support import ROOT
 from tests.support.manual import DOCS, example
 from tests.support.snapshots import wording
@@ -66,7 +67,10 @@ def test_pages_exist_that_programs_name() -> None:
 def options_of(command: str) -> set[str]:
     module, _, attribute = COMMANDS[command][0].partition(":")
     found: Command = getattr(import_module(f"rashomon.harness.cli.{module}"), attribute)
-    return {"--help", *(option for parameter in found.params for option in parameter.opts)}
+    options = {"--help", *(option for parameter in found.params for option in parameter.opts)}
+    if command == "fault":
+        options |= {f"--{key}".replace("_", "-") for name in FAULTS.paths for key in FAULTS[name].Options.model_fields}
+    return options
 
 
 def named_options(text: str) -> Iterator[tuple[str, str]]:

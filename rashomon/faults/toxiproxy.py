@@ -199,9 +199,8 @@ class ToxiproxyNetwork:
 
     def _identify_server(self) -> None:
         response = self._server.json("GET", "/version")
-        version, self._can_apply = response["version"], "apply" in response.get("extensions", ())
-        embedded = f"Rashomon's embedded proxy (Toxiproxy API {version})"
-        self.server_name = embedded if self._can_apply else f"Toxiproxy {version}"
+        self._can_apply = "apply" in response.get("extensions", ())
+        self.server_name = describe_server(response)
 
     def add(self, proxies: Mapping[Link, ProxyAddress]) -> None:
         """Create more proxies, with clear links. Raises `NetworkError`."""
@@ -374,6 +373,12 @@ class ToxiproxyNetwork:
         except Exception as error:
             raise NetworkError(f"the proxy server at {self._server.address} can't be restarted: {error}") from error
         wait_for_server(self._host, self._port, RESTART_SECONDS)
+
+
+def describe_server(response: Mapping[str, Any]) -> str:
+    """Return a server's name and version, given its response to `GET /version`."""
+    embedded = f"Rashomon's embedded proxy (Toxiproxy API {response['version']})"
+    return embedded if "apply" in response.get("extensions", ()) else f"Toxiproxy {response['version']}"
 
 
 def wait_for_server(host: str, port: int, timeout_seconds: float) -> str:

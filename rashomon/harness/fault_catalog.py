@@ -73,15 +73,23 @@ def trigger_problem(name: str, events: Collection[str]) -> str | None:
     return None
 
 
+def fault_class(name: str) -> type[Fault]:
+    """Return the class of the fault `name`, and import it if necessary. Raises `UnknownName`."""
+    found = FAULTS[name]
+    if not (isinstance(found, type) and issubclass(found, Fault)):
+        raise UnknownName(f"{name!r} is not a fault: derive the class from rashomon.faults.fault.Fault")
+    if missing := found.__abstractmethods__:
+        raise UnknownName(f"{name!r} can't be used: it does not implement {', '.join(sorted(missing))}")
+    return found
+
+
 def make_fault(name: str, options: Mapping[str, Any]) -> Fault:
     """Create the fault `name` with these options. Raises `UnknownName`."""
-    fault_class = FAULTS[name]
-    if not (isinstance(fault_class, type) and issubclass(fault_class, Fault)):
-        raise UnknownName(f"{name!r} is not a fault: derive the class from rashomon.faults.fault.Fault")
+    fault = fault_class(name)
     try:
-        return fault_class(fault_class.Options.model_validate(dict(options)))
+        return fault(fault.Options.model_validate(dict(options)))
     except ValidationError as error:
-        raise UnknownName(f"fault {name!r}: {_first_problem(error, fault_class)}") from error
+        raise UnknownName(f"fault {name!r}: {_first_problem(error, fault)}") from error
 
 
 def fault_problem(name: str, options: Mapping[str, Any], run: RunContext) -> str | None:

@@ -76,9 +76,7 @@ def add_kv_service(app: Flask, replica: Replica) -> None:
         while (remaining := deadline - time.monotonic()) > 0:
             outcome = perform(operation, remaining)
             if outcome["type"] == "ok":
-                return Response(
-                    encode(outcome["result"] if request.method == "GET" else value), 200, mimetype="application/json"
-                )
+                return _json_line(200, outcome["result"] if request.method == "GET" else value)
             if outcome["type"] == "refused":
                 return _error_response(400, outcome["error"])
             if outcome["type"] == "info":
@@ -105,4 +103,9 @@ def _value(body: bytes) -> Any:
 
 
 def _error_response(status: int, error: str) -> Response:
-    return Response(encode({"error": error}), status, mimetype="application/json")
+    return _json_line(status, {"error": error})
+
+
+def _json_line(status: int, value: Any) -> Response:
+    """Return a JSON response that ends with a newline, so that a shell's prompt follows `curl` on a new line."""
+    return Response(encode(value) + b"\n", status, mimetype="application/json")

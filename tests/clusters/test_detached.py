@@ -13,7 +13,7 @@ from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.cli.main import main
-from rashomon.harness.clusters import detached, detached_kinds, failed_starts
+from rashomon.harness.clusters import detached_kinds, failed_starts
 from rashomon.harness.clusters.cleanup import clean_up
 from rashomon.harness.clusters.detached_kinds import DetachedReplica
 from rashomon.harness.clusters.hosts import containers
@@ -108,7 +108,7 @@ def test_down_after_a_failed_up_stops_no_cluster_of_another_directory(
 ) -> None:
     mine = start("mine")
     monkeypatch.chdir(tmp_path / "elsewhere")
-    monkeypatch.setattr(detached, "make_cluster", reject)
+    monkeypatch.setattr(detached_kinds, "start_controller", reject)
     assert rashomon("up", system, "--cluster", "local").exit_code == code
     result = rashomon("down")
     assert result.exit_code == 0

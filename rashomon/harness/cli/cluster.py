@@ -16,18 +16,21 @@ from rashomon.harness.history.values import visible
 from rashomon.harness.systems.by_name import make_system
 from rashomon.node.registry import UnknownName
 
-_cluster = click.option("--cluster", type=click.Choice(["local", "docker"]),
-                        help="`local` for processes on this machine, or `docker` for the containers of docker-compose.yml. "
-                        "Default: docker, or the kind of cluster that is running.")  # fmt: skip
+running_cluster_option = click.option(
+    "--cluster",
+    type=click.Choice(["local", "docker"]),
+    help="`local` for processes on this machine, or `docker` for the containers of docker-compose.yml. "
+    "Default: docker, or the kind of cluster that is running.",
+)
 
 
 @click.command("up")
-@_cluster
+@running_cluster_option
 @click.option("--replicas", type=click.IntRange(1, 25), metavar="N",
               help="The number of replicas, at most 5 in containers. Default: 5, or 3 for an external system.")  # fmt: skip
 @click.argument("system", default="multi-paxos")
 def up_command(cluster: str | None, replicas: int | None, system: str) -> None:
-    """Start a cluster and leave it running, so that you can send requests by hand.
+    """Start a cluster and leave it running, so that you can send requests and inject faults by hand.
 
     SYSTEM is the name of a built-in system (default: multi-paxos) or a system description (a YAML file). Use
     `rashomon exec` and `rashomon logs` to inspect an external system.
@@ -64,7 +67,7 @@ def exec_command(replica: str, command: tuple[str, ...]) -> None:
     rashomon exec n1 redis-cli info replication
     rashomon down
     """
-    sys.exit(detached.run_inside(replica, command, _print_notice, only_of_others=not sys.stderr.isatty()))
+    sys.exit(detached.run_inside(replica, command, print_notice, only_of_others=not sys.stderr.isatty()))
 
 
 @click.command("logs")
@@ -91,23 +94,31 @@ def logs_command(replica: str | None, last: bool) -> None:
 
 
 @click.command("status")
-@_cluster
-def status_command(cluster: str | None) -> None:
-    """Show the addresses, roles and health of the replicas that were started with `rashomon up`.
+@running_cluster_option
+@click.option("--address", metavar="REPLICA",
+              help="Print only the URL of this replica: a name such as n2, `leader` (waits for a leader that can reach "
+              "a majority), or `isolated` (a replica that a fault has cut off from the majority).")  # fmt: skip
+def status_command(cluster: str | None, address: str | None) -> None:
+    """Show the addresses, roles and health of the replicas, the active faults with their evidence, and the proxy.
+
+    The cluster may come from `rashomon up` or `docker compose up`.
 
     Examples:
 
     \b
     rashomon up raft --cluster local
     rashomon status
+    curl -X PUT $(rashomon status --address leader)/kv/x -d 1
     rashomon down
     """
     with _deferred_notices() as notify:
-        _print(detached.describe(cluster, notify))
+        _print(
+            detached.describe(cluster, notify) if address is None else [detached.find_address(cluster, address, notify)]
+        )
 
 
 @click.command("down")
-@_cluster
+@running_cluster_option
 def down_command(cluster: str | None) -> None:
     """Stop the cluster that was started with `rashomon up`, and remove its containers, networks and data.
 
@@ -117,10 +128,10 @@ def down_command(cluster: str | None) -> None:
     rashomon down
     rashomon down --cluster local
     """
-    _print(detached.down(cluster, _print_notice))
+    _print(detached.down(cluster, print_notice))
 
 
-def _print_notice(sentence: str) -> None:
+def print_notice(sentence: str) -> None:
     """Print a notice to standard error, so that standard output stays usable by scripts."""
     click.echo(f"rashomon: {visible(sentence)}", err=True)
 
@@ -136,9 +147,9 @@ def _deferred_notices() -> Iterator[detached.Say]:
         yield sentences.append
     finally:
         for sentence in sentences:
-            _print_notice(sentence)
+            print_notice(sentence)
 
 
 def _print(lines: list[str]) -> None:
     for line in lines:
-        click.echo(line)
+        click.echo(visible(line))

@@ -33,7 +33,9 @@ COMMANDS: Mapping[str, tuple[str, str]] = {
     "check": ("check:check_command", "Check a history that Rashomon, Jepsen or another tool recorded."),
     "convert": ("check:convert_command", "Convert a history to another format."),
     "up": ("cluster:up_command", "Start a cluster and leave it running."),
-    "status": ("cluster:status_command", "Show the addresses, roles and health of the running cluster."),
+    "status": ("cluster:status_command", "Show the addresses, roles and active faults of the running cluster."),
+    "fault": ("fault:fault_command", "Inject a fault into the running cluster, and verify its effect."),
+    "heal": ("fault:heal_command", "Heal the faults of the running cluster."),
     "exec": ("cluster:exec_command", "Run a command in the network and directory of a replica."),
     "logs": ("cluster:logs_command", "Print the output of the replicas."),
     "down": ("cluster:down_command", "Stop the running cluster."),
@@ -48,7 +50,7 @@ COMMAND_GROUPS: Mapping[str, tuple[str, ...]] = {
     "Run tests": ("run", "explore", "shrink", "replay", "init", "check-client", "isolation", "selftest", "doctor"),
     "Read results": ("serve", "report", "compare"),
     "Check histories": ("check", "convert"),
-    "Clusters by hand": ("up", "status", "exec", "logs", "down"),
+    "Clusters by hand": ("up", "status", "fault", "heal", "exec", "logs", "down"),
     "Learn": ("demo", "list", "cost", "availability"),
 }
 """The headings of `rashomon --help` and of the command reference, each with the names of the commands below it."""

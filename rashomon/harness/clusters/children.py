@@ -114,13 +114,13 @@ class Children:
         self._dismiss_guard()
 
     def leave_running(self, facts: Mapping[str, Any]) -> None:
-        """Let all processes keep running after the harness exits. `ClusterRecord.stop_children` stops them later."""
+        """Let all processes keep running if this process exits without calling `close`. `ClusterRecord.stop_children`
+        stops them later.
+        """
         record = self.record
         record.owner = None
         record.facts |= facts
         record.save()
-        self._processes.clear()
-        self._record = None
         self._dismiss_guard()
 
     def _dismiss_guard(self) -> None:

@@ -7,14 +7,11 @@ them, and restored to a healthy state otherwise.
 
 from __future__ import annotations
 
-import contextlib
-import time
-from collections.abc import Iterator
 from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.process_ids import is_alive
-from rashomon.harness.clusters.records import ClusterRecord, current_directory, record_files, records, try_lock
+from rashomon.harness.clusters.records import ClusterRecord, current_directory, record_files, records, waiting_lock
 
 LOCK_WAIT_SECONDS = 60.0
 """How long `clean_up` waits for another command that is cleaning up."""
@@ -26,7 +23,7 @@ def clean_up() -> list[str]:
     If a cluster cannot be cleaned up now, for example because the Docker engine is not running, its record is kept and
     the message says so.
     """
-    with _cleanup_lock():
+    with waiting_lock("cleanup", "cleaning up", LOCK_WAIT_SECONDS):
         sentences = _remove_unreadable()
         for record in records():
             if record.owner is None:
@@ -48,6 +45,8 @@ def remove_cluster(record: ClusterRecord) -> None:
 
 def _clean_up_run(record: ClusterRecord, pid: int) -> str:
     """Clean up after the run of the killed process `pid`."""
+    if record.controller is not None:
+        return _clear_faults_by_hand(record, f"the controller of `rashomon fault`, which was killed (process {pid})")
     clean = _repair_containers if record.traits.needs_docker else _stop_processes
     return clean(record, f"a run that was killed (process {pid})")
 
@@ -71,6 +70,17 @@ def _repair_containers(record: ClusterRecord, run: str) -> str:
         return f"{run} left containers that cannot be repaired now: {error}"
     record.remove()
     return f"cleaned up after {run}: {done}"
+
+
+def _clear_faults_by_hand(record: ClusterRecord, controller: str) -> str:
+    from rashomon.harness.clusters.controlled_containers import clear_faults  # the Docker SDK is slow to import
+
+    try:
+        done = clear_faults(record.facts)
+    except ClusterError as error:
+        return f"{controller} may have left faults that cannot be healed now: {error}"
+    record.remove()
+    return f"cleaned up after {controller}: {done}"
 
 
 def _clean_up_detached(record: ClusterRecord) -> list[str]:
@@ -101,17 +111,3 @@ def _remove_unreadable() -> list[str]:
             path.unlink(missing_ok=True)
             sentences.append(f"removed the unreadable cluster record {path} ({error}): check for leftover processes")
     return sentences
-
-
-@contextlib.contextmanager
-def _cleanup_lock() -> Iterator[None]:
-    """Let only one command at a time clean up."""
-    deadline = time.monotonic() + LOCK_WAIT_SECONDS
-    while (lock := try_lock("cleanup")) is None:
-        if time.monotonic() > deadline:
-            raise ClusterError(
-                f"another rashomon command has been cleaning up for {LOCK_WAIT_SECONDS:.0f} s: wait for it, or stop it"
-            )
-        time.sleep(0.05)
-    with lock:
-        yield

@@ -152,11 +152,33 @@ class RealCluster:
         finally:
             self._take_down()
 
-    def leave_running(self) -> None:
-        """Let the cluster keep running after the `with` block and this process end. Call this inside the block."""
+    @contextmanager
+    def attached(self) -> Iterator[list[Place]]:
+        """Control replicas that are already running, instead of starting them, and yield their places.
+
+        All links are cleared first. The replicas keep their data and their state, even if they are down or paused.
+        """
+        try:
+            self.host.open()
+            self.network.open()
+            self._replicas.places = {replica: self._place(replica) for replica in self.replicas}
+            self._replicas.has_run = True
+            try:
+                self.network.connect()
+            except NetworkError as error:
+                raise ClusterError(f"cannot control the links of the {self.kind} cluster: {error}") from error
+            yield list(self._replicas.places.values())
+        finally:
+            self._take_down()
+
+    def leave_running(self, facts: Mapping[str, Any] | None = None) -> None:
+        """Let the cluster keep running after this process ends, and add `facts` to its record. Call this inside the
+        `with` block. The end of the block still stops local processes, but no longer stops containers.
+        """
         places = [self._replicas.places[replica] for replica in self.replicas]
         parts = {**self.host.facts(), **self.network.facts(), **self.system.facts_for_commands(places)}
-        self.host.leave_running({"replicas": [*self.replicas], **parts})
+        own = {"replicas": [*self.replicas], "proxy_server": self.network.proxy_server}
+        self.host.leave_running({**own, **parts, **(facts or {})})
 
     def begin_run(self, run: str, seed: int) -> None:
         """Reset the cluster for a new run: restore all links, restart stopped replicas, erase their data, and form a

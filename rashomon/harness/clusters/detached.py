@@ -1,4 +1,5 @@
 """Detached clusters, which keep running for manual experiments: `rashomon up`, `status`, `exec`, `logs` and `down`.
+`detached_faults.py` injects faults into them.
 
 A cluster belongs to the directory in which `rashomon up` was run. The other commands use the cluster of the current
 directory. If that directory has no cluster, they use the only running cluster and say where it was started, or report
@@ -11,7 +12,6 @@ be using them.
 
 from __future__ import annotations
 
-import json
 import os
 import subprocess
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -19,27 +19,21 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.clusters import failed_starts
+from rashomon.harness.clusters import detached_status, failed_starts
 from rashomon.harness.clusters.detached_kinds import (
     DETACHED_KINDS,
     DetachedKind,
-    DetachedReplica,
     describe_foreign_containers,
     describe_origin,
     kind_without_record,
-    replica_state,
 )
 from rashomon.harness.clusters.failed_starts import FailedStart
-from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.clusters.process_ids import is_alive
 from rashomon.harness.clusters.records import ClusterRecord, current_directory, records
+from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.external import load_external_system
 from rashomon.harness.systems.redact import redact_for_processes
 from rashomon.harness.systems.system import Place
-
-RUN = "by-hand"
-"""The run name of a detached cluster. Every request to its built-in replicas must contain this name."""
 
 Say = Callable[[str], object]
 """A callback that prints a notice for the user, such as which cluster a command refers to. Notices are kept separate
@@ -65,10 +59,7 @@ def up(kind: str, replicas: int, name: str, say: Say = _say_nothing) -> list[str
     DETACHED_KINDS[kind].check_available(other)
     if kind not in system.clusters:
         raise ClusterError(f"{name} cannot run on a {kind} cluster: add --cluster {system.clusters[0]}")
-    with make_cluster(kind, replicas, system, detached=True) as cluster:
-        cluster.begin_run(RUN, seed=0)
-        cluster.leave_running()
-    DETACHED_KINDS[kind].remember(system)
+    DETACHED_KINDS[kind].start(replicas, name)
     return describe(kind, say)
 
 
@@ -133,6 +124,25 @@ def _describe_failed_start() -> list[str]:
 
 
 # Selecting the cluster
+
+
+def select_cluster(kind: str | None, say: Say, changes_it: bool = False) -> tuple[DetachedKind, ClusterRecord | None]:
+    """Return the cluster that a command refers to. `say` names the cluster if it belongs to another directory.
+
+    Raises `BadInput` if no cluster is up, or if the command `changes_it` and did not ask for another directory's containers.
+    """
+    record = _choose(kind)
+    detached_kind = _kind_of(kind, record)
+    if detached_kind is None or (record is None and not detached_kind.replicas(record)):
+        raise BadInput("; ".join(_nothing_is_up(kind, _describe_failed_start())))
+    if record is not None:
+        if changes_it and kind is None and detached_kind.is_shared and record.folder != current_directory():
+            raise BadInput(
+                f"no cluster is up in this directory, but there are containers of {describe_origin(record)}: select "
+                "them with --cluster docker"
+            )
+        _announce_cluster(detached_kind, record, say, only_if_elsewhere=True)
+    return detached_kind, record
 
 
 def _choose(kind: str | None) -> ClusterRecord | None:
@@ -295,68 +305,23 @@ def _logs_of_cluster(record: ClusterRecord) -> dict[str, str]:
 # Status
 
 
-def _describe_system(record: ClusterRecord) -> list[str]:
-    """Return lines with the state and role of each replica of an external system, followed by suggested commands. For
-    replicas that Rashomon did not start, the lines show only the address and the role.
-    """
-    system = load_external_system(record.facts["system"])()
-    system.status_socket_path = record.data / "harness.sock"
-
-    def describe_role(replica: str) -> str:
-        status = system.status(Place(replica, replica, 0, 0))
-        return "not responding" if status is None else status["role"] or "responding"
-
-    if addresses := record.facts.get("addresses"):
-        return [f"{replica:<4}{address}  {describe_role(replica)}" for replica, address in addresses.items()]
-    lines = []
-    for replica in record.facts["replicas"]:
-        state = replica_state(record, replica)
-        lines.append(f"{replica:<4}{state:<7}{describe_role(replica) if state == 'up' else ''}".rstrip())
-    return [
-        *lines,
-        "",
-        "rashomon exec n1 COMMAND   runs a command in a replica's environment",
-        "rashomon logs n1           prints its output",
-    ]
-
-
 def describe(kind: str | None = None, say: Say = _say_nothing) -> list[str]:
-    """Return the address, role and state of each replica, as lines to print."""
+    """Return the address, role and state of each replica, and the active faults, as lines to print."""
     record = _choose(kind)
     detached_kind = _kind_of(kind, record)
     _announce_cluster(detached_kind, record, say)
     if record is not None and "namespaces" in record.facts:
-        return _describe_system(record)
-    replicas = detached_kind.replicas(record) if detached_kind else []
-    if not replicas:
+        return detached_status.describe_external(record)
+    if detached_kind is None or not (replicas := detached_kind.replicas(record)):
         return _nothing_is_up(kind, _describe_failed_start())
-    return [*(_line(replica) for replica in replicas), "", *_example(replicas)]
+    return detached_status.describe_builtin(detached_kind, record, replicas)
 
 
-def _line(replica: DetachedReplica) -> str:
-    start = f"{replica.place.replica:<4}{replica.address}  {replica.state:<7}"
-    status = replica.status()
-    if status is None:
-        return start + ("not responding" if replica.state == "up" else "")
-    if not status.get("protocol"):
-        return start + "responding, but not running a protocol yet"
-    is_member = replica.place.replica in status.get("members", [replica.place.replica])
-    words = [f"{status['protocol']}, {status['role'] if is_member else 'not a member'}"]
-    if status.get("term") is not None:
-        words.append(f"term {status['term']}")
-    words += [f"log {status['log_index']}, applied {status['commit_index']}", f"state {status['digest']}"]
-    return start + ", ".join(words)
-
-
-def _example(replicas: Iterable[DetachedReplica]) -> list[str]:
-    """Return lines with an example `curl` command. Its request body contains the run name that a replica reports."""
-    for replica in replicas:
-        status = replica.status()
-        if status and status.get("run"):
-            operation = {"f": "write", "key": "x", "value": 1}
-            body = {"run": status["run"], "client": "me", "sequence": 1, "operation": operation, "timeout_seconds": 2}
-            return [
-                "Clients reach the replicas through proxies at these addresses. Increment `sequence` for each request:",
-                f"  curl {replica.address}/op -H 'Content-Type: application/json' -d '{json.dumps(body)}'",
-            ]
-    return []
+def find_address(kind: str | None, target: str, say: Say = _say_nothing) -> str:
+    """Return the URL at which clients reach `target`: a replica's name, `leader` or `isolated`."""
+    detached_kind, record = select_cluster(kind, say)
+    if record is not None and "namespaces" in record.facts:
+        raise BadInput(
+            f"the replicas of {record.title} have no address on this machine's network: use `rashomon exec n1 COMMAND`"
+        )
+    return detached_status.find_address(detached_kind, record, target)

@@ -1,4 +1,4 @@
-"""The steps of `rashomon up`, `status` and `down` that depend on the kind of cluster. The commands themselves are in
+"""The steps of `rashomon up`, `status`, `fault` and `down` that depend on the kind of cluster. The commands themselves are in
 `detached.py`.
 """
 
@@ -12,12 +12,17 @@ from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import ClusterError, ReplicaState
 from rashomon.harness.clusters.cleanup import remove_cluster
+from rashomon.harness.clusters.controlled import RUN
+from rashomon.harness.clusters.controller_client import container_controller, start_controller
 from rashomon.harness.clusters.failed_starts import FailedStart
+from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.clusters.process_ids import is_alive, is_stopped
-from rashomon.harness.clusters.records import ClusterRecord, current_directory, records
+from rashomon.harness.clusters.records import ClusterRecord, current_directory, records, waiting_lock
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
-from rashomon.harness.systems.system import Place, System
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.system import Place
 
+_CONTROLLER_START_SECONDS = 180.0
 _SYSTEM = BuiltinReplicas("multi-paxos")
 """A `System` that is used only to read the status of built-in replicas, which works the same for every protocol."""
 
@@ -50,12 +55,25 @@ class DetachedKind(ABC):
     def check_available(self, other: ClusterRecord | None) -> None:  # noqa: B027
         """Raise `ClusterError` if no further cluster can be started. `other` is a running cluster of another directory."""
 
-    def remember(self, system: System) -> None:  # noqa: B027
-        """Write the record of a cluster that was just left running, unless its host has already written a record."""
-
     def describe_unrecorded(self) -> str | None:
         """Describe a running cluster that has no record, if there is one."""
         return None
+
+    @abstractmethod
+    def start(self, replicas: int, name: str) -> None:
+        """Start a cluster of the system `name`, record it, and leave it running. A failed start leaves nothing running."""
+
+    @abstractmethod
+    def controller_record(self, record: ClusterRecord | None) -> ClusterRecord | None:
+        """Return the record in whose directory the cluster's controller keeps its files, or None if there is none."""
+
+    @abstractmethod
+    def ensure_controller(self, record: ClusterRecord | None) -> ClusterRecord:
+        """Return the record of the cluster's controller, and start the controller first if that is necessary."""
+
+    @abstractmethod
+    def proxy_server(self, record: ClusterRecord | None) -> str | None:
+        """Return the name and version of the proxy server that carries the links, or None if there is no such server."""
 
     @abstractmethod
     def is_up(self, record: ClusterRecord) -> bool:
@@ -74,6 +92,24 @@ class DetachedProcesses(DetachedKind):
     """Processes on this machine. Each directory can have its own cluster."""
 
     name = "local"
+
+    def start(self, replicas: int, name: str) -> None:
+        start_controller({"kind": self.name, "replicas": replicas, "system": name})
+
+    def controller_record(self, record: ClusterRecord | None) -> ClusterRecord | None:
+        return record
+
+    def ensure_controller(self, record: ClusterRecord | None) -> ClusterRecord:
+        assert record is not None
+        if record.controller is None or not is_alive(record.controller):
+            raise ClusterError(
+                "the controller process of this cluster has exited, so faults can no longer be injected or healed: "
+                "run `rashomon down`, and start the cluster again"
+            )
+        return record
+
+    def proxy_server(self, record: ClusterRecord | None) -> str | None:
+        return record.facts.get("proxy_server") if record else None
 
     def is_up(self, record: ClusterRecord) -> bool:
         return record.is_alive
@@ -115,7 +151,11 @@ class DetachedContainers(DetachedKind):
             f"run `rashomon down --cluster docker`{f' in {there}' if there else ''}, or add --cluster local"
         )
 
-    def remember(self, system: System) -> None:
+    def start(self, replicas: int, name: str) -> None:
+        system = make_system(name)
+        with make_cluster(self.name, replicas, system, detached=True) as cluster:
+            cluster.begin_run(RUN, seed=0)
+            cluster.leave_running()
         self._forget()
         facts = {
             "folder": current_directory(),
@@ -123,6 +163,22 @@ class DetachedContainers(DetachedKind):
             "token": _find_containers()[0].place.token,
         }
         ClusterRecord(f"docker-{os.getpid()}", self.name, None, facts=facts).save()
+
+    def controller_record(self, record: ClusterRecord | None) -> ClusterRecord | None:
+        return container_controller()
+
+    def ensure_controller(self, record: ClusterRecord | None) -> ClusterRecord:
+        with waiting_lock("controller", "starting the controller of the containers", _CONTROLLER_START_SECONDS):
+            if container_controller() is None:
+                start_controller({})
+            if (controller := container_controller()) is None:
+                raise ClusterError("the containers changed while Rashomon was connecting to them: try again")
+            return controller
+
+    def proxy_server(self, record: ClusterRecord | None) -> str | None:
+        from rashomon.harness.clusters.networks.proxies_in_container import describe_running_server
+
+        return describe_running_server()
 
     def describe_unrecorded(self) -> str | None:
         if not _find_containers():

@@ -30,6 +30,8 @@ from rashomon.faults.cluster_kinds import CLUSTER_KINDS, ClusterKind
 from rashomon.harness.clusters.process_ids import ProcessId, find_marked, identify, is_alive, kill
 from rashomon.harness.files import write_atomically
 
+CONTROLLER = "controller"
+"""The key of `ClusterRecord.facts` that identifies the cluster's controller process."""
 _STOP_SECONDS = 5.0
 _MARK = "RASHOMON_CLUSTER"
 _MEMORY = Path("/dev/shm")
@@ -100,6 +102,11 @@ class ClusterRecord:
         return str(self.facts.get("title") or Path(self.facts.get("system", "a cluster")).name)
 
     @property
+    def controller(self) -> ProcessId | None:
+        """The process that holds the faults of `rashomon fault` (see `controller_client.py`). It may have exited."""
+        return ProcessId(*self.facts[CONTROLLER]) if self.facts.get(CONTROLLER) else None
+
+    @property
     def is_alive(self) -> bool:
         """Whether any process of the cluster is still running."""
         return any(is_alive(process) for process in self.children.values())
@@ -164,6 +171,10 @@ class ClusterRecord:
     def stop_children(self) -> int:
         """Kill all remaining processes of the cluster, including paused processes. Returns the number of processes killed."""
         killed, deadline = set[ProcessId](), time.monotonic() + _STOP_SECONDS
+        # The controller goes first, because it could restart a process or write the record again.
+        controller = self.controller
+        while controller and controller.pid != os.getpid() and kill(controller) and time.monotonic() < deadline:
+            time.sleep(0.01)
         while time.monotonic() < deadline:
             known = {*self.children.values(), *find_marked(f"{_MARK}={self.name}")}
             alive = [process for process in known if kill(process)]
@@ -212,6 +223,20 @@ def try_lock(name: str) -> IO[str] | None:
         lock.close()
         return None
     return lock
+
+
+@contextlib.contextmanager
+def waiting_lock(name: str, activity: str, timeout_seconds: float) -> Iterator[None]:
+    """Hold the named lock within the block, and wait for it if necessary. `activity` describes the block in an error."""
+    deadline = time.monotonic() + timeout_seconds
+    while (lock := try_lock(name)) is None:
+        if time.monotonic() > deadline:
+            raise ClusterError(
+                f"another rashomon command has been {activity} for {timeout_seconds:.0f} s: wait for it, or stop it"
+            )
+        time.sleep(0.05)
+    with lock:
+        yield
 
 
 def _subdirectory(name: str) -> Path:

@@ -152,6 +152,19 @@ class BuiltinReplicas(System):
     def begin_run(self, places: Sequence[Place], run: str, seed: int, timeout_seconds: float) -> None:
         """Erase each replica's data, and start the protocol and the state machine on it."""
         self._run = None
+        self._prepare_provisioning(places, run, seed)
+        in_parallel(lambda place: self._provision(place, timeout_seconds), places)
+        self._run = run
+
+    def continue_run(self, places: Sequence[Place], provision: Mapping[str, Any]) -> None:
+        """Take over replicas that are already running, and keep their data. `provision` is a replica's saved
+        configuration (`rashomon.node.replica.Provision`).
+        """
+        self.parts, self.records_actions = provision["parts"], provision["acts"]
+        self._prepare_provisioning(places, provision["run"], provision["seed"])
+        self._run = provision["run"]
+
+    def _prepare_provisioning(self, places: Sequence[Place], run: str, seed: int) -> None:
         replicas = [place.replica for place in places]
         for place in places:
             peers = {peer: f"http://{address}" for peer, address in place.peers.items()}
@@ -164,8 +177,6 @@ class BuiltinReplicas(System):
                 "peers": peers,
                 **({"parts": dict(self.parts)} if self.parts else {}),
             }
-        in_parallel(lambda place: self._provision(place, timeout_seconds), places)
-        self._run = run
 
     def erase(self, place: Place) -> WipeResult:
         """Make the replica erase its data and then continue in the current run.

@@ -19,6 +19,7 @@ from typing import IO, Any
 from rashomon.faults.cluster import CLIENT, ClusterError, Link, ReplicaState
 from rashomon.faults.cluster_kinds import MAX_DOCKER_REPLICAS
 from rashomon.harness.clusters.children import HOST, READY_SECONDS
+from rashomon.harness.clusters.controller_client import stop_container_controller
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.engine import Container, Engine, save_log
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
@@ -314,7 +315,11 @@ def remove_containers() -> str:
 
 
 def lock_containers() -> IO[str]:
-    """Take the lock that a process needs to change the containers. Closing the returned file releases it."""
+    """Take the lock that a process needs to change the containers. Closing the returned file releases it.
+
+    The faults of `rashomon fault` are healed first, because their controller holds the lock.
+    """
+    stop_container_controller()
     lock = try_lock("docker")
     if lock is None:
         raise ClusterError("another rashomon command is using the docker cluster: wait for it, or use --cluster local")

@@ -8,13 +8,15 @@ test keeps these files equal to `proxy_addresses`.
 from __future__ import annotations
 
 import contextlib
+import json
 import time
 from collections.abc import Mapping, Sequence
 
 from rashomon.faults.cluster import CLIENT, ClusterError, Link, NetworkError, Ping, all_links
-from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork, wait_for_server
+from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork, describe_server, wait_for_server
 from rashomon.harness.clusters.children import HOST, READY_SECONDS
 from rashomon.harness.clusters.hosts.containers import API_PORT, TOXIPROXY, Containers, listen_port
+from rashomon.harness.clusters.hosts.docker.engine import Engine
 from rashomon.harness.clusters.machine_load import describe_load
 from rashomon.harness.clusters.networks.network import ping
 from rashomon.harness.clusters.networks.proxies import ProxiedLinks
@@ -34,8 +36,7 @@ class ProxiesInContainer(ProxiedLinks):
         self._is_open = False
 
     def connect(self) -> None:
-        self._is_open = True
-        port, proxies = self._open_api(), proxy_addresses(self._host.replicas)
+        port, proxies = self.open_api(), proxy_addresses(self._host.replicas)
         self._create(port, proxies)
         # Clear the links of replicas that the run does not use too, since they may have faults that were injected by hand.
         every_proxy = proxy_addresses(self._host.all_replicas())
@@ -47,14 +48,26 @@ class ProxiesInContainer(ProxiedLinks):
                 others.detach()
 
     def close(self) -> None:
+        self.close_api()
         super().close()
+
+    def close_api(self) -> None:
+        """Close the proxy server's API to this machine, and so to web pages. The links keep their conditions.
+
+        The watchdog needs the API, so it stops for good. `apply` still repairs a server that has failed.
+        """
+        if self._links:
+            self._links.detach()
         if self._is_open:
             self._is_open = False
             with contextlib.suppress(ClusterError):  # the container may already have been removed
                 self._host.engine.execute(self._host.container(TOXIPROXY), _CLI, "delete", _API_PROXY)
 
-    def _open_api(self) -> int:
-        """Make the proxy server's API reachable from this machine until `close` is called. Returns the port."""
+    def open_api(self) -> int:
+        """Make the proxy server's API reachable from this machine until `close_api` or `close` is called. Returns the
+        port.
+        """
+        self._is_open = True
         container = self._host.container(TOXIPROXY)
         port = container.ports[API_PORT]
         create = ("create", "--listen", f"[::]:{API_PORT}", "--upstream", "127.0.0.1:8474", _API_PROXY)
@@ -88,7 +101,7 @@ class ProxiesInContainer(ProxiedLinks):
         if self._host.inspect(TOXIPROXY).running:
             self._host.engine.call("kill", container)
         self._host.engine.call("start", container)
-        self._open_api()
+        self.open_api()
 
     def address(self, link: Link) -> str:
         port = listen_port(link)
@@ -125,3 +138,17 @@ def proxy_addresses(replicas: Sequence[str]) -> dict[Link, ProxyAddress]:
         link: ProxyAddress(f"[::]:{listen_port(link)}", f"{link.target}:{_PUBLIC_PORT}")
         for link in all_links(tuple(replicas))
     }
+
+
+def describe_running_server() -> str:
+    """Return the name and version of the server in the proxy container, without opening its API."""
+    with Engine() as engine:
+        container = engine.containers().get(TOXIPROXY)
+        if container is None or container.state != "up":
+            return "none, because the container toxiproxy is not running"
+        try:
+            output = engine.execute(container, _CLI, "--version").decode("utf-8", "replace").strip()
+        except ClusterError:
+            return "a server that does not report its version"
+    # The embedded server's client prints the response to `GET /version`, and Toxiproxy's `toxiproxy-cli version 2.12.0`.
+    return describe_server(json.loads(output) if output.startswith("{") else {"version": output.rpartition(" ")[2]})

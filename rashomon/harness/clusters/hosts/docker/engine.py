@@ -51,6 +51,8 @@ class Container:
     """The RASHOMON_TOKEN of a replica; empty for the proxy server."""
     health_failure: str | None = None
     """Why the latest health check failed. None unless the container is unhealthy, and None if the check timed out."""
+    started: str = ""
+    """The time at which the container was last started."""
 
     @property
     def state(self) -> ReplicaState:
@@ -110,14 +112,15 @@ class Engine:
         with _as_cluster_error(f"docker {operation} {container.part} failed"):
             getattr(self._client.api, operation)(container.id)
 
-    def execute(self, container: Container, *command: str, environment: dict[str, str] | None = None) -> None:
-        """Run a command in a container that is up. Raises `ClusterError` if it fails."""
+    def execute(self, container: Container, *command: str, environment: dict[str, str] | None = None) -> bytes:
+        """Run a command in a container that is up, and return its output. Raises `ClusterError` if it fails."""
         failure = f"{command[0]} failed in {container.part}"
         with _as_cluster_error(failure):
             process = self._client.api.exec_create(container.id, command, environment=environment)["Id"]
             output = bytes(self._client.api.exec_start(process))
             if self._client.api.exec_inspect(process)["ExitCode"]:
                 raise ClusterError(f"{failure}: {redact(output.decode('utf-8', 'replace')).strip()}")
+        return output
 
     def log(self, container: Container, since: float = 1, dated: bool = False) -> bytes:
         """Return the container's output since `since`, a Unix time in seconds.
@@ -207,6 +210,7 @@ def _parse_container(raw: Mapping[str, Any]) -> Container:
         paused=state["Paused"],
         health=(state.get("Health") or {}).get("Status", "none"),
         exit_code=state["ExitCode"],
+        started=state["StartedAt"],
         ports={int(inside.partition("/")[0]): int(outside[0]["HostPort"]) for inside, outside in bindings.items()},
         addresses={name: str(network["IPAddress"]) for name, network in raw["NetworkSettings"]["Networks"].items()},
         token=dict(entry.partition("=")[::2] for entry in raw["Config"]["Env"] or ()).get("RASHOMON_TOKEN", ""),
