@@ -86,12 +86,7 @@ def _wait_for_leader(kind: DetachedKind, record: ClusterRecord | None) -> str:
     def find() -> bool:
         nonlocal address
         replicas, state = kind.replicas(record), read_state(kind.controller_record(record))
-        responses = {name: status for name, status in _statuses(replicas).items() if status}
-        # After a run with fewer replicas than containers, the remaining containers still belong to an older run.
-        run = next((status.get("run") for status in responses.values()), None)
-        leader = current_leader(
-            {name: item for name, item in responses.items() if item.get("run") == run}, state["isolated"]
-        )
+        leader = current_leader(_statuses(replicas), state["isolated"])
         address = next((replica.address for replica in replicas if replica.place.replica == leader), "")
         return bool(address)
 
