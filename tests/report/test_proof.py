@@ -58,6 +58,9 @@ def test_a_retried_operation_is_in_the_lane_of_its_last_attempt_and_names_the_fi
     (finding,) = read_findings([check], read_operations(events), [], 100)
     (lane,) = finding.picture.lanes
     assert (lane.label, [row.remark for row in lane.rows]) == ("n3", ["3 attempts, first sent to n1"])
+    assert finding.served_by == "n3"
+    concurrent = replace(finding.operations[0], call=5, replica="n2")
+    assert replace(finding, operations=[concurrent, *finding.operations]).served_by is None, "either may be stale"
 
 
 def test_labels_name_the_key_if_the_proof_has_several():

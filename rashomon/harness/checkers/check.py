@@ -45,6 +45,7 @@ from rashomon.harness.history.formats import open_history
 from rashomon.harness.history.formats.directories import is_history_of_run
 from rashomon.harness.history.formats.jepsen import JEPSEN_FORMATS, is_read_of_nil
 from rashomon.harness.history.formats.python import record_from
+from rashomon.harness.history.formats.reader import HistoryReader
 from rashomon.harness.history.formats.rows import interpret_results
 from rashomon.harness.history.formats.transactions import look_for_transactions
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
@@ -58,7 +59,7 @@ __all__ = ["AUTO", "Finding", "History", "Result", "check"]
 
 AUTO = "auto"
 Result = CheckResult
-History = str | PathLike[str] | PairedOperations | Iterable[Mapping[str, Any] | HistoryOperation]
+History = str | PathLike[str] | HistoryReader | PairedOperations | Iterable[Mapping[str, Any] | HistoryOperation]
 _Locate = Callable[[HistoryOperation], str]
 """A function that formats the location of an operation for error messages, such as `history.edn:7`."""
 _ELLE_WORKLOADS = ("list-append", "rw-register", "txn-list-append", "txn-rw-register")
@@ -139,7 +140,7 @@ def check(
             _suggest_initial_value(result, record, type(chosen), limits)
         return result
 
-    if not isinstance(history, str | PathLike):
+    if not isinstance(history, str | PathLike | HistoryReader):
         if isinstance(history, PairedOperations):
             has_transactions, _ = look_for_transactions(history.operations or history.failed)
         else:
@@ -151,7 +152,10 @@ def check(
         return result if record.has_times else name_positions(result)
     progress_of_reading = _ReadingProgress(limits)
     try:
-        reader = open_history(Path(history), format, progress_of_reading.report_bytes)
+        if isinstance(history, HistoryReader):
+            reader, history = history, history.path
+        else:
+            reader = open_history(Path(history), format, progress_of_reading.report_bytes)
         if level := _isolation_level(model, consistency, lambda: reader.has_transactions):
             check_transactions = partial(
                 check_file, reader, level, limits, progress_of_reading.report_operations, initial

@@ -24,12 +24,13 @@ from rashomon.harness.checkers.finding_lines import split_finding
 from rashomon.harness.checkers.finding_text import describe_operation, first_line, render_bars, time_span
 from rashomon.harness.checkers.models.revisions import Revisions
 from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.cli.check_report import open_for_report, validate_report_path, write_check_report
 from rashomon.harness.cli.options import SECONDS, interruptible
 from rashomon.harness.cli.terminal import VERDICT_STYLE, LiveDisplay, console, print_finding, print_indented
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, EXIT_VIOLATION, BadInput
 from rashomon.harness.history.formats import open_history, write_history
 from rashomon.harness.history.formats.directories import RUN_HISTORY, find_history, is_history_of_run
-from rashomon.harness.history.formats.reader import STANDARD_INPUT
+from rashomon.harness.history.formats.reader import STANDARD_INPUT, HistoryReader
 from rashomon.harness.history.values import parse_json, visible
 
 _MAX_PRINTED_OPERATIONS = 50
@@ -79,6 +80,9 @@ codecs.register_error(_ESCAPED, _escape)
               "results.")  # fmt: skip
 @click.option("--verdict-only", is_flag=True, help="Skip the search for the operations that prove a violation.")
 @click.option("--json", "as_json", is_flag=True, help="Print the complete result as JSON.")
+@click.option("--html", type=click.Path(path_type=Path, readable=False), metavar="OUT",
+              help="Also write a report to the file OUT: a single HTML page with the proof of each finding and a timeline "
+              "of the operations.")  # fmt: skip
 @click.option("--trust", is_flag=True,
               help="Import the custom workloads and checkers that the run names, even if their code has changed or the run "
               "comes from someone else.")  # fmt: skip
@@ -97,6 +101,7 @@ def check_command(
     linearization: bool,
     verdict_only: bool,
     as_json: bool,
+    html: Path | None,
     trust: bool,
 ) -> None:
     """Check whether the history in FILE is linearizable, or satisfies another consistency model.
@@ -119,10 +124,11 @@ def check_command(
     # Check a file in Jepsen's format.
     rashomon convert results/latest history.edn --to edn
     rashomon check history.edn --time-limit 300 --json
+    rashomon check history.edn --html report.html
     cat history.edn | rashomon check -
 
     Exit codes: 0 valid, 1 violation, 2 unknown or no successful operation to check, 3 FILE is not a history that can be
-    checked.
+    checked, or OUT cannot be written.
     """
     if isinstance(sys.stdout, TextIOWrapper):
         sys.stdout.reconfigure(errors=_ESCAPED)
@@ -132,14 +138,18 @@ def check_command(
     chosen_model = _revisions_with_gaps(model, initial_value) if gaps else model
     with interruptible() as interrupt, show_progress(Console(stderr=True, highlight=False)) as progress:
         limits = Limits(time_limit, memory_limit, jobs=jobs, cancelled=interrupt.is_set, progress=progress)
-        file = _history_file(history)
+        source: Path | HistoryReader
+        source = file = _history_file(history)
+        if html is not None:
+            validate_report_path(html, file)
+            source = file if is_history_of_run(file) else open_for_report(file, format, limits)
         if is_history_of_run(file) and (chosen_model, format, initial, nil_is_unknown) == (AUTO, AUTO, None, False):
             from rashomon.harness.runs.recheck import check_run  # slow: it imports every part of a run
 
             results = check_run(file, limits, linearization, trust, verdict_only, consistency)
         else:
             result = check(
-                file,
+                source,
                 chosen_model,
                 format=format,
                 initial=initial_value,
@@ -163,6 +173,8 @@ def check_command(
         for result in results:
             _print_result(out, result, explain)
         _print_linearizations(out, results)
+    if html is not None:
+        write_check_report(html, source, results)
     verdicts = {result.verdict for result in results}
     sys.exit(EXIT_VIOLATION if "violation" in verdicts else EXIT_UNKNOWN if "unknown" in verdicts else EXIT_AS_EXPECTED)
 

@@ -33,6 +33,7 @@ _MAX_OTHER_OPERATIONS = 80
 _MAX_OTHER_LANES = 4
 _MAX_FAULTS = 4
 _MAX_LABEL_LENGTH = 160
+_MAX_SHORT_NAME_LENGTH = 5
 _UNKNOWN_REPLICA = "unknown replica"
 
 
@@ -101,6 +102,11 @@ class Picture:
     has_others: bool
     """Whether the picture shows operations that are not part of the proof."""
 
+    @property
+    def has_long_names(self) -> bool:
+        """Whether the names of the lanes are too long for a column, so that each is shown above its lane."""
+        return any(len(lane.label) > _MAX_SHORT_NAME_LENGTH for lane in self.lanes if lane.kind != "faults")
+
 
 @dataclass(frozen=True)
 class FindingView:
@@ -122,6 +128,16 @@ class FindingView:
     def lines(self) -> FindingLines:
         """The finding's text, split into a label, a headline and details."""
         return split_finding(self.checker, self.anomaly, self.sentence)
+
+    @property
+    def served_by(self) -> str | None:
+        """The replica that responded to the stale read. None for other anomalies, and if that read or replica is unknown."""
+        if self.anomaly != "stale read" or not self.operations:
+            return None
+        *earlier, last = sorted(self.operations, key=lambda operation: operation.call)
+        is_read = last.outcome == "ok" and last.value is None and last.result is not None
+        follows_all = all((operation.returned or 0) <= last.call for operation in earlier if operation.outcome == "ok")
+        return last.replica if is_read and follows_all else None
 
 
 def read_findings(

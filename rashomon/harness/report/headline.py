@@ -208,8 +208,10 @@ def headline(summary: Summary, causes: Causes) -> str:
         if kept:
             return f"The write survived: {' and '.join(kept)} had it"
         return "Only anomalies that the isolation level allows" if summary.has_allowed else "No violation found"
-    if summary.verdict == "unknown" or not causes.findings:
+    if summary.verdict == "unknown":
         return "No verdict"
+    if not causes.findings:
+        return "A violation was found"
     first = causes.findings[0]  # the report shows this finding below the headline, so the two must agree
     if cause := causes.describe_cause(first):
         return cause

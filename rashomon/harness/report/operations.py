@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
+from rashomon.harness.history.formats.jepsen import RETURNING
 from rashomon.harness.history.operations import TRANSACTION, TXN
 from rashomon.harness.history.values import show_steps
 from rashomon.harness.report.text import as_integer, as_list, as_number, plain_text, value_text
@@ -117,7 +118,7 @@ def operation_of_finding(operation: dict[str, Any]) -> DisplayedOperation:
         value=_value(operation.get("value")) if steps is None else steps,
         result=value_text(result) if steps is None and (result is not None or _is_successful_read(operation)) else None,
         error=_optional(operation.get("error"), 300),
-        replica=_optional(operation.get("replica"), 40),
+        replica=_optional(operation.get("replica"), 200),
         index=as_integer(operation.get("index")),
         name=plain_text(operation.get("name", ""), 20),
         before=tuple(plain_text(name, 20) for name in as_list(operation.get("before"))),
@@ -126,9 +127,8 @@ def operation_of_finding(operation: dict[str, Any]) -> DisplayedOperation:
 
 
 def _is_successful_read(operation: dict[str, Any]) -> bool:
-    # In a finding, a null `result` can mean a read of null or no result at all. A successful operation without a value
-    # is a read.
-    return operation.get("type") == "ok" and operation.get("value") is None
+    # In a finding, a null `result` can mean a read of null or no result at all.
+    return operation.get("type") == "ok" and plain_text(operation.get("f")) in RETURNING
 
 
 def _operation(process: str, invoked: Event, completed: Event | None) -> DisplayedOperation:
@@ -144,10 +144,10 @@ def _operation(process: str, invoked: Event, completed: Event | None) -> Display
         value=_value(invoked.get("value")) if steps is None else steps,
         result=value_text(last["result"]) if steps is None and "result" in last else None,
         error=_optional(last.get("error"), 300),
-        replica=_optional(last.get("replica", invoked.get("replica")), 40),
+        replica=_optional(last.get("replica", invoked.get("replica")), 200),
         index=as_integer(invoked.get("index")),
         attempts=as_integer(last.get("attempts")) or 1,
-        first_replica=_optional(invoked.get("replica"), 40),
+        first_replica=_optional(invoked.get("replica"), 200),
     )
 
 
@@ -155,7 +155,8 @@ def _steps(invoked: Mapping[str, Any], completed: Mapping[str, Any]) -> str | No
     """Format the steps of a transaction, including the values that it read. Return None for any other operation."""
     if invoked.get("f") not in (TRANSACTION, TXN):
         return None
-    return plain_text(show_steps(completed.get("result") or invoked.get("value")))
+    in_elle_form = completed.get("value") if completed.get("type") == "ok" else None
+    return plain_text(show_steps(completed.get("result") or in_elle_form or invoked.get("value")))
 
 
 def _key(operation: Mapping[str, Any]) -> str | None:

@@ -17,8 +17,15 @@ from rashomon.harness.report.headline import headline, read_causes, why_lost
 from rashomon.harness.report.log_lines import Entry, merge_with_events, read_log_lines
 from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.operations import DisplayedOperation, read_operations
-from rashomon.harness.report.page_data import page_data, script_json
-from rashomon.harness.report.page_header import key_figures, lead_lines, loss_line, page_warnings, strongest_model
+from rashomon.harness.report.page_data import page_data, script_json, time_axis_data
+from rashomon.harness.report.page_header import (
+    file_figures,
+    key_figures,
+    lead_lines,
+    loss_line,
+    page_warnings,
+    strongest_model,
+)
 from rashomon.harness.report.page_messages import narrative, sequence_diagram
 from rashomon.harness.report.page_settings import setup_rows
 from rashomon.harness.report.page_tables import availability_statistics, check_rows, error_rows, recovery_rows
@@ -70,13 +77,15 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         policy=policy(script),
         style=style("base.css", "report.css", "proof.css", "diagram.css"),
         script=script,
-        data=script_json(data),
+        data=script_json(data | time_axis_data(run, operations)),
         run=summary,
         lead=lead_lines(summary, findings, why),
         lost=loss_line(summary),
-        has_times=True,
+        checked=run.checked,
+        is_run=run.is_run,
+        has_times=run.has_times,
         accidents=causes.group_by_cause(),
-        figures=[*strongest_model(run.results), *key_figures(summary)],
+        figures=[*strongest_model(run.results), *(key_figures(summary) if run.is_run else file_figures(run))],
         setup=setup_rows(run.results, faults),
         warnings=page_warnings(run, summary),
         log_warnings=warning_sentences(run.results.log_warnings),
@@ -87,6 +96,7 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         processes=data["texts"]["process"],
         has_roles=bool(intervals),
         has_operations=bool(operations),
+        shown_operations=len(operations),
         checks=check_rows(run.results),
         availability=availability_statistics(run.results),
         recoveries=recovery_rows(run.results),

@@ -22,6 +22,7 @@ from rashomon.harness.report.fault_timeline import Note, RoleInterval, final_rea
 from rashomon.harness.report.finding_picture import FindingView
 from rashomon.harness.report.log_lines import LogLine
 from rashomon.harness.report.operations import OUTCOMES, DisplayedOperation
+from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.text import plain_text
 
 
@@ -74,6 +75,22 @@ def page_data(
         ],
         "finalReads": None if final_reads is None else _micro(final_reads),
         "findings": [_finding(finding, operations, texts["key"]) for finding in findings],
+    }
+
+
+def time_axis_data(run: RunDirectory, operations: Sequence[DisplayedOperation]) -> dict[str, Any]:
+    """Return how the timeline labels its axis, and the name of the history file.
+
+    The axis of a run starts at zero. The clock of another tool may start anywhere, so the axis then starts at `origin`,
+    the second in which the first operation began. Without timestamps, the axis shows the numbers of the `lines`, or
+    else of the events.
+    """
+    first = operations[0].call if operations and not run.is_run else 0
+    return {
+        "file": plain_text(run.checked.name) if run.checked else "history.jsonl",
+        "origin": first // 10**9 * 10**6,
+        "hasTimes": run.has_times,
+        "lines": list(run.checked.lines) if run.checked else [],
     }
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from rashomon.harness.checkers.finding_lines import is_same_sentence
 from rashomon.harness.report.finding_picture import FindingView
 from rashomon.harness.report.page_tables import error_rows
 from rashomon.harness.report.run_directory import RunDirectory
@@ -32,6 +33,10 @@ def lead_lines(summary: Summary, findings: Sequence[FindingView], why: str) -> l
     """
     in_proof = {line for finding in findings for line in finding.sentence.split("\n")}
     reason = [line for line in summary.reason_lines(summary.headline) if line not in in_proof]
+    if findings and reason:  # the summary of a check may begin with the first line of its finding
+        clause, _, rest = reason[0].partition("; ")
+        if is_same_sentence(clause, findings[0].lines.headline):
+            reason[0] = rest
     return list(filter(None, [why, *reason]))
 
 
@@ -87,6 +92,16 @@ def key_figures(run: Summary) -> list[KeyFigure]:
             "kind of cluster × number of replicas",
         ),
     ]
+
+
+def file_figures(run: RunDirectory) -> list[KeyFigure]:
+    """Return the key figures of a history that is not part of a run."""
+    models = [check.statistics["model"] for check in run.results.checks if "model" in check.statistics]
+    figures = [
+        KeyFigure("Model", ", ".join(as_sentences(models)), "the specification that the history was checked against"),
+        KeyFigure("Format", run.checked.format if run.checked else "", "the format of the history file"),
+    ]
+    return [figure for figure in figures if figure.value]
 
 
 def page_warnings(run: RunDirectory, summary: Summary) -> list[str]:

@@ -32,8 +32,27 @@ _RENAMED_KEYS = {"cell": "case", "protocol": "system", "flaws": "bugs", "proved"
 
 
 @dataclass(frozen=True)
+class CheckedFile:
+    """The history file that `rashomon check` read."""
+
+    name: str
+    command: str
+    """The command that repeats the check."""
+    format: str = ""
+    is_run: bool = False
+    """Whether the file is the history of a run directory, so that the run's settings, roles and logs are known too."""
+    has_times: bool = True
+    """Whether the history has timestamps. If not, the time of each event is its index in seconds."""
+    lines: Sequence[int] = ()
+    """The line number of each event of a history without timestamps. Empty if several events share a line."""
+
+
+@dataclass(frozen=True)
 class RunDirectory:
-    """The contents of a run directory. A missing file leaves its field empty."""
+    """The contents of a run directory, from which a report is built. A missing file leaves its field empty.
+
+    For a history that is not part of a run, `path` is the history file, and only the results and events are known.
+    """
 
     path: Path
     results: RunResult
@@ -45,6 +64,17 @@ class RunDirectory:
     """The last lines of each log, keyed by the name of the process that wrote it, such as `n1`, `proxy` or `harness`."""
     problems: list[str] = field(default_factory=list)
     """One sentence for each file that is missing, unreadable or damaged."""
+    checked: CheckedFile | None = None
+    """The checked file if `results` come from `rashomon check`, or None if they are the results of the run itself."""
+
+    @property
+    def is_run(self) -> bool:
+        """Whether the history belongs to a run, rather than being a file on its own."""
+        return self.checked is None or self.checked.is_run
+
+    @property
+    def has_times(self) -> bool:
+        return self.checked is None or self.checked.has_times
 
 
 def read_run_directory(path: Path) -> RunDirectory:

@@ -52,6 +52,7 @@ from rashomon.harness.history.formats.transactions import (
     holds_transaction,
     renumbered_for_elle,
     with_defaults,
+    with_invocations,
     with_results,
     with_unknown_outcome_if_error,
 )
@@ -123,6 +124,11 @@ class HistoryReader:
         """The line number on which each event or row that has been read ends."""
         self._report: Callable[[int], None] = _ignore
 
+    def close(self) -> None:
+        """Delete the copy of a pipe now, rather than when the reader is garbage collected."""
+        if self._copy is not None:
+            self._copy.close()
+
     @property
     def file(self) -> Path:
         """The file that holds the history: `path`, or the copy of a pipe."""
@@ -186,8 +192,7 @@ class HistoryReader:
         with self._errors_with_location(), garbage_collection_paused():
             record = self._read_ordinary_jsonl(collector) or self._read_any(whole, collector)
         self._lines = record.lines
-        if not all(map(lt, record.lines, islice(record.lines, 1, None))):
-            record.lines = ()
+        record.lines = self.lines
         return record
 
     def _read_ordinary_jsonl(self, collector: StepCollector | None) -> PairedOperations | None:
@@ -202,7 +207,7 @@ class HistoryReader:
 
     def _read_any(self, whole: bool, collector: StepCollector | None) -> PairedOperations:
         self._rows = Rows(are_transactions=collector is not None)
-        items = self._peek(self._items() if whole else self._items_before_truncation())
+        items = self._peek(self._items_to_read(whole))
         if self.has_intervals:
             rows = items if collector is None else collect_rows(items, partial(self._collect, collector))
             record = self._read_rows(rows, whole)
@@ -239,41 +244,57 @@ class HistoryReader:
             _return_late(operations[-1], operations)
         return self._rows.finish(record_from_intervals(operations, self._lines.__getitem__))
 
-    def events(self) -> Iterator[Event]:
+    def events(self, whole: bool = True) -> Iterator[Event]:
         """Yield all events of the history, including those of the nemesis. Raises `BadInput` if the history is invalid.
 
-        If the file is a table of operations, the events are generated from its rows by `events_of`.
+        If the file is a table of operations, the events are generated from its rows by `events_of`. `whole` is as for
+        `read`.
         """
         with self._errors_with_location():
             self._rows = Rows()
-            items = self._peek(self._items())
+            items = self._peek(self._items_to_read(whole))
             if self.has_intervals:
-                record = self._read_rows(items)
+                record = self._read_rows(items, whole)
                 interpret_results(record)
                 yield from events_of(record)
             else:
-                yield from self._without_early_results(self._with_times(items))
+                yield from self._without_early_results(self._with_times(items), whole)
 
     def events_to_convert(self) -> Iterator[Event]:
         """Yield the events for conversion to another format. Synthetic times are omitted, and transactions use Elle's
         form.
         """
         for event in renumbered_for_elle(self._transaction_events()) if self.has_transactions else self.events():
-            if not (self._rows.has_times if self.has_intervals else self._timestamps.has_times):
+            if not self.has_times:
                 del event["time"]
             yield event
 
-    def _transaction_events(self) -> Iterator[Event]:
+    def events_to_show(self, whole: bool = True) -> Iterator[Event]:
+        """Yield the events with the times that findings refer to. Every transaction gets an invocation."""
+        self._report = _ignore
+        return with_invocations(self._transaction_events(whole)) if self.has_transactions else self.events(whole)
+
+    @property
+    def has_times(self) -> bool:
+        """Whether the events that have been read have their own timestamps, rather than synthetic ones."""
+        return self._rows.has_times if self.has_intervals else self._timestamps.has_times
+
+    @property
+    def lines(self) -> Sequence[int]:
+        """The line number on which each event or row that has been read ends. Empty if several share a line."""
+        return self._lines if all(map(lt, self._lines, islice(self._lines, 1, None))) else ()
+
+    def _transaction_events(self, whole: bool = True) -> Iterator[Event]:
         with self._errors_with_location():
             self._rows = Rows(are_transactions=True)
-            items = self._peek(self._items())
+            items = self._peek(self._items_to_read(whole))
             if self.has_intervals:
-                record = self._read_rows(map(with_unknown_outcome_if_error, items))
+                record = self._read_rows(map(with_unknown_outcome_if_error, items), whole)
                 yield from as_elle_events(events_of(record), record.has_invocations)
             else:
                 yield from self._with_times(with_defaults(items))
 
-    def _without_early_results(self, events: Iterator[Event]) -> Iterator[Event]:
+    def _without_early_results(self, events: Iterator[Event], whole: bool) -> Iterator[Event]:
         """Clear the arguments of read events if they merely repeat the results, like `drop_early_results` does for
         operations.
 
@@ -284,7 +305,7 @@ class HistoryReader:
             if event.get("f") == "read" and event.get("value") is not None and self.format in JEPSEN_FORMATS:
                 if drops is None:
                     again = HistoryReader(self.path, self.format, self._copy)
-                    drops = drop_early_results(pair_events(again._with_times(again._items())))
+                    drops = drop_early_results(pair_events(again._with_times(again._items_to_read(whole))))
                 event["value"] = None if drops else event["value"]
             yield event
 
@@ -304,6 +325,9 @@ class HistoryReader:
         """Return the location, as `file:line`, of an operation that `read` returned."""
         numbers = (number for number, candidate in enumerate(self._operations) if candidate is operation)
         return f"{self.path}:{self._lines[next(numbers, operation.index)]}"
+
+    def _items_to_read(self, whole: bool) -> Iterator[Any]:
+        return self._items() if whole else self._items_before_truncation()
 
     def _items(self) -> Iterator[Any]:
         """Yield the file's events or operations, while recording their line numbers and reporting progress."""

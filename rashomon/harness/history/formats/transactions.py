@@ -124,6 +124,20 @@ def with_results(events: Iterable[Event]) -> Iterator[Event]:
         yield event
 
 
+def with_invocations(events: Iterable[Event]) -> Iterator[Event]:
+    """Yield transaction events, with a simultaneous invocation before each completion that has none."""
+    pending: set[int | str] = set()
+    for event in events:
+        process = event["process"]
+        if event.get("type") == "invoke":
+            pending.add(process)
+        elif process in pending:
+            pending.remove(process)
+        elif process not in (NEMESIS, HARNESS):
+            yield {**event, "type": "invoke"}
+        yield event
+
+
 def with_unknown_outcome_if_error(operation: HistoryOperation) -> HistoryOperation:
     """Mark a transaction's outcome as unknown if its result is an error such as `timeout`, and return the transaction."""
     if is_error_result(operation.result):

@@ -92,7 +92,8 @@ function hatch(context, x, y, width, height, color, gap = 5) {
 }
 
 function timeTicks(frame) {
-  const step = roundStep((frame.to - frame.from) / Math.max(2, (frame.right - frame.left) / 110));
+  const spacing = (frame.to - frame.from) / Math.max(2, (frame.right - frame.left) / 110);
+  const step = roundStep(Math.max(spacing, timeScale.hasTimes ? 0 : 1e6));
   const ticks = [];
   for (let time = Math.ceil(frame.from / step) * step; time <= frame.to; time += step) ticks.push(time);
   return [ticks, step];
@@ -131,7 +132,7 @@ function drawUncovered(context, frame, colors, model) {
     hatch(context, left, 0, right - left, frame.height, colors.line, 8);
     context.font = SMALL;
     context.fillStyle = colors.soft;
-    context.fillText(shorten(context, "too many operations for this page: see history.jsonl", right - left - 12), left + 6, 10);
+    context.fillText(shorten(context, `too many operations for this page: see ${model.file}`, right - left - 12), left + 6, 10);
   }
 }
 

@@ -1,7 +1,26 @@
 // Decodes the data of the page (see page_data.py), and computes throughput and latency.
 const MAX_BUCKETS = 20000;
 
-function readModel(data) {
+// Move all times so that the axis starts at zero. `formatTime` adds the origin again.
+function withoutOrigin(data) {
+  const { origin } = data;
+  if (!origin) return data;
+  const moved = (entry) => ({ ...entry, from: entry.from - origin, to: entry.to === null ? null : entry.to - origin });
+  data.operations.call[0] -= origin;
+  return {
+    ...data,
+    end: Math.max(1, data.end - origin),
+    covered: data.covered?.map((time) => time - origin) ?? null,
+    faults: data.faults.map(moved),
+    findings: data.findings.map(moved),
+    notes: data.notes.map((note) => ({ ...note, time: note.time - origin })),
+    finalReads: data.finalReads === null ? null : data.finalReads - origin,
+  };
+}
+
+function readModel(stored) {
+  const data = withoutOrigin(stored);
+  Object.assign(timeScale, { origin: data.origin, hasTimes: data.hasTimes, lines: data.lines });
   const columns = data.operations;
   const size = columns.call.length;
   const call = new Float64Array(size);

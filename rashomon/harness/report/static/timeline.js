@@ -197,8 +197,8 @@ function describeOperation(model, row) {
       ["replica", textOf(model, "replica", row)],
       ["called", formatTime(called, 1)],
       [model.outcome[row] === 2 ? "client gave up" : "returned", never ? "never" : formatTime(model.ended[row], 1)],
-      ["duration", never ? null : formatDuration(model.took[row])],
-      ["line", `index ${model.index[row]} in history.jsonl`],
+      ["duration", never || !model.hasTimes ? null : formatDuration(model.took[row])],
+      ["event", `index ${model.index[row]} in ${model.file}`],
     ],
   };
 }

@@ -35,7 +35,15 @@ function roundStep(minimum) {
   return size * 10;
 }
 
-function formatTime(time, step = 1000) {
+// How times are labeled (see `time_axis_data` in page_data.py). Without timestamps, events are one second apart.
+const timeScale = { origin: 0, hasTimes: true, lines: [] };
+
+function formatTime(sinceOrigin, step = 1000) {
+  const time = sinceOrigin + timeScale.origin;
+  if (!timeScale.hasTimes) {
+    const position = Math.round(time / 1e6);
+    return position < timeScale.lines.length ? `line ${timeScale.lines[position]}` : `event ${position}`;
+  }
   const decimals = Math.min(6, Math.max(0, Math.ceil(-Math.log10(step / 1e6) - 1e-9)));
   return `${(time / 1e6).toFixed(decimals)} s`;
 }
