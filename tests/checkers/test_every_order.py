@@ -15,8 +15,8 @@ import pytest
 
 from rashomon import CheckOptions, CheckResult, Finding, check
 from rashomon.harness.checkers import CHECKERS
+from rashomon.harness.history.formats.intervals import events_of
 from rashomon.harness.history.formats.python import record_from
-from rashomon.harness.history.formats.reader import events_of
 from tests.support.every_order import JsonOperation, has_order, service
 from tests.support.small_histories import FUNCTIONS, random_history
 from tests.support.soundness import history_count, report

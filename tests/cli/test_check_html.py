@@ -95,7 +95,7 @@ def test_a_truncated_last_line_does_not_prevent_the_report():
 
 def test_a_pipe_is_read_once_for_the_check_and_the_report():
     read_end, write_end = os.pipe()
-    with open(read_end), open(write_end, "w") as pipe:
+    with os.fdopen(read_end), os.fdopen(write_end, "w") as pipe:
         pipe.write(STALE)
         pipe.close()
         assert run_check(f"/dev/fd/{read_end}", "--html", "out.html").exit_code == 1

@@ -14,7 +14,8 @@
 
 from __future__ import annotations
 
-from rashomon.harness.history.formats.reader import FORMATS, HistoryReader, events_of, open_history
+from rashomon.harness.history.formats.intervals import events_of
+from rashomon.harness.history.formats.reader import FORMATS, HistoryReader, open_history
 from rashomon.harness.history.formats.writer import write_history
 
 __all__ = ["FORMATS", "HistoryReader", "events_of", "open_history", "write_history"]

@@ -10,8 +10,8 @@ from msgspec import structs
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import NEMESIS, BadHistory, Event
+from rashomon.harness.history.formats.intervals import record_from_intervals
 from rashomon.harness.history.formats.jepsen import ResultTracker, has_keys, take_key
-from rashomon.harness.history.formats.reader import record_from_intervals
 from rashomon.harness.history.formats.rows import (
     Rows,
     add_result,

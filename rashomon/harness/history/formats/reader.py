@@ -6,7 +6,6 @@ memory as a whole.
 
 from __future__ import annotations
 
-import math
 import os
 import select
 from array import array
@@ -22,6 +21,7 @@ from typing import IO, Any
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.formats.directories import find_history
+from rashomon.harness.history.formats.intervals import events_of, record_from_intervals, return_late
 from rashomon.harness.history.formats.jepsen import (
     JEPSEN_FORMATS,
     drop_early_results,
@@ -39,7 +39,6 @@ from rashomon.harness.history.formats.table import read_csv
 from rashomon.harness.history.formats.text import (
     UTF_16_MARKS,
     BadLine,
-    in_seconds,
     numbered_lines,
     open_text,
 )
@@ -57,7 +56,7 @@ from rashomon.harness.history.formats.transactions import (
     with_unknown_outcome_if_error,
 )
 from rashomon.harness.history.gc_pause import garbage_collection_paused
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events, set_positions_by_time
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events
 from rashomon.node.registry import unknown_name
 
 _Parser = Callable[[Path, Rows], Iterator[tuple[int, Any]]]
@@ -241,7 +240,7 @@ class HistoryReader:
         if not whole:
             self._rows.steps.accept_keys_from_line(self.line)
         if not whole and self.has_all_rows:
-            _return_late(operations[-1], operations)
+            return_late(operations[-1], operations)
         return self._rows.finish(record_from_intervals(operations, self._lines.__getitem__))
 
     def events(self, whole: bool = True) -> Iterator[Event]:
@@ -373,77 +372,6 @@ class HistoryReader:
         for line, event in sample:
             self.line = line
             yield event
-
-
-def _return_late(operation: HistoryOperation, operations: list[HistoryOperation]) -> None:
-    """Postpone an operation's return as far as possible, because its recorded return time may be missing digits.
-
-    It then returns when its process invokes the next operation, or else when the last operation of the history is
-    invoked.
-    """
-    if operation.return_ns is not None:
-        calls = [other.call_ns for other in operations]
-        later_calls = [
-            other.call_ns
-            for other in operations
-            if other.process == operation.process and other.call_ns > operation.call_ns
-        ]
-        operation.return_ns = max(operation.return_ns, min(later_calls, default=max(calls)))
-
-
-def record_from_intervals(operations: list[HistoryOperation], line_of: Callable[[int], int]) -> PairedOperations:
-    """Order operations by their call and return times, and return them as `PairedOperations`.
-
-    Raises `BadLine` if two operations of one process overlap. `line_of` maps an index in `operations` to a line number.
-    """
-    last: dict[int | str, HistoryOperation] = {}
-    numbers = {id(operation): number for number, operation in enumerate(operations)}
-    ordered = sorted(operations, key=lambda operation: operation.call_ns)
-    for operation in ordered:
-        before = last.get(operation.process)
-        if before is not None and before.return_ns is not None and before.return_ns > operation.call_ns:
-            raise BadLine(
-                line_of(numbers[id(operation)]),
-                f"process {operation.process} calls {operation.f} at {in_seconds(operation.call_ns)}, while its {before.f} was "
-                f"pending (from {in_seconds(before.call_ns)} to {in_seconds(before.return_ns)}): a process can have only one "
-                "pending operation",
-            )
-        last[operation.process] = operation
-    ordered = set_positions_by_time(ordered)
-    return PairedOperations(
-        [operation for operation in ordered if operation.type != "fail"],
-        [operation for operation in ordered if operation.type == "fail"],
-    )
-
-
-def events_of(record: PairedOperations) -> list[Event]:
-    """Convert operations back into an ordered list of invocation and completion events.
-
-    An operation that never returned gets an `info` event just before the next operation of its process, or at the end.
-    """
-    operations = sorted([*record.operations, *record.failed], key=lambda operation: operation.began)
-    end = max((operation.return_ns or operation.call_ns for operation in operations), default=0)
-    next_call: dict[int | str, tuple[float, int]] = {}
-    """The position and time of each process's next invocation."""
-    placed: list[tuple[float, int, Event]] = []
-    """The position, time and content of each event that has been generated so far."""
-    for operation in reversed(operations):
-        event: Event = {"process": operation.process, "f": operation.f, "value": operation.value}
-        event |= {"key": operation.key} if operation.key else {}
-        event |= {"replica": operation.replica} if operation.replica else {}
-        completion = {"type": operation.type, **event}
-        if operation.type == "ok" and operation.result is not None:
-            completion["result"] = operation.result
-        if operation.ended is None or operation.return_ns is None:
-            ended, time = next_call.get(operation.process, (math.inf, end))
-            ended -= 0.5  # positions are whole numbers
-        else:
-            ended, time = operation.ended, operation.return_ns
-        placed.append((ended, time, completion))
-        placed.append((operation.began, operation.call_ns, {"type": "invoke", **event}))
-        next_call[operation.process] = operation.began, operation.call_ns
-    placed.sort(key=lambda entry: entry[0])
-    return [{"index": index, "time": time, **event} for index, (_, time, event) in enumerate(placed)]
 
 
 def open_history(path: Path, format: str = "auto", report: Callable[[int], None] = _ignore) -> HistoryReader:
