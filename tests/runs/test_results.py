@@ -17,7 +17,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.cli.terminal import console
 from rashomon.harness.cli.verdict import print_verdict
 from rashomon.harness.errors import RunFailed
-from rashomon.harness.history.events import Event
+from rashomon.harness.history.events import FINAL_READS, Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import count_operations
 from rashomon.harness.runs.results import RunRecord, count_faults, write_results
@@ -100,6 +100,21 @@ def test_a_doubtful_history_is_unknown_regardless_of_the_checkers(
     assert results.verdict == verdict
     assert reason in wording(results.reason)
     assert results.as_expected == (verdict == "valid")
+
+
+def test_an_interrupted_run_says_that_it_did_not_check_for_lost_writes() -> None:
+    assert account(checks=[VALID]).results().caveats == []
+    assert account(checks=[VALID], interrupted=True).results().caveats == snapshot(
+        ["not checked: whether acknowledged writes were kept, because the run was interrupted before its final reads"]
+    )
+    events = [
+        operation("invoke"),
+        operation("ok"),
+        {"type": "info", "process": "harness", "f": "note", "value": FINAL_READS},
+    ]
+    assert account(checks=[VALID], events=events, interrupted=True).results().caveats == snapshot(
+        ["the run was interrupted, so its final reads may be incomplete and may have missed a lost write"]
+    )
 
 
 def test_a_function_that_never_succeeds_proves_nothing() -> None:

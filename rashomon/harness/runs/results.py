@@ -22,6 +22,7 @@ from rashomon.harness.campaign.expectation import Expectation, anomalies_of
 from rashomon.harness.checkers.availability import Availability
 from rashomon.harness.checkers.checker import run_checker
 from rashomon.harness.checkers.error_counts import ErrorCount, count_errors
+from rashomon.harness.checkers.final_reads import final_reads_begin
 from rashomon.harness.checkers.liveness import Liveness
 from rashomon.harness.checkers.result import CheckResult, Verdict, worst
 from rashomon.harness.errors import RunFailed
@@ -71,6 +72,8 @@ class RunRecord:
     notes: list[str] = field(default_factory=list)
     seconds: dict[str, float | None] = field(default_factory=lambda: dict.fromkeys(SECONDS))
     interrupted: bool = False
+    has_final_reads: bool = False
+    """Whether the history shows that the final reads began."""
     error: str | None = None
     tainted: str | None = None
     proxy: str | None = None
@@ -112,6 +115,7 @@ class RunRecord:
                 successes.append(event["time"])
         self.evidence_summary = self._summarize_evidence(successes, non_client_events)
         self.caveats = caveats(history)
+        self.has_final_reads = final_reads_begin(non_client_events) is not None
         self.injections = find_injections(non_client_events)
         if self.injections and Availability.name not in checker_names(self.spec):
             self.availability = run_checker(Availability(), history, check_options(self.spec)).statistics
@@ -150,7 +154,7 @@ class RunRecord:
             failover=availability.get("failover"),
             reason=reason,
             rests_on=self.evidence_summary if verdict == "valid" else None,
-            caveats=self.caveats if verdict != "violation" else [],
+            caveats=[*self._describe_interruption(), *self.caveats] if verdict != "violation" else [],
             headline=self.headline,
             question=self.question,
             client_checked=has_passed(spec.system.name),
@@ -174,6 +178,18 @@ class RunRecord:
             versions=versions(),
             injections=self.injections,
         )
+
+    def _describe_interruption(self) -> list[str]:
+        """Return a caveat about what an interrupted run did not check. The list is empty for a run that finished."""
+        if not self.interrupted or not self.checks:
+            return []
+        if self.has_final_reads:
+            return ["the run was interrupted, so its final reads may be incomplete and may have missed a lost write"]
+        if self.spec.scenario is not None and not self.spec.patient_final_reads:
+            return ["the run was interrupted, so later operations of the scenario may not have been sent"]
+        return [
+            "not checked: whether acknowledged writes were kept, because the run was interrupted before its final reads"
+        ]
 
     def _summarize_evidence(self, successes: Sequence[int], non_client_events: Sequence[Event]) -> str:
         spec = self.spec
