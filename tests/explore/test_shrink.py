@@ -35,6 +35,7 @@ from rashomon.harness.report.narration.details import narrate_details
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.simulator.run import simulate
+from rashomon.harness.simulator.trace import Trace
 from rashomon.harness.spec import (
     ClientsSpec,
     FaultChoice,
@@ -161,6 +162,14 @@ def test_a_scenario_has_the_effects_of_faults_on_messages_to_the_nanosecond() ->
 
     assert arrivals(again.trace) == arrivals(simulated.trace)
     assert any(step.get("late_ns", 0) > 1e9 for step in simulated.trace or []), "no old copy arrived"
+
+
+@pytest.mark.slow
+def test_a_truncated_trace_gives_the_same_scenario(monkeypatch: pytest.MonkeyPatch) -> None:
+    original = spec(3)
+    complete = as_scenario(original, simulate(original, trace=True))
+    monkeypatch.setattr("rashomon.harness.simulator.run.Trace", functools.partial(Trace, 100))
+    assert as_scenario(original, simulate(original, trace=True)).scenario == complete.scenario
 
 
 def test_faults_of_a_scenario_name_their_replicas() -> None:

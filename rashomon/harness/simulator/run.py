@@ -101,6 +101,8 @@ class SimulationResult:
     loop_events: int
     seconds: dict[str, float | None]
     """The duration of `setup`, `work` and `recovery`, as in results.json."""
+    dropped_faults: Sequence[Step] = ()
+    """The faults in the part of a long run that `trace` no longer contains. See `Trace.dropped_faults`."""
 
 
 def simulate(
@@ -253,6 +255,7 @@ class _Simulation:
             virtual_seconds=loop.now / SECOND,
             loop_events=loop.events,
             seconds={"setup": self.setup_seconds, **self.phases.seconds},
+            dropped_faults=() if world.trace is None else world.trace.dropped_faults(),
         )
 
     def _log(self, lines: Iterable[tuple[int, str]]) -> list[str]:

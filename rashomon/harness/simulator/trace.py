@@ -39,6 +39,30 @@ class Trace:
 
     def __init__(self, max_steps: int = MAX_STEPS) -> None:
         self.steps: deque[Step] = deque(maxlen=max_steps)
+        self._dropped_faults: list[Step] = []
+        self._last_dropped: list[Step] = []
+        """The steps that were dropped most recently, which all have the same time."""
 
     def add(self, time_ns: int, step_kind: str, replica: str, **more: Any) -> None:
+        if len(self.steps) == self.steps.maxlen:
+            self._drop(self.steps[0])
         self.steps.append({"time": time_ns, "what": step_kind, "replica": replica, **more})
+
+    def dropped_faults(self) -> list[Step]:
+        """Return the steps before `steps` that a scenario needs in order to repeat the run.
+
+        These are kills, starts, and messages that were not delivered on time. Other steps with the same time are
+        included, because a scenario names a message by its position among simultaneous messages.
+        """
+        return [*self._dropped_faults, *self._last_dropped]
+
+    def _drop(self, step: Step) -> None:
+        if self._last_dropped and self._last_dropped[0]["time"] != step["time"]:
+            if any(map(_is_fault, self._last_dropped)):
+                self._dropped_faults += self._last_dropped
+            self._last_dropped = []
+        self._last_dropped.append(step)
+
+
+def _is_fault(step: Step) -> bool:
+    return step["what"] in ("kill", "start") or step.get("fate", "on time") != "on time"

@@ -47,13 +47,12 @@ def as_scenario(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | 
     begin = final_reads_begin(simulated.events)
     was_repeated = begin is not None and LAST_ROUND in harness_events(simulated.events, begin)
     keeps_final_reads = was_repeated and kind is not None and _needs_final_reads(kind)
+    steps = [*simulated.dropped_faults, *(simulated.trace or ())]
     scenario = ScenarioSpec(
         operations=_operations(spec, simulated.events[: begin if keeps_final_reads else None]),
-        faults=_faults(simulated) + ([] if keeps_check else _kills_of_liveness_check(spec, simulated)),
+        faults=_faults(simulated) + ([] if keeps_check else _kills_of_liveness_check(spec, simulated, steps)),
         messages={
-            name: _delivery(step)
-            for name, step in _named_messages(simulated)
-            if step.get("fate", "on time") != "on time"
+            name: _delivery(step) for name, step in _named_messages(steps) if step.get("fate", "on time") != "on time"
         },
     )
     simulation = _RELIABLE_NETWORK if keeps_check else {**_RELIABLE_NETWORK, "liveness_seconds": 0.0}
@@ -154,11 +153,11 @@ def _options_by_target(fault: str, options: dict[str, Any], injection: RecordedI
     return [{**options, "target": replica} for replica in injection.targets]
 
 
-def _kills_of_liveness_check(spec: RunSpec, simulated: SimulationResult) -> list[ScenarioFault]:
+def _kills_of_liveness_check(spec: RunSpec, simulated: SimulationResult, steps: Iterable[Step]) -> list[ScenarioFault]:
     """Return the kills by the liveness check as scenario faults. Each lasts until the replica restarts or the run ends."""
     kills: list[ScenarioFault] = []
     killed_at: dict[str, float] = {}
-    for step in simulated.trace or []:
+    for step in steps:
         seconds = step["time"] / 1e9
         if step["what"] == "kill" and seconds >= spec.duration_seconds:
             killed_at[step["replica"]] = seconds
@@ -186,7 +185,7 @@ def delays_as_messages(spec: RunSpec, simulated: SimulationResult, kind: Finding
             arrivals.setdefault(step["key"], step["time"])
     end = steps[-1]["time"] if steps else 0  # messages that are still in flight at the end arrive no earlier than that
     messages = dict(spec.scenario.messages)
-    for name, step in _named_messages(simulated):
+    for name, step in _named_messages(steps):
         delay_ns = round((spec.simulation.delay_ms + spec.simulation.distance_ms(step["replica"], step["peer"])) * 1e6)
         late_ns = arrivals.get(step["key"], end) - step["time"] - delay_ns
         if late_ns > 0 and step.get("fate", "on time") in ("on time", "late"):
@@ -196,14 +195,14 @@ def delays_as_messages(spec: RunSpec, simulated: SimulationResult, kind: Finding
     return spec.model_copy(update={"scenario": scenario, "simulation": simulation})
 
 
-def _named_messages(simulated: SimulationResult) -> Iterator[tuple[str, Step]]:
+def _named_messages(steps: Iterable[Step]) -> Iterator[tuple[str, Step]]:
     """Yield each sent message's name in a scenario, together with its trace step.
 
     Messages are named by their send time, as in `n1->n2 accept @1.250000000`, because positions change when other
     messages are removed. Only messages sent before time 0 are named by position.
     """
     sent: Counter[tuple[int, str]] = Counter()
-    for step in simulated.trace or []:
+    for step in steps:
         if step["what"] != "send":
             continue
         kind = step["key"].rpartition(" ")[0]
