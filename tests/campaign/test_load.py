@@ -147,6 +147,21 @@ def test_clients_that_cannot_follow_a_leader_get_a_single_warning(tmp_path: Path
     assert not caplog.records
 
 
+@pytest.mark.parametrize(
+    ("options", "mode", "warnings"),
+    [
+        ("read_replicas: true", "n1", 1),
+        ("read_replicas: true", "leader", 0),
+        ("read_replicas: false", "n1", 0),
+        ("", "n1", 0),
+    ],
+)
+def test_read_replicas_warns_if_the_client_mode_ignores_it(tmp_path, caplog, options, mode, warnings):
+    workloads = f"workloads: {{list-append: {{{options}}}}}"
+    load(tmp_path, f"{{systems: partitioned, {workloads}, clients: {{mode: {mode}}}, faults: [none, kill]}}")
+    assert len(caplog.records) == caplog.text.count("`read_replicas` has no effect") == warnings
+
+
 def test_readers_are_not_shown_where_every_other_client_only_reads(tmp_path: Path) -> None:
     external, builtin = load(tmp_path, "{systems: [etcd, raft]}")
     assert external.workload.options["shared_keys"] and "readers" not in external.workload.options

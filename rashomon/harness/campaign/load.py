@@ -74,6 +74,7 @@ from rashomon.harness.campaign.validate import (
     check_system,
     check_workload,
     find_class,
+    ignored_workload_options,
     leaderless_systems,
 )
 from rashomon.harness.checkers import CHECKERS
@@ -573,6 +574,14 @@ def _cases_of(document: Document, path: Path, overrides: Overrides | None) -> li
             "failure instead. To send all requests to one replica, use `mode: n1`",
             path,
             system,
+        )
+    for option, mode in ignored_workload_options(specs):
+        _log.warning(
+            "%s: `%s` has no effect with the client mode `%s`, in which each client sends all its operations to a single "
+            "replica. Set `clients: {mode: leader}`, or remove the option",
+            path,
+            option,
+            mode,
         )
     return with_unique_names(specs)
 

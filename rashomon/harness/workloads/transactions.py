@@ -121,6 +121,7 @@ class TransactionWorkload(Workload):
     """
 
     machine = "transactions"
+    leader_mode_options = ("read_replicas",)
     model = "transactions"
     key_prefix: ClassVar[str] = "x"
     Options = TransactionOptions

@@ -127,6 +127,10 @@ class Workload(ABC):
     """The checkers that verify the history, unless the campaign sets `checks.checkers`."""
     Options: ClassVar[type[WorkloadOptions]] = WorkloadOptions
     """The pydantic model of the options that a campaign can set. The values are available as `self.options`."""
+    leader_mode_options: ClassVar[tuple[str, ...]] = ()
+    """The options that have an effect only with `clients: {mode: leader}`. A campaign that enables such an option in
+    another mode gets a warning.
+    """
     traits: ClassVar[WorkloadTraits] = WorkloadTraits()
     """The option values that `rashomon explore` randomizes. Subclasses do not inherit traits."""
 
