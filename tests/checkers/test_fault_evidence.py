@@ -58,7 +58,7 @@ def test_none_verified_is_unknown_and_says_why() -> None:
     result = check(*injected(1, effective=False), *injected(2, effective=None))
     assert result.verdict == "unknown"
     assert result.sentence == snapshot(
-        "no fault took effect: none of the 2 injections could be verified (kill 1: detail 1)"
+        "no fault took effect: none of the 2 injections could be verified (kill #1: detail 1)"
     )
 
 
@@ -95,7 +95,7 @@ def test_an_injection_that_never_returned_is_unfinished() -> None:
 def test_a_healing_that_failed_is_named() -> None:
     result = check(*injected(1), *injected(2, healed=False))
     assert result.verdict == "valid"
-    assert result.sentence == snapshot("all 2 faults are verified; healing kill 2 failed: still down")
+    assert result.sentence == snapshot("all 2 faults are verified; healing kill #2 failed: still down")
     assert result.statistics["healing_failed"] == 1
 
 

@@ -106,7 +106,7 @@ def test_of_many_silent_faults_the_first_are_named() -> None:
 def test_a_healing_that_failed_is_named() -> None:
     failed = {"process": "nemesis", "number": 1, "fault": "kill", "type": "fail", "f": "heal", "time": 6 * SECOND}
     events = [*operations(*range(1, 30)), *fault(1, "kill", {"n1": "leader"}), {**failed, "error": "n1 is silent"}]
-    assert caveats(events) == [snapshot("healing kill 1 failed: n1 is silent")]
+    assert caveats(events) == [snapshot("healing kill #1 failed: n1 is silent")]
 
 
 def test_every_builtin_fault_has_a_category() -> None:

@@ -53,7 +53,7 @@ def never_triggered(sentence: str) -> Event:
 
 
 def describe_failed_healings(injections: Sequence[RecordedInjection]) -> str:
-    """Describe the faults that could not be healed, as in `healing kill 2 failed (and 1 more): ...`. Empty if all were
+    """Describe the faults that could not be healed, as in `healing kill #2 failed (and 1 more): ...`. Empty if all were
     healed.
     """
     unhealed = [injection for injection in injections if _is_unhealed(injection)]
@@ -85,7 +85,7 @@ def _verdict(injections: Sequence[RecordedInjection], faults_expected: bool) -> 
 
 
 def _title(injection: RecordedInjection) -> str:
-    return f"{injection.fault} {injection.number}"
+    return f"{injection.fault} #{injection.number}"
 
 
 def _is_unhealed(injection: RecordedInjection) -> bool:
