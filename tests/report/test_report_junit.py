@@ -106,7 +106,7 @@ def test_an_index_lists_every_run_newest_first_and_links_its_report(tmp_path: Pa
     (campaign / "latest").symlink_to("20260101T100500-second")
     (campaign / "notes").mkdir()
     html = write_index(campaign).read_text("utf-8")
-    assert snapshot("2 of 3 runs did not have the expected verdict.") in wording(html)
+    assert snapshot("The latest run of 2 of 3 cases is not as expected.") in wording(html)
     assert html.index("third") < html.index("had already been overwritten") < html.index("first #1")
     assert 'href="20260101T100000-first%20%231/report.html"' in html
     assert "(no report)" in html

@@ -19,9 +19,9 @@ from rashomon.harness.errors import (
 )
 from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.explore.simulate_ahead import SimulateAhead
-from rashomon.harness.report import write_index, write_junit
+from rashomon.harness.report import ensure_index, write_index, write_junit
 from rashomon.harness.run_result import FaultCounts, RunResult
-from rashomon.harness.runs.directories import check_results_writable
+from rashomon.harness.runs.directories import campaign_directory, check_results_writable
 from rashomon.harness.runs.simulated import simulate_here
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec import RunSpec
@@ -46,6 +46,7 @@ def run_campaign(
         if code:
             return code
     check_results_writable(results)
+    ensure_index(campaign_directory(results, cases[0].campaign))
     print_network(out, cases)
     finished: list[RunResult] = []
     directories: list[Path] = []

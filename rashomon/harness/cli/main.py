@@ -27,7 +27,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = {
     "isolation": ("isolation:isolation_command", "Test which anomalies each isolation level of a database prevents."),
     "selftest": ("selftest:selftest_command", "Test Rashomon itself: enable each seeded bug, and see if it is found."),
     "doctor": ("doctor:doctor_command", "Check whether this machine can run clusters."),
-    "serve": ("report:serve_command", "Serve the reports, so that you can read them in a browser."),
+    "serve": ("report:serve_command", "Browse, search and compare all results in a web browser."),
     "report": ("report:report_command", "Regenerate the HTML report of a run."),
     "compare": ("compare:compare_command", "Show two runs side by side, and mark where they diverge."),
     "check": ("check:check_command", "Check a history that Rashomon, Jepsen or another tool recorded."),

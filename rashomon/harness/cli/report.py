@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+import os
 from pathlib import Path
 
 import click
@@ -9,7 +11,6 @@ import click
 from rashomon.harness.cli.options import RESULTS, run_argument
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.report import write_report
-from rashomon.harness.report.server import serve_results
 
 
 @click.command("report")
@@ -33,7 +34,10 @@ def report_command(run_directory: Path) -> None:
 @click.option("--port", type=click.IntRange(1, 65535), metavar="N", default=8090, show_default=True,
               help="The port that the web server listens on.")  # fmt: skip
 def serve_command(directory: Path | None, results: Path | None, port: int) -> None:
-    """Serve the reports in the directory RESULTS (default: results), so that you can read them in a browser.
+    """Browse the runs and explorations in the directory RESULTS (default: results) in a web browser.
+
+    The home page lists them newest first, and updates while runs are in progress. You can search and filter the list,
+    see which findings are new, and compare two runs.
 
     The server accepts connections only from this machine. Press Ctrl-C to stop it.
 
@@ -47,9 +51,18 @@ def serve_command(directory: Path | None, results: Path | None, port: int) -> No
     if directory and results and directory != results:
         raise BadInput(f"two directories were given, {directory} and --results {results}: name only one")
     results = directory or results or RESULTS
-    if not results.is_dir():
+    # The default directory does not exist before the first run. The page then explains how to start a run.
+    if not results.is_dir() and (results != RESULTS or results.exists()):
         raise BadInput(f"{results}: is not a directory: run a campaign first, or name the directory with its results")
+    # These imports are slow, and `rashomon report` does not need them.
+    from rashomon.harness.home.app import make_home_app
+    from rashomon.harness.report.server import serve_app
+
+    app = make_home_app(results)
     try:
-        serve_results(results, port, lambda address: click.echo(f"Reports at {address} (Ctrl-C stops the server)"))
+        serve_app(app, port, lambda address: click.echo(f"Reports at {address} (Ctrl-C stops the server)"))
     except OSError as error:
-        raise RunFailed(f"port {port} can't be used ({error.strerror}): choose another with --port") from error
+        problem = f"can't be used ({os.strerror(error.errno or 0)})"
+        if error.errno == errno.EADDRINUSE:
+            problem = "is already in use, perhaps by another `rashomon serve`"
+        raise RunFailed(f"port {port} {problem}: choose another with --port") from error

@@ -11,11 +11,13 @@ run that failed, was interrupted or never started.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from rashomon.harness.files import locked, write_atomically
 from rashomon.harness.report.index import index_page, run_directories
 from rashomon.harness.report.junit import read_directory_names, write_junit_file
+from rashomon.harness.report.navigation import with_campaign_link
 from rashomon.harness.report.page import report_page
 from rashomon.harness.report.run_directory import is_run_directory, read_run_directory
 from rashomon.harness.report.summary import Summary, read_summary
@@ -39,7 +41,7 @@ def make_report(directory: Path) -> tuple[Path, Summary]:
     run = read_run_directory(directory)
     page, summary = report_page(run)
     write_junit_file(directory / "junit.xml", summary.campaign, [summary])
-    return write_atomically(directory / "report.html", page), summary
+    return write_atomically(directory / "report.html", with_campaign_link(page, directory)), summary
 
 
 def write_index(campaign_directory: Path) -> Path:
@@ -47,6 +49,14 @@ def write_index(campaign_directory: Path) -> Path:
     return write_atomically(
         campaign_directory / "index.html", index_page(campaign_directory, run_directories(campaign_directory))
     )
+
+
+def ensure_index(campaign_directory: Path) -> None:
+    """Write a campaign's `index.html` before its first run, so that the report of that run can link to the page."""
+    with suppress(OSError):  # the run reports a directory that is not writable
+        if not (campaign_directory / "index.html").exists():
+            campaign_directory.mkdir(exist_ok=True)
+            write_index(campaign_directory)
 
 
 def write_junit(campaign_directory: Path, runs: Sequence[Path] | None = None) -> Path:

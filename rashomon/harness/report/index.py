@@ -1,15 +1,20 @@
-"""`index.html`: a table of all runs of a campaign, newest first, with verdicts and links to the reports."""
+"""`index.html`: the state of a campaign, and a table of its runs with verdicts and links to the reports."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from itertools import compress
 from pathlib import Path
+from typing import Protocol, TypeVar
 from urllib.parse import quote
 
-from rashomon.harness.report.parse_results import VERDICTS
+from rashomon.harness.campaign.case_names import SHRUNK, without_seed
+from rashomon.harness.files import is_locked
 from rashomon.harness.report.render import policy, render, style
 from rashomon.harness.report.run_directory import is_run_directory
-from rashomon.harness.report.summary import read_summary
+from rashomon.harness.report.summary import Status, Summary, read_summary
 
 COMPARISON = "compare.html"
 """The name of the page that `rashomon compare` writes into the directory of the campaign."""
@@ -24,19 +29,77 @@ def run_directories(campaign_directory: Path) -> list[Path]:
     )
 
 
+class CaseRun(Protocol):
+    """The facts about a run that decide whether it is the latest run of its case."""
+
+    @property
+    def case(self) -> str: ...
+    @property
+    def cluster(self) -> str: ...
+    @property
+    def status(self) -> Status: ...
+    @property
+    def tries_next_seed(self) -> bool: ...
+
+
+_Run = TypeVar("_Run", bound=CaseRun)
+
+
+def latest_runs(newest_first: Iterable[_Run]) -> list[_Run]:
+    """Return the latest finished run of each case on each kind of cluster. These runs decide a campaign's state.
+
+    Shrunk runs are left out, because they are not cases of the campaign. So is a run after which `until_violation`
+    tried another seed.
+    """
+    latest: dict[tuple[str, str], _Run] = {}
+    seedless_cases: set[tuple[str, str]] = set()
+    replaced: set[tuple[str, str]] = set()
+    for run in newest_first:
+        case, seedless = (run.case, run.cluster), (without_seed(run.case), run.cluster)
+        if run.status == "running" or run.case.endswith(SHRUNK) or case in latest:
+            continue
+        if run.tries_next_seed and seedless in seedless_cases:
+            replaced.add(case)
+        latest[case] = run
+        seedless_cases.add(seedless)
+    return [run for case, run in latest.items() if case not in replaced]
+
+
+def describe_campaign(cases: int, unexpected: int) -> str:
+    """Return a sentence about a campaign's state, given its number of cases and how many of them are not as expected."""
+    if not cases:
+        return "This campaign has no runs yet."
+    if cases == 1:
+        return f"The latest run of the only case is {'not ' if unexpected else ''}as expected."
+    if unexpected:
+        return f"The latest run of {unexpected} of {cases} cases is not as expected."
+    return f"The latest run of each of the {cases} cases is as expected."
+
+
 def index_page(campaign_directory: Path, directories: Sequence[Path]) -> str:
-    """Return the HTML page that lists the given runs of a campaign."""
-    runs = [(read_summary(directory), _link(campaign_directory, directory)) for directory in directories]
+    """Return the HTML page that lists the given runs of a campaign, which must be ordered newest first."""
+    runs = [(_summary(directory), _link(campaign_directory, directory)) for directory in directories]
+    latest = latest_runs(run for run, _ in runs)
+    unexpected = sum(not run.as_expected for run in latest)
+    latest_folders = {run.folder for run in latest}
+    is_current = [run.folder in latest_folders or run.status == "running" for run, _ in runs]
     return render(
         "index.html",
         policy=policy(),
         style=style("base.css", "index.css"),
         campaign=campaign_directory.name,
         has_comparison=(campaign_directory / COMPARISON).is_file(),
-        runs=runs,
-        verdicts={verdict: sum(run.verdict == verdict for run, _ in runs) for verdict in VERDICTS},
-        unexpected=[run for run, _ in runs if not run.as_expected],
+        state="unknown" if not latest else "violation" if unexpected else "valid",
+        sentence=describe_campaign(len(latest), unexpected),
+        statuses=Counter(run.status for run in latest),
+        current=list(compress(runs, is_current)),
+        earlier=list(compress(runs, (not current for current in is_current))),
     )
+
+
+def _summary(directory: Path) -> Summary:
+    summary = read_summary(directory)
+    return replace(summary, status="running", problem="In progress") if is_locked(directory) else summary
 
 
 def _link(campaign_directory: Path, directory: Path) -> str | None:

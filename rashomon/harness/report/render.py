@@ -22,7 +22,7 @@ from rashomon.harness.report import text
 from rashomon.harness.report.operations import OUTCOME_NAMES
 
 _HERE = Path(__file__).parent
-_SCRIPTS = ("view.js", "canvas.js", "model.js", "plots.js", "timeline.js", "page.js")
+_SCRIPTS = ("view.js", "canvas.js", "model.js", "plots.js", "timeline.js", "page.js", "navigation.js")
 
 
 def render(template: str, **values: Any) -> str:
@@ -35,9 +35,9 @@ def style(*names: str) -> Markup:
     return Markup("\n".join(_static(name) for name in names))
 
 
-def scripts() -> Markup:
-    """Return all scripts, concatenated and wrapped in a function scope, for a page's `<script>` element."""
-    body = "\n".join(_static(name) for name in _SCRIPTS)
+def scripts(*names: str) -> Markup:
+    """Return the given scripts, by default those of a report, in one function scope for a page's `<script>` element."""
+    body = "\n".join(_static(name) for name in names or _SCRIPTS)
     return Markup(f'\n(() => {{\n"use strict";\n{body}\n}})();\n')
 
 

@@ -22,7 +22,7 @@ from rashomon.harness.yaml_document import Document
 LOG_LINES = 200
 """A report contains this many lines from the end of each log."""
 
-_FILES_OF_A_RUN = ("run.yaml", "history.jsonl", "results.json")
+FILES_OF_A_RUN = ("run.yaml", "history.jsonl", "results.json")
 
 _LOG_TAIL_BYTES = 128 * 1024
 
@@ -144,7 +144,7 @@ def read_spec(path: Path, problems: list[str]) -> tuple[dict[str, Any], str]:
 
 def is_run_directory(path: Path) -> bool:
     """Return whether a path is a run directory: it contains at least one of a run's main files, and no symbolic links."""
-    if not path.is_dir() or not any((path / name).is_file() for name in _FILES_OF_A_RUN):
+    if not path.is_dir() or not any((path / name).is_file() for name in FILES_OF_A_RUN):
         return False
     try:
         reject_links(path)

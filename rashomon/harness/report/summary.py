@@ -1,19 +1,25 @@
-"""The summary of a run, which is used by the header of its report, the campaign's index page and the JUnit file."""
+"""The summary of a run, which is used by its report, the campaign's page, the home page and the JUnit file."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
-from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.campaign.expectation import Expectation, anomalies_of
 from rashomon.harness.checkers.finding_lines import is_same_sentence
+from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.checkers.result import Finding, Verdict
 from rashomon.harness.report.operations import OUTCOMES, DisplayedOperation
 from rashomon.harness.report.run_directory import read_results, read_spec
 from rashomon.harness.report.text import as_number, as_sentences, name_with_options, plain_text
 from rashomon.harness.run_result import Durations, RunResult
+
+Status = Literal["valid", "violation", "unknown", "failed", "running", "incomplete", "damaged"]
+"""The verdict of a run, or the reason why it has none: it could not be executed (`failed`), it is still `running`, its
+process ended without results (`incomplete`), or its results cannot be read (`damaged`).
+"""
 
 
 @dataclass(frozen=True)
@@ -68,6 +74,22 @@ class Summary:
     """A sentence about the replicas that served no operation after healing; empty if there are none."""
     has_allowed: bool = False
     """Whether the run had anomalies that the required isolation level allows."""
+    anomalies: Sequence[str] = ()
+    """The names of the anomalies that were found, as used in `expect`."""
+    workload_name: str = ""
+    system_name: str = ""
+    """The system with its seeded bugs, but without its options."""
+    status: Status = "unknown"
+    problem: str = ""
+    """A sentence that says why `results.json` could not be read. Empty if it was read."""
+    tries_next_seed: bool = False
+    """Whether the run only missed a violation that its campaign goes on to seek with the next seed (`until_violation`)."""
+
+    @property
+    def outcome(self) -> str:
+        """One line that says what happened: the headline, or else why the run has no verdict."""
+        headline = "" if self.verdict == "unknown" else self.headline
+        return first_line(self.problem or self.error or headline or self.reason)
 
     @property
     def expected(self) -> str:
@@ -86,7 +108,19 @@ class Summary:
 
 def read_summary(directory: Path) -> Summary:
     """Summarize a stored run, even if it is incomplete."""
-    return summarize(read_results(directory, [], read_spec(directory, [])[0]))
+    problems: list[str] = []
+    result, spec = read_results(directory, problems), {}
+    missed_violation = result.expect == "violation" and not result.as_expected
+    # Parsing YAML takes most of the time, and complete results repeat nearly all settings that a summary needs.
+    if missed_violation or not (result.campaign and result.case and result.system.name):
+        spec = read_spec(directory, [])[0]
+        result = read_results(directory, [], spec)
+    summary = summarize(result)
+    if problems:
+        status: Status = "damaged" if (directory / "results.json").exists() else "incomplete"
+        return replace(summary, status=status, problem=_text(problems[0]))
+    is_decided = result.verdict == "violation" and result.expectation.is_decided_by(summary.anomalies)
+    return replace(summary, tries_next_seed=spec.get("until_violation") is True and not (is_decided or result.error))
 
 
 def summarize(result: RunResult, operations: Iterable[DisplayedOperation] = ()) -> Summary:
@@ -129,7 +163,16 @@ def summarize(result: RunResult, operations: Iterable[DisplayedOperation] = ()) 
         mismatch=_text(result.mismatch),
         silent=silent_sentence(result),
         has_allowed=bool(result.allowed),
+        anomalies=as_sentences(_anomalies(result)),
+        workload_name=_text(result.workload.name),
+        system_name=name_with_options(result.system.name, bugs=result.system.bugs),
+        status="failed" if result.error else result.verdict,
     )
+
+
+def _anomalies(result: RunResult) -> list[str]:
+    """Return the anomalies of a violation. Earlier versions stored only the findings."""
+    return (result.anomalies or anomalies_of(result.checks)) if result.verdict == "violation" else []
 
 
 def silent_sentence(result: RunResult) -> str:

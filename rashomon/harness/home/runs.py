@@ -1,0 +1,103 @@
+"""Reads the home page's entry for a run directory."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import time
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from rashomon.harness.files import is_locked
+from rashomon.harness.home.entry import ResultEntry, start_time
+from rashomon.harness.report.summary import Summary, read_summary
+from rashomon.harness.report.text import as_dictionary, as_integer, format_count, format_seconds, shorten
+
+QUIET_SECONDS = 10.0
+"""A run without results and without a lock counts as running until its files have not changed for this long.
+
+The lock is not visible if an earlier version or another machine writes the run.
+"""
+_HISTORY_TAIL_BYTES = 16 * 1024
+
+
+def read_run(directory: Path, path: str) -> ResultEntry:
+    """Return the entry of a run. `path` is the directory relative to the results directory."""
+    is_running = is_locked(directory)  # check this first: if the run ends meanwhile, its results are complete
+    run = read_summary(directory)
+    system, has_workload, _ = run.case.partition(f", {run.workload_name}, ")
+    entry = ResultEntry(
+        path=path,
+        started=start_time(directory, run.started),
+        status=run.status,
+        headline=shorten(run.outcome, 240),
+        case=run.case,
+        as_expected=run.as_expected,
+        expected=run.expected,
+        note=_note(run),
+        system=system if has_workload else run.system_name,
+        workload=run.workload.partition("(")[0],
+        cluster=run.cluster,
+        faults=run.nemesis,
+        verified_faults=f"{run.faults_verified or 0} of {run.faults_injected} verified" if run.faults_injected else "",
+        seed=run.seed,
+        figures="" if run.problem else _figures(run),
+        anomalies=tuple(dict.fromkeys(run.anomalies)),
+        settings=hashlib.sha256(f"{run.replicas} {run.system} {run.workload}".encode()).hexdigest()[:12],
+        is_conclusive=run.status == "valid" and not run.interrupted and _faults_took_effect(run),
+        tries_next_seed=run.tries_next_seed,
+    )
+    if is_running or (run.status == "incomplete" and _changed_recently(directory)):
+        progress = _progress(directory, entry.started)
+        return replace(entry, status="running", headline=progress, note="", anomalies=(), is_conclusive=False)
+    return entry
+
+
+def _faults_took_effect(run: Summary) -> bool:
+    return bool(run.faults_verified) or not run.faults_injected
+
+
+def _note(run: Summary) -> str:
+    notes = (
+        run.mismatch,
+        "the run was interrupted" if run.interrupted else "",
+        "" if _faults_took_effect(run) else "no fault had a measured effect",
+        run.silent,
+    )
+    return "; ".join(filter(None, notes))
+
+
+def _figures(run: Summary) -> str:
+    ok, fail, info = (format_count(run.operations[outcome]) for outcome in ("ok", "fail", "info"))
+    outage = run.longest_unavailable_seconds
+    figures = (
+        f"{ok} ok, {fail} fail, {info} unknown outcome",
+        "" if outage is None else f"longest outage {format_seconds(outage)}",
+        "" if run.seconds.total is None else f"took {format_seconds(run.seconds.total)}",
+    )
+    return " · ".join(filter(None, figures))
+
+
+def _changed_recently(directory: Path) -> bool:
+    for path in (directory / "run.yaml", directory / "history.jsonl", directory / "harness.log"):
+        with suppress(OSError):
+            if abs(time.time() - path.stat().st_mtime) < QUIET_SECONDS:
+                return True
+    return False
+
+
+def _progress(directory: Path, started: float) -> str:
+    """Describe a run in progress, such as `Running for 12 s, 3,402 events so far`."""
+    events = _count_events(directory / "history.jsonl")
+    elapsed = format_seconds(max(1, round(time.time() - started)))
+    return f"Running for {elapsed}" + (f", {events:,} events so far" if events else "")
+
+
+def _count_events(history: Path) -> int:
+    """Return the number of events in a growing history, from the index in its last complete line. 0 if it is unknown."""
+    with suppress(OSError, ValueError, IndexError, RecursionError), history.open("rb") as file:
+        file.seek(max(0, file.seek(0, 2) - _HISTORY_TAIL_BYTES))
+        index = as_integer(as_dictionary(json.loads(file.read().split(b"\n")[-2])).get("index"))
+        return 0 if index is None else index + 1
+    return 0
