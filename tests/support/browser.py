@@ -14,6 +14,7 @@ import shutil
 import subprocess
 import sys
 import time
+from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -103,12 +104,12 @@ class Browser:
         """Set the preferred colour scheme: `light` or `dark`."""
         self._call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": scheme}])
 
-    def open(self, page: Path, fragment: str = "") -> None:
-        """Load the page from scratch and wait until it is rendered."""
+    def open(self, page: Path | str, fragment: str = "") -> None:
+        """Load a file or a URL from scratch and wait until it is rendered."""
         self._navigate("about:blank")
         self.complaints.clear()
         self.requests.clear()
-        self._navigate(page.as_uri() + fragment)
+        self._navigate((page if isinstance(page, str) else page.as_uri()) + fragment)
         self.settle()
 
     def _navigate(self, url: str) -> None:
@@ -127,6 +128,16 @@ class Browser:
         response = self._call("Runtime.evaluate", expression=expression, awaitPromise=True, returnByValue=True)
         assert "exceptionDetails" not in response, response["exceptionDetails"]
         return response["result"].get("value")
+
+    def wait_for(self, expression: str) -> Any:
+        """Wait until a JavaScript expression is true, also across a navigation, and return its value."""
+        limit = time.monotonic() + LIMIT_SECONDS
+        while time.monotonic() < limit:
+            with suppress(AssertionError):  # the page is being replaced, or an element does not exist yet
+                if value := self.evaluate(expression):
+                    return value
+            time.sleep(0.02)
+        raise AssertionError(f"never became true: {expression}; {self.complaints}")
 
     def mouse(self, kind: str, x: float, y: float, **more: Any) -> None:
         """Send a mouse event (`mouseMoved`, `mousePressed`, `mouseReleased` or `mouseWheel`) and wait for the page to
