@@ -121,7 +121,8 @@ def test_a_long_history_is_shown_around_its_first_finding():
     reader = open_history(Path("history.json"))
     run = checked_file(reader, "history.json", [check(reader)], "", max_operations=20)
     page = Page(report_page(run, max_operations=20)[0])
-    assert len(run.events) == 41 and "of the 300 operations, around the first finding" in page.text
+    assert len(run.events) == 42 and page.data["end"] == 599 * 10**6
+    assert "of the 300 operations, around the first finding" in page.text
     assert len(page.data["findings"][0]["rows"]) == 3
 
 

@@ -15,7 +15,7 @@ from rashomon.harness.history.formats.reader import HistoryReader
 from rashomon.harness.history.operations import OperationCounts, count_operations
 from rashomon.harness.report.page import MAX_OPERATIONS
 from rashomon.harness.report.run_directory import CheckedFile, RunDirectory, read_run_directory
-from rashomon.harness.report.text import as_integer, plain_text
+from rashomon.harness.report.text import plain_text
 from rashomon.harness.run_result import RunResult
 
 
@@ -91,17 +91,24 @@ def _as_note(event: Event) -> Event:
 
 
 def _read_window(events: Iterable[Event], middle_ns: int, max_operations: int) -> tuple[list[Event], OperationCounts]:
-    """Return the events around a time, and the counts of all operations."""
-    size = 2 * max_operations + 1  # one event more than a report shows, so that it recognizes a history as incomplete
+    """Return the events around a time, and the counts of all operations.
+
+    If events are omitted, the result starts and ends with a bare time, so that the timeline spans the whole history.
+    """
+    size = 2 * max_operations
     window: deque[Event] = deque(maxlen=size)
+    total = first_ns = last_ns = 0
 
     def collected() -> Iterator[Event]:
+        nonlocal total, first_ns, last_ns
         after_middle = 0
-        for event in events:
-            if len(window) < size or after_middle <= max_operations:
+        for total, event in enumerate(events, 1):
+            last_ns = event["time"]
+            first_ns = last_ns if total == 1 else first_ns
+            if len(window) < size or after_middle < max_operations:
                 window.append(_as_note(event) if event["process"] == NEMESIS and "number" not in event else event)
-                after_middle += (as_integer(event.get("time")) or 0) >= middle_ns
+                after_middle += last_ns >= middle_ns
             yield event
 
     counts = count_operations(collected())
-    return list(window), counts
+    return (list(window) if total <= size else [{"time": first_ns}, *window, {"time": last_ns}]), counts

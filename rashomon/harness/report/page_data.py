@@ -78,14 +78,14 @@ def page_data(
     }
 
 
-def time_axis_data(run: RunDirectory, operations: Sequence[DisplayedOperation]) -> dict[str, Any]:
+def time_axis_data(run: RunDirectory) -> dict[str, Any]:
     """Return how the timeline labels its axis, and the name of the history file.
 
     The axis of a run starts at zero. The clock of another tool may start anywhere, so the axis then starts at `origin`,
-    the second in which the first operation began. Without timestamps, the axis shows the numbers of the `lines`, or
+    the second in which the history begins. Without timestamps, the axis shows the numbers of the `lines`, or
     else of the events.
     """
-    first = operations[0].call if operations and not run.is_run else 0
+    first = 0 if run.is_run else min((event["time"] for event in run.events), default=0)
     return {
         "file": plain_text(run.checked.name) if run.checked else "history.jsonl",
         "origin": first // 10**9 * 10**6,

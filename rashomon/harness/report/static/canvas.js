@@ -1,5 +1,6 @@
 // Helpers for drawing on canvases that share one time axis. Each canvas has a left margin for labels.
 const RIGHT_MARGIN = 12;
+const NARROW_WIDTH = 640;
 const OUTCOMES = ["ok", "fail", "info"];
 const OUTCOME_NAMES = ["ok", "fail", "unknown outcome"];
 const SANS = '12px system-ui, -apple-system, "Segoe UI", Roboto, "Helvetica Neue", "Noto Sans", Arial, sans-serif';
@@ -32,7 +33,7 @@ function prepare(canvas, height, view) {
 }
 
 function makeFrame(width, height, from, to) {
-  const left = width < 640 ? 58 : 84;
+  const left = width < NARROW_WIDTH ? 64 : 84;
   const right = Math.max(left + 10, width - RIGHT_MARGIN);
   const pixels = (right - left) / (to - from);
   return {
@@ -92,7 +93,7 @@ function hatch(context, x, y, width, height, color, gap = 5) {
 }
 
 function timeTicks(frame) {
-  const spacing = (frame.to - frame.from) / Math.max(2, (frame.right - frame.left) / 110);
+  const spacing = (frame.to - frame.from) / Math.max(2, (frame.right - frame.left) / (frame.width < NARROW_WIDTH ? 55 : 110));
   const step = roundStep(Math.max(spacing, timeScale.hasTimes ? 0 : 1e6));
   const ticks = [];
   for (let time = Math.ceil(frame.from / step) * step; time <= frame.to; time += step) ticks.push(time);

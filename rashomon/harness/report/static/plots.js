@@ -40,7 +40,7 @@ function overviewPlot(model, view) {
       context.strokeStyle = colors.ink;
       context.lineWidth = 1.5;
       context.strokeRect(left, 0.75, right - left, height - 1.5);
-      drawLabelAtLeft(context, frame, colors, "whole run", height / 2, colors.soft);
+      drawLabelAtLeft(context, frame, colors, frame.width < NARROW_WIDTH ? "all" : "whole run", height / 2, colors.soft);
       context.clearRect(0, height, frame.width, times);
       if (isZoomed(view)) drawTimes(context, frame, colors, height + 8, SMALL);
     },
@@ -64,15 +64,20 @@ function drawStack(context, colors, series, bucket, x, width, bottom, scale) {
   }
 }
 
-// Draw the time label of each tick, centered on the tick.
+// Draw the time label of each tick, centered on the tick. Labels that would overlap are skipped.
 function drawTimes(context, frame, colors, y, font) {
   const [ticks, step] = timeTicks(frame);
   context.font = font;
   context.fillStyle = colors.soft;
   context.textAlign = "center";
+  let free = frame.left - 4;
   for (const time of ticks) {
     const x = frame.x(time);
-    if (x > frame.left + 14 && x < frame.right - 14) context.fillText(formatTime(time, step), x, y);
+    const label = formatTime(time, step);
+    const half = context.measureText(label).width / 2;
+    if (x - half < free || x + half > frame.width) continue;
+    context.fillText(label, x, y);
+    free = x + half + 10;
   }
   context.textAlign = "left";
 }
@@ -212,7 +217,7 @@ function rolesPlot(model) {
 
 // Shows a mark for each log line, and the text of the most informative lines where there is room.
 function logPlot(model) {
-  const ROW = 20;
+  const ROW = 24; // the text is above the marks, so that they never cross it
   const replicas = [...new Set(model.log.map((entry) => entry.replica))].sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
   const byRank = [...model.log].sort((a, b) => a.rank - b.rank);
   return {
@@ -230,12 +235,14 @@ function logPlot(model) {
           context.fillRect(x, (row + 1) * ROW - 4, 1.5, 4);
           context.font = SMALL;
           const next = Math.min(frame.right, ...taken[row].map(([from]) => from).filter((from) => from >= x));
-          const text = shorten(context, entry.text, Math.min(LABEL_WIDTH, next - x - 12));
+          const text = shorten(context, entry.text, Math.min(LABEL_WIDTH, next - x - 16));
           if (text.length < 8 || taken[row].some(([from, to]) => from <= x && x <= to)) continue;
-          taken[row].push([x, x + context.measureText(text).width + 8]);
+          taken[row].push([x, x + context.measureText(text).width + 14]);
           context.fillRect(x, row * ROW + 3, 1.5, ROW - 3);
+          context.fillStyle = colors.card;
+          context.fillRect(x + 1.5, row * ROW + 3, context.measureText(text).width + 6, 14);
           context.fillStyle = colors.ink;
-          context.fillText(text, x + 4, row * ROW + ROW / 2 - 1);
+          context.fillText(text, x + 4, row * ROW + 10);
         }
       });
     },
