@@ -167,6 +167,11 @@ class CheckerTraits(NamedTuple):
     Without these reads, a checker that allows stale reads cannot distinguish a lost write from a delayed one. The
     shrinker looks up the checker by the name in the finding, so that name must be registered.
     """
+    measures_performance: bool = False
+    """Whether the findings are about speed or availability, and so say something only about the cluster as configured.
+
+    The shrinker then removes operations and faults, but keeps the replicas, timeouts, network and clients.
+    """
 
 
 class Checker(ABC):

@@ -208,7 +208,7 @@ def _choose_kind(
     """Choose the kind of finding that shrinking must preserve.
 
     `wanted` selects a kind by part of its name. Without it, the `expected` anomalies are preferred, and then findings
-    that clients can observe.
+    that clients can observe. Broken limits come last.
     """
     if not findings:
         raise BadInput(
@@ -216,7 +216,8 @@ def _choose_kind(
         )
     if wanted is None:
         kinds = [finding.kind for finding in findings]
-        return min(kinds, key=lambda kind: (anomaly_name(*kind) not in expected, kind.checker in SIMULATION_CHECKERS))
+        kinds.sort(key=lambda kind: (kind.is_about_performance, kind.checker in SIMULATION_CHECKERS))
+        return min(kinds, key=lambda kind: anomaly_name(*kind) not in expected)
     for finding in findings:
         if wanted.lower() in str(finding.kind).lower():
             return finding.kind

@@ -15,7 +15,7 @@ from rashomon.harness.checkers.result import Finding
 from rashomon.harness.cli.terminal import VERDICT_STYLE, counted, print_finding, print_indented
 from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.page import notes_on_client
-from rashomon.harness.report.summary import silent_sentence
+from rashomon.harness.report.summary import limits_sentence, silent_sentence
 from rashomon.harness.run_result import RunResult
 
 _MAX_FIRST_FINDINGS = 3
@@ -45,6 +45,10 @@ def print_verdict(out: Console, result: RunResult) -> None:
         print_indented(out, f"    [red]{escape(lost)}[/]", "      ")
     if result.rests_on:
         print_indented(out, f"    based on {escape(result.rests_on)}", "      ")
+    if result.failover:
+        print_indented(out, f"    failover: {escape(result.failover)}", "      ")
+    if limits := limits_sentence(result):
+        print_indented(out, f"    {escape(limits)}", "      ")
     if silent := silent_sentence(result):
         print_indented(out, f"    [yellow]{escape(silent)}[/]", "      ")
     if allowed := dict.fromkeys(finding.anomaly for finding in result.allowed):

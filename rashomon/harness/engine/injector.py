@@ -16,6 +16,7 @@ from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.harness.engine.runtime import History
+from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import NEMESIS
 from rashomon.harness.workloads.client_process import Sleep, Task, Wait
 
@@ -97,9 +98,11 @@ class Injector:
             return self._fail("inject", planned, error)
         if cause is not None:
             trigger["after_ms"] = math.ceil((self._history.now() - cause.before_ns) / 1e6)
+        injected = self._history.now()
         self._listener.injected(planned, injection)
         problem = yield from self._run_steps(fault.finish_injecting(self._faults, injection), Wait)
-        applied = self._history.now()
+        # A killed replica is down at once, however long it then takes to discard its unsynced writes.
+        applied = injected if recorded_fault_traits(planned.fault).kills_target else self._history.now()
         if problem:
             evidence = Evidence(None, f"not fully injected: {problem}")
         else:

@@ -19,6 +19,9 @@ The following is randomized:
 
 Options that the campaign sets for a protocol, workload or fault are kept, except for a fault's timing and weight. The
 campaign's `explore` key (`rashomon.harness.spec.ExploreSpec`) can restrict or extend what is randomized.
+
+Limits under `require` apply only to the cluster, clients and faults that the campaign describes. If a case has limits,
+each odd seed therefore runs the case as it is written. Even seeds are randomized as usual, and are not held to the limits.
 """
 
 from __future__ import annotations
@@ -46,6 +49,7 @@ from rashomon.harness.explore.option_values import (
 )
 from rashomon.harness.explore.targeted_faults import add_targeted_faults, is_long_isolation
 from rashomon.harness.fault_catalog import FAULTS, fault_problem, fault_traits
+from rashomon.harness.require_spec import RequireSpec
 from rashomon.harness.spec import (
     ClientsSpec,
     ExploreSpec,
@@ -96,6 +100,9 @@ _OLD_OPTION_NAMES = {"replication_interval_seconds": "ship_seconds", "failure_ti
 
 def generate_run(case: RunSpec, seed: int) -> RunSpec:
     """Generate the randomized run for a seed. The result depends only on the case and the seed."""
+    name = f"{without_seed(case.case)}, seed {seed}"
+    if case.require and seed % 2:
+        return case.model_copy(update={"case": name, "seed": seed, "cluster": "simulated", "explore": None})
     allowed = case.explore or ExploreSpec()
     replicas = _choose_replicas(case, allowed, run_rng(seed, "replicas"))
     system, _ = _randomize_protocol(case, allowed, seed)
@@ -120,7 +127,7 @@ def generate_run(case: RunSpec, seed: int) -> RunSpec:
         clients = clients.model_copy(update={"timeout_seconds": min_timeout})
     return case.model_copy(
         update={
-            "case": f"{without_seed(case.case)}, seed {seed}",
+            "case": name,
             "seed": seed,
             "cluster": "simulated",
             "replicas": replicas,
@@ -131,6 +138,7 @@ def generate_run(case: RunSpec, seed: int) -> RunSpec:
             "duration_seconds": duration,
             "simulation": simulation,
             "explore": None,
+            "require": RequireSpec(),
         }
     )
 

@@ -9,7 +9,8 @@ from typing import NamedTuple
 
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.campaign.expectation import anomalies_of
-from rashomon.harness.checkers.checker import Limits
+from rashomon.harness.checkers import CHECKERS
+from rashomon.harness.checkers.checker import CheckerTraits, Limits
 from rashomon.harness.checkers.liveness import NO_PROGRESS
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.errors import BadInput, RunFailed
@@ -18,6 +19,7 @@ from rashomon.harness.explore.generate_run import generate_run
 from rashomon.harness.history.validate import validate
 from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec import RunSpec
+from rashomon.node.registry import declared_traits
 
 _MEASUREMENTS = ("availability", "faults")
 """The checkers that are skipped during exploration, because they only take measurements and never report findings."""
@@ -35,6 +37,11 @@ class FindingKind(NamedTuple):
     def is_stall(self) -> bool:
         """Whether the finding is that the cluster stopped making progress, which is detected only at the end of a run."""
         return self.anomaly == NO_PROGRESS
+
+    @property
+    def is_about_performance(self) -> bool:
+        """Whether the finding, such as a slow failover, says something only about the cluster as it is configured."""
+        return declared_traits(CHECKERS.trusted(self.checker), CheckerTraits).measures_performance
 
     def __str__(self) -> str:
         return f"{self.checker}: {self.anomaly}"

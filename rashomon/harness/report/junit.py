@@ -70,6 +70,8 @@ def _case(suite: ElementTree.Element, run: Summary) -> str | None:
     if run.expected_anomalies:
         anomalies = valid_xml(", ".join(run.expected_anomalies))
         ElementTree.SubElement(properties, "property", name="expected_anomalies", value=anomalies)
+    if run.failover_seconds is not None:
+        ElementTree.SubElement(properties, "property", name="failover_seconds", value=f"{run.failover_seconds:.3f}")
     kind = _problem(run)
     details = valid_xml("\n".join([*_explanation(run), f"To repeat it: {run.replay}"]))
     if kind is None:
@@ -90,7 +92,7 @@ def _problem(run: Summary) -> str | None:
 def _explanation(run: Summary) -> list[str]:
     is_first_finding = run.sentences[:1] == [run.reason]  # the reason is then listed below, with the other findings
     reason = "" if is_first_finding or (run.error and run.error in run.reason and not run.findings) else run.reason
-    lines = [line for line in (run.error, reason, run.gone, run.silent) if line]
+    lines = [line for line in (run.error, reason, run.gone, run.silent, run.limits) if line]
     for finding, sentence in zip(run.findings, run.sentences, strict=True):
         text = split_finding(finding.checker, plain_text(finding.anomaly), sentence)
         lines += [f"- {text.headline}", *(f"  {detail}" for detail in text.details)]

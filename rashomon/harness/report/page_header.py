@@ -72,7 +72,12 @@ def key_figures(run: Summary) -> list[KeyFigure]:
     if run.faults_injected is not None:
         faults = f"{run.faults_verified or 0} of {run.faults_injected}" if run.faults_injected else "none"
     gap = run.longest_unavailable_seconds
+    failover = (
+        "–" if run.failover_seconds is None else f"{'≥ ' * run.is_failover_unfinished}{run.failover_seconds:.2f} s"
+    )
+    failover_hint = "the longest time from a fault to the next successful write"
     return [
+        KeyFigure("Failover", failover, f"{failover_hint}: {run.failover}" if run.failover else failover_hint),
         KeyFigure(
             "Longest outage",
             "–" if gap is None else f"{gap:.2f} s",

@@ -20,6 +20,7 @@ _SHOWN_ELSEWHERE = {
     "success_fraction",
     "longest_unavailable_seconds",
     "longest_unavailable_window",
+    "failover_seconds",
     "recoveries",
     "progress",
     "seconds",

@@ -10,10 +10,11 @@ from typing import Any, Literal
 from rashomon.harness.campaign.expectation import Expectation, anomalies_of
 from rashomon.harness.checkers.finding_lines import is_same_sentence
 from rashomon.harness.checkers.finding_text import first_line
+from rashomon.harness.checkers.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.result import Finding, Verdict
 from rashomon.harness.report.operations import OUTCOMES, DisplayedOperation
 from rashomon.harness.report.run_directory import read_results, read_spec
-from rashomon.harness.report.text import as_number, as_sentences, name_with_options, plain_text
+from rashomon.harness.report.text import as_dictionaries, as_number, as_sentences, name_with_options, plain_text
 from rashomon.harness.run_result import Durations, RunResult
 
 Status = Literal["valid", "violation", "unknown", "failed", "running", "incomplete", "damaged"]
@@ -84,6 +85,13 @@ class Summary:
     """A sentence that says why `results.json` could not be read. Empty if it was read."""
     tries_next_seed: bool = False
     """Whether the run only missed a violation that its campaign goes on to seek with the next seed (`until_violation`)."""
+    failover_seconds: float | None = None
+    failover: str = ""
+    """The longest failover time with its fault. Empty if no write was sent after a fault."""
+    is_failover_unfinished: bool = False
+    """Whether `failover_seconds` is a lower bound, because no write succeeded after the fault."""
+    limits: str = ""
+    """A sentence about the limits of `require`. Empty if there are none, or if the verdict's reason covers them."""
 
     @property
     def outcome(self) -> str:
@@ -153,7 +161,7 @@ def summarize(result: RunResult, operations: Iterable[DisplayedOperation] = ()) 
         seconds=result.seconds,
         operations=outcomes,
         success_fraction=_success(availability, outcomes),
-        longest_unavailable_seconds=as_number(availability.get("longest_unavailable_seconds")),
+        longest_unavailable_seconds=_longest_outage(result),
         faults_injected=faults.injected if faults else None,
         faults_verified=faults.verified if faults else None,
         findings=result.findings,
@@ -167,12 +175,32 @@ def summarize(result: RunResult, operations: Iterable[DisplayedOperation] = ()) 
         workload_name=_text(result.workload.name),
         system_name=name_with_options(result.system.name, bugs=result.system.bugs),
         status="failed" if result.error else result.verdict,
+        failover_seconds=result.failover_seconds,
+        failover=_text(result.failover),
+        is_failover_unfinished=any(
+            failover.get("ended") is False for failover in as_dictionaries(availability.get("failovers"))
+        ),
+        limits=_text(limits_sentence(result)),
     )
 
 
 def _anomalies(result: RunResult) -> list[str]:
     """Return the anomalies of a violation. Earlier versions stored only the findings."""
     return (result.anomalies or anomalies_of(result.checks)) if result.verdict == "violation" else []
+
+
+def limits_sentence(result: RunResult) -> str:
+    """Return the summary of the `requirements` checker, unless a finding or the verdict's reason already gives it."""
+    checks = (check for check in result.checks if check.checker == REQUIREMENTS and not check.findings)
+    return next((check.sentence for check in checks if check.sentence != result.reason), "")
+
+
+def _longest_outage(result: RunResult) -> float | None:
+    """Return the longest outage. If the case limits it, this is the figure that was compared with the limit."""
+    for limit in as_dictionaries(result.statistics(REQUIREMENTS).get("limits")):
+        if (limit.get("key"), limit.get("applies_to")) == ("outage_seconds", "all"):
+            return as_number(limit.get("measured"))
+    return as_number(result.statistics("availability").get("longest_unavailable_seconds"))
 
 
 def silent_sentence(result: RunResult) -> str:

@@ -13,7 +13,7 @@ from typing import Any
 
 from pydantic import Field
 
-from rashomon.harness.checkers.checker import Checker, CheckOptions
+from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions
 from rashomon.harness.checkers.options import CheckerOptions
 from rashomon.harness.checkers.requirements.assessment import REQUIREMENTS, Assessment, ObservedRun, RequiredLimit
 from rashomon.harness.checkers.requirements.rates import assess_latency, assess_success_rate
@@ -48,6 +48,7 @@ class Requirements(Checker):
     name = REQUIREMENTS
     question = "Did the run meet the campaign's limits on failover time, outages, latency and success rate?"
     Options = RequirementsOptions
+    traits = CheckerTraits(measures_performance=True)
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         if not options.require:

@@ -179,7 +179,7 @@ class _Waits:
             f"{count:,} {'failovers' if period.fault else 'outages'} were longer than the limit." * (count > 1),
         ]
         longest = max(calls, key=lambda call: min(call.ended, period.end) - max(call.called, period.begin))
-        proof = [*failures[:1], longest, *failures[-1:], *([period.success] if period.success else [])]
+        proof = [*(failures[:1] or [longest]), *failures[-1:], *([period.success] if period.success else [])]
         return self._run.violation(anomaly, lines, proof, period.end, measured)
 
     def _describe_other_faults(self, period: Downtime) -> str:

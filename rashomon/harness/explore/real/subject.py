@@ -23,7 +23,18 @@ Entry = dict[str, Any]
 FaultItem = dict[str, Any]
 """One item of a campaign's list of faults, such as `{"kill": {"target": "leader", "at_seconds": [2]}}`, or a `mix`."""
 
-_NOT_KEPT = ("systems", "workloads", "faults", "seeds", "expect", "until_violation", "explore", "scenario", "replicas")
+_NOT_KEPT = (
+    "systems",
+    "workloads",
+    "faults",
+    "seeds",
+    "expect",
+    "until_violation",
+    "explore",
+    "scenario",
+    "replicas",
+    "require",
+)
 _DEFAULT_REPLICAS = 3
 
 
@@ -44,6 +55,8 @@ class Subject:
         self.explore = first.explore or ExploreSpec()
         self.fixed_keys = {key: value for key, value in entry.items() if key not in _NOT_KEPT}
         """The campaign keys that are copied into every generated run."""
+        self.require = entry.get("require")
+        """The campaign's limits. They are copied only into the runs that have the campaign's own faults and clients."""
         self.system_options = _stated(first.system)
         self.workloads: dict[str, list[dict[str, Any]]] = {}
         """The workloads to run, each with the sets of options that the campaign gives for it."""

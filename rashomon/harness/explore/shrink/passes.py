@@ -125,7 +125,8 @@ class Shrinker:
                 self._has_begun = True
                 self._skip_liveness_check()
                 self._cut_after_finding()
-                self._remove_groups()
+                if not self.kind.is_about_performance:
+                    self._remove_groups()
             before = None
             while before != self.smallest:
                 before = self.smallest
@@ -146,6 +147,8 @@ class Shrinker:
         return helped
 
     def _passes(self) -> Sequence[Callable[[], object]]:
+        if self.kind.is_about_performance:  # with fewer replicas or other timeouts, any system could be slow
+            return self._end_earlier, self._fewer_operations, self._fewer_faults, self._shorter_faults
         return (
             self._end_earlier,
             self._fewer_operations,

@@ -134,11 +134,11 @@ def shrink_in_parallel(
 ) -> ShrinkResult:
     """Run several `shrink` searches in parallel, and return the smallest result.
 
-    Only one search is used if the run already has a scenario or the finding is a lack of progress. `on_progress` is
+    Only one search is used if the run already has a scenario or the finding is about progress or speed. `on_progress` is
     called several times per second. If no search has a result, the first search error is raised, or `KeyboardInterrupt`
     after cancellation.
     """
-    numbers = range(searches if spec.scenario is None and not kind.is_stall else 1)
+    numbers = range(searches if spec.scenario is None and not (kind.is_stall or kind.is_about_performance) else 1)
     search = partial(shrink, spec, kind, limit_seconds, min_replicas=min_replicas, found_at_ns=found_at_ns)
     executor.timeout_seconds = limit_seconds + _MAX_SECONDS_AFTER_LIMIT
     running = {executor.submit(search, search_number=number) for number in numbers}
@@ -222,8 +222,8 @@ class _ShrinkSearch:
             0 %                       40 %                                   80 %                                     100 %
             shrink the original run   generate similar runs and shrink each  perturb the smallest run and shrink it again
         """
-        is_standstill = self._finding.kind.is_stall
-        use_similar_runs = self._spec.scenario is None and not is_standstill
+        keeps_setup = self._finding.kind.is_stall or self._finding.kind.is_about_performance
+        use_similar_runs = self._spec.scenario is None and not keeps_setup
         best = original
         if best is not None:
             best.shrink(_END_OF_ORIGINAL_RUN if use_similar_runs else 1.0)
@@ -238,7 +238,7 @@ class _ShrinkSearch:
                 if best is None:
                     break
                 best.shrink()
-            elif is_standstill:
+            elif keeps_setup:
                 break
             elif best.perturb():
                 best.shrink()
