@@ -36,6 +36,7 @@ class Clients:
         leaders: Callable[[], Collection[str]] | None = None,
         members: Callable[[], Sequence[str]] | None = None,
         has_standbys: bool = False,
+        delays_retries: bool = True,
     ) -> None:
         """Create the clients. They send the operations of `scenario`, or the workload's operations if there is no
         scenario.
@@ -61,6 +62,7 @@ class Clients:
             leaders,
             members if used == tuple(replicas) else None,
             ReplicaActivity(has_standbys),
+            delays_retries,
         )
         self.activity = self._context.activity
         self._clients: list[ClientProcess] = []

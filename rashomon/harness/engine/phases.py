@@ -132,6 +132,7 @@ class Phases:
             leaders,
             (lambda: cluster.known_members) if cluster.changes_members else None,
             has_standbys=cluster.leader_role is not None,
+            delays_retries=not spec.require,
         )
         context = RunContext(
             spec.cluster,

@@ -110,6 +110,8 @@ class ReplicaSelector:
         self._rng = rng
         self.moves = moves
         self.first_backoff_seconds = _FIRST_BACKOFF_SECONDS
+        self.delays_retries = True
+        """Whether some retries after an unknown outcome are delayed on purpose."""
         self._failures = 0
         """How many attempts have failed since the last success."""
         self._connect_failures = 0
@@ -171,7 +173,8 @@ class ReplicaSelector:
         """Return the delay before retrying an operation with an unknown outcome. Some delays are long, to test late
         duplicates.
         """
-        return self._rng.uniform(*_LATE_SECONDS) if self._rng.random() < _LATE_REPETITIONS else self.delay_seconds()
+        is_late = self.delays_retries and self._rng.random() < _LATE_REPETITIONS
+        return self._rng.uniform(*_LATE_SECONDS) if is_late else self.delay_seconds()
 
     def follow_leader(self) -> None:
         """Update the choice of replica. Call this before each attempt.
@@ -355,6 +358,8 @@ class ClientContext:
     members: Callable[[], Sequence[str]] | None = None
     """Returns the current cluster members, if the membership can change. Clients send operations only to members."""
     activity: ReplicaActivity = field(default_factory=ReplicaActivity)
+    delays_retries: bool = True
+    """Whether clients delay some retries to test late duplicates. Such delays would distort outages and latency."""
 
     @property
     def present_replicas(self) -> Sequence[str]:
@@ -394,6 +399,7 @@ class ClientProcess(ABC):
     def perform(self, operation: Operation, selector: ReplicaSelector | None = None) -> Task[Outcome | None]:
         """Send an operation, record it in the history, and return its outcome. Returns None if the history is closed."""
         context, selector = self.context, selector or self.selector
+        selector.delays_retries = context.delays_retries
         selector.follow_leader()
         event = {"process": self.process, **operation}
         invoked = context.append({"type": "invoke", **event, "replica": selector.replica})

@@ -101,6 +101,8 @@ class ObservedRun:
 
 def most_common_error(calls: Iterable[ClientCall]) -> str:
     """Return a sentence about the most common error of the calls. Empty if none ended with an error."""
-    for error, count in Counter(call.error for call in calls if call.error).most_common(1):
-        return f"The most common error was {show(error, _MAX_ERROR_LENGTH)} ({count:,} time{'s' * (count != 1)})."
-    return ""
+    errors = Counter(call.error for call in calls if call.error)
+    if not errors:
+        return ""
+    error = show(errors.most_common(1)[0][0], _MAX_ERROR_LENGTH)
+    return f"The error was {error}." if len(errors) == 1 else f"The most common error was {error}."
