@@ -54,13 +54,13 @@ class ClientCall(Struct, gc=False):
         return (paired.operations or paired.failed)[0]
 
 
-def read_calls(history: Sequence[Event], options: CheckOptions) -> Iterator[ClientCall]:
-    """Yield the operations of the workload in the order in which they ended. The final reads are left out."""
+def read_calls(history: Sequence[Event], options: CheckOptions, with_final_reads: bool = False) -> Iterator[ClientCall]:
+    """Yield the operations of the workload in the order in which they ended."""
     pending: dict[Any, tuple[int, Event]] = {}
     time = 0
     for position, event in enumerate(history):
         process = event.get("process")
-        if process == HARNESS and event.get("value") in (WORK_OVER, FINAL_READS):
+        if process == HARNESS and not with_final_reads and event.get("value") in (WORK_OVER, FINAL_READS):
             break
         time = int(event["time"])
         if process in (NEMESIS, HARNESS):

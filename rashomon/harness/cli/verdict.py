@@ -45,10 +45,6 @@ def print_verdict(out: Console, result: RunResult) -> None:
         print_indented(out, f"    [red]{escape(lost)}[/]", "      ")
     if result.rests_on:
         print_indented(out, f"    based on {escape(result.rests_on)}", "      ")
-    if result.failover:
-        print_indented(out, f"    failover: {escape(result.failover)}", "      ")
-    if limits := limits_sentence(result):
-        print_indented(out, f"    {escape(limits)}", "      ")
     if silent := silent_sentence(result):
         print_indented(out, f"    [yellow]{escape(silent)}[/]", "      ")
     if allowed := dict.fromkeys(finding.anomaly for finding in result.allowed):
@@ -65,6 +61,10 @@ def print_verdict(out: Console, result: RunResult) -> None:
         out.print(f"    and {more} more in the report")
     if (demand := result.statistics("isolation").get("demand")) and demand not in reason:
         print_indented(out, f"    [dim]{escape(demand)}[/]", "      ")
+    if result.failover:
+        print_indented(out, f"    failover: {escape(result.failover)}", "      ")
+    if limits := limits_sentence(result):
+        print_indented(out, f"    {escape(limits)}", "      ")
     _print_faults(out, result)
     _print_errors(out, result)
     for sentence in warning_sentences(result.log_warnings)[:3]:

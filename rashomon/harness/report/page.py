@@ -10,6 +10,7 @@ from typing import Any
 
 from rashomon.harness.checkers.client_advice import question_of_client
 from rashomon.harness.checkers.client_errors import ClientErrors
+from rashomon.harness.checkers.requirements.assessment import REQUIREMENTS
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.fault_timeline import read_notes, replica_order
 from rashomon.harness.report.finding_picture import FindingView, read_findings
@@ -150,7 +151,7 @@ def client_advice(result: RunResult, followers: Sequence[str] = ()) -> str:
     `followers` are the replicas that acknowledged the lost writes, if none of them was the leader at the time.
     """
     system = Path(result.system.name)
-    findings = result.findings
+    findings = [finding for finding in result.findings if finding.checker != REQUIREMENTS]  # times need no advice
     is_user_system = is_description_path(system.name) and system.parent.resolve() != BUILTIN_SYSTEMS_DIRECTORY.resolve()
     if result.verdict != "violation" or not findings or not is_user_system:
         return ""

@@ -8,6 +8,7 @@ After healing, `engine.replica_recovery` waits for every replica and records the
 
 from __future__ import annotations
 
+from rashomon.harness.checkers.calls import read_calls
 from rashomon.harness.checkers.describe import seconds
 from rashomon.harness.checkers.downtime import describe_fault
 from rashomon.harness.checkers.requirements.assessment import CLIENT_BUG, Assessment, ObservedRun, most_common_error
@@ -26,9 +27,12 @@ def assess_recovery(run: ObservedRun) -> Assessment:
     replicas, since, time = list(event["replicas"]), int(event["since"]), int(event["time"])
     if not replicas:
         return Assessment("valid", "all replicas recovered")
-    if doubt := event.get("doubt") or _doubt(run, replicas, since, time):
+    calls = read_calls(run.history, run.options, with_final_reads=True)
+    failures = [call for call in calls if call.replica in replicas and since <= call.ended <= time and call.error]
+    if any(call.hit_client_bug for call in failures):
+        return Assessment("unknown", f"{event['value']}, but {CLIENT_BUG}")
+    if doubt := event.get("doubt") or _doubt(run, since, time):
         return Assessment("unknown", f"{event['value']}, but {doubt}")
-    failures = [call for call in run.calls if call.replica in replicas and not call.succeeded]
     hits = [fault for fault in run.faults if not fault.replicas.isdisjoint(replicas)]
     lines = [
         f"{' and '.join(replicas)} did not recover after the faults were healed.",
@@ -39,12 +43,10 @@ def assess_recovery(run: ObservedRun) -> Assessment:
     return run.violation(NOT_RECOVERED, lines, failures[-1:], time, None)
 
 
-def _doubt(run: ObservedRun, replicas: list[str], since: int, time: int) -> str | None:
+def _doubt(run: ObservedRun, since: int, time: int) -> str | None:
     """Return why the replicas may be healthy although they did not respond normally, or None."""
     if run.delays.follows_freeze(since, time) or 2 * run.delays.within(since, time) > time - since:
         return run.delays.doubt(since, time)
-    if any(call.hit_client_bug for call in run.calls[-len(run.calls) // 10 :] if call.replica in replicas):
-        return CLIENT_BUG
     early = [call for call in run.calls if call.ended < run.injections[0].begun_at]
     if run.leader_role is None and {call.replica for call in early} > {
         call.replica for call in early if call.succeeded
