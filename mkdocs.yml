@@ -39,6 +39,7 @@ nav:
   - How-to guides:
       - how-to/write-a-campaign.md
       - how-to/inject-faults.md
+      - how-to/inject-faults-by-hand.md
       - how-to/write-a-scenario.md
       - how-to/debug-a-failed-run.md
       - how-to/measure-failover.md

@@ -76,13 +76,17 @@ def walk_through_readme(directory: Path, start: str | None = None) -> None:
     old_leader = re.match(r"injected fault 1: partition isolate: (n\d) \|.*\n  verified: 8 of 8 cut links", fault)[1]
     assert re.search(rf"(?m)^{old_leader} .* \(isolated\)", status)
     assert re.search(rf"(?m)^(?!{old_leader})n\d .*, leader, ", status)
-    assert re.search(r"\n1   partition isolate.*\n    verified: .*\n\nProxy on every link: .*Toxiproxy.* \d+\.\d+", status)
+    assert re.search(
+        r"\n1   partition isolate.*\n    verified: .*\n\nProxy on every link: .*Toxiproxy.* \d+\.\d+", status
+    )
     assert "error" in json.loads(old_write.splitlines()[-1])
     assert re.match(r"healed fault 1: .*\n  verified: 8 of 8 links", heal)
 
 
 def test_the_walk_on_a_local_cluster_and_further_faults(local: None, tmp_path: Path) -> None:
-    assert rashomon("fault kill", 3) == rashomon("heal", 3) == snapshot("no cluster is up: start one with `rashomon up`")
+    assert (
+        rashomon("fault kill", 3) == rashomon("heal", 3) == snapshot("no cluster is up: start one with `rashomon up`")
+    )
     run = ClusterRecord.begin("local")
     assert rashomon("fault kill", 3).startswith(snapshot("a run is using the local cluster"))
     run.remove()
@@ -99,7 +103,12 @@ def test_the_walk_on_a_local_cluster_and_further_faults(local: None, tmp_path: P
     rashomon(f"heal {kill}")
     assert states() == ["up", "paused", "up", "up", "up"]
     assert rashomon(f"heal {kill}", 3) == f"fault {kill} has already been healed: the active faults are {pause}"
-    rejected = ["fault kill --target n9", "fault latency --latency-ms fast", "fault packet-loss", "status --address isolated"]
+    rejected = [
+        "fault kill --target n9",
+        "fault latency --latency-ms fast",
+        "fault packet-loss",
+        "status --address isolated",
+    ]
     assert [rashomon(command, 3) for command in rejected] == snapshot()
 
     # A command that is interrupted after it has sent its request.

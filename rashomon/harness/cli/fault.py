@@ -17,7 +17,7 @@ from rashomon.harness.clusters import detached_faults
 from rashomon.harness.clusters.controller_client import FaultSummary
 from rashomon.harness.clusters.detached_status import describe_evidence
 from rashomon.harness.errors import EXIT_UNKNOWN, BadInput
-from rashomon.harness.fault_catalog import fault_class
+from rashomon.harness.fault_catalog import fault_class, fault_traits
 from rashomon.harness.history.values import visible
 from rashomon.node.registry import UnknownName
 
@@ -101,6 +101,9 @@ def _command_for(name: str, fault: type[Fault], default_cluster: str | None) -> 
 
     parameters: list[click.Parameter] = [_option_for(key, info) for key, info in fields.items()]
     command = click.Command(name, callback=inject, params=parameters, help=_help_of(fault))
+    if (isolation := fault_traits(name).isolation) and not isolation.uses_target({}):
+        implied = " ".join(f"--{key} {value}" for key, value in isolation.isolate("").items() if key != "target")
+        command.epilog = f"--target alone implies {implied}."
     return command if "cluster" in fields else running_cluster_option(command)
 
 

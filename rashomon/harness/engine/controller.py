@@ -94,7 +94,7 @@ class Controller:
                     return {"result": [_summarize(fault) for fault in self._execute(request)]}
                 finally:
                     self._save_state()
-        except Exception as error:
+        except (Exception, SystemExit) as error:  # a user's fault class must not end the controller
             return _error_response(error)
 
     def _execute(self, request: Mapping[str, Any]) -> list[InjectedFault]:
