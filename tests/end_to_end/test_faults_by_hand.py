@@ -88,7 +88,7 @@ def test_the_walk_on_a_local_cluster_and_further_faults(local: None, tmp_path: P
         rashomon("fault kill", 3) == rashomon("heal", 3) == snapshot("no cluster is up: start one with `rashomon up`")
     )
     run = ClusterRecord.begin("local")
-    assert rashomon("fault kill", 3).startswith(snapshot("a run is using the local cluster"))
+    assert rashomon("fault kill", 3).startswith("a run is using the local cluster")
     run.remove()
     walk_through_readme(tmp_path)
 
@@ -124,7 +124,7 @@ def test_the_walk_on_a_local_cluster_and_further_faults(local: None, tmp_path: P
     rashomon("fault pause --target n3")
     os.kill(record.controller.pid, signal.SIGKILL)
     wait_for(lambda: not is_alive(record.controller))
-    assert rashomon("heal", 4).startswith(snapshot("the controller process of this cluster has exited"))
+    assert rashomon("heal", 4).startswith("the controller process of this cluster has exited")
 
 
 @pytest.mark.skipif(why_no_namespaces() is not None, reason="needs network namespaces")
@@ -187,7 +187,7 @@ def test_the_walk_in_containers_and_the_end_of_their_faults(monkeypatch: pytest.
         controller = break_containers()
         with make_cluster("docker", 3, BuiltinReplicas("raft")):
             assert_healed(controller)
-            assert rashomon("fault kill", 3).startswith(snapshot("a run is using the docker cluster"))
+            assert rashomon("fault kill", 3).startswith("a run is using the docker cluster")
 
         controller = break_containers()
         assert rashomon("down") == snapshot("removed 6 containers, their network and volumes\n")
