@@ -109,7 +109,14 @@ def test_the_walk_on_a_local_cluster_and_further_faults(local: None, tmp_path: P
         "fault packet-loss",
         "status --address isolated",
     ]
-    assert [rashomon(command, 3) for command in rejected] == snapshot()
+    assert [rashomon(command, 3) for command in rejected] == snapshot(
+        [
+            "unknown target 'n9' (the replicas are n1 to n5): did you mean 'n5'?",
+            "fault 'latency': option 'latency_ms': Input should be a valid integer, unable to parse string as an integer, and not 'fast'",
+            "packet-loss: this fault needs network namespaces, which the replicas of multi-paxos don't have here: use the fault `latency` or `reset`, or run `rashomon doctor` to check whether this machine allows namespaces",
+            "no replica is isolated: isolate one with `rashomon fault partition --target leader`",
+        ]
+    )
 
     # A command that is interrupted after it has sent its request.
     (record,) = records()
