@@ -63,9 +63,9 @@ def test_filters(mixed, url, expected):
 
 
 def test_pages_of_a_long_list(stored):
-    for seed in range(101):
+    for seed in range(51):
         stored.run(seed=seed)
-    assert seeds(stored.root, "/") == list(range(100, 0, -1))
+    assert seeds(stored.root, "/") == list(range(50, 0, -1))
     assert seeds(stored.root, "/?page=2") == seeds(stored.root, "/?page=99") == [0]
 
 

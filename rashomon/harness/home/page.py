@@ -17,8 +17,8 @@ from rashomon.harness.home.query import KIND_FILTERS, VERDICT_FILTERS, VIEWS, Ho
 from rashomon.harness.home.times import PERIODS, LocalClock
 from rashomon.harness.report.render import policy, render, scripts, style
 
-PAGE_SIZE = 100
-_CAMPAIGNS_PER_PAGE = 20
+PAGE_SIZE = 50
+_CAMPAIGNS_PER_PAGE = 15
 _ENTRIES_PER_CAMPAIGN = 5
 
 
