@@ -52,6 +52,7 @@ def mixed(stored):
         ("/?q=did+not+start", [4]),
         ("/?q=(*", []),
         ("/?kind=exploration", []),
+        ("/nightly/?kind=latest&verdict=unexpected", [5, 4, 2]),
         ("/?view=campaigns", [5, 4, 2, 1, 12]),
         ("/?view=x&page=x&when=x&pick=x", [5, 4, 12, 2, 1]),
         ("/demo/", [12]),

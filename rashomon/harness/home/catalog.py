@@ -7,10 +7,12 @@ directory. That file is optional: if it is missing, damaged or not writable, the
 
 from __future__ import annotations
 
+import functools
 import os
 import stat
 import threading
 import time
+import zlib
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
@@ -28,8 +30,7 @@ from rashomon.harness.home.runs import read_run
 from rashomon.harness.report.run_directory import FILES_OF_A_RUN
 
 CACHE_FILE = ".home-cache.json"
-_CACHE_FORMAT = 1
-"""Increase this number whenever the content of an entry changes."""
+_READERS = ("home/*.py", "report/summary.py", "report/parse_results.py", "report/run_directory.py")
 _MAIN_FILES = (*reversed(FILES_OF_A_RUN), *EXPLORATION_FILES)
 _MAX_DEPTH = 5
 _SETTLE_SECONDS = 2.0
@@ -118,7 +119,7 @@ class Catalog:
         with suppress(OSError, ValueError):
             if stat.S_ISREG(file.lstat().st_mode):
                 cache = _CACHE.validate_json(file.read_bytes())
-                if cache.format == _CACHE_FORMAT:
+                if cache.format == _cache_format():
                     return {cached.entry.path: cached for cached in cache.entries}
         return {}
 
@@ -126,7 +127,14 @@ class Catalog:
         self._is_saved, self._saved_at = True, time.monotonic()
         entries = [cached for cached in entries if cached.entry.path.isprintable()]  # JSON cannot hold every file name
         with suppress(OSError, ValueError):
-            write_atomically(self.root / CACHE_FILE, _CACHE.dump_json(_CacheFile(_CACHE_FORMAT, entries)).decode())
+            write_atomically(self.root / CACHE_FILE, _CACHE.dump_json(_CacheFile(_cache_format(), entries)).decode())
+
+
+@functools.cache
+def _cache_format() -> int:
+    """Return a checksum of the code that produces entries, so that an upgrade discards the cache of the old version."""
+    harness = Path(__file__).parent.parent
+    return zlib.crc32(b"".join(file.read_bytes() for pattern in _READERS for file in sorted(harness.glob(pattern))))
 
 
 def _find_directories(parent: str, prefix: str, depth: int) -> Iterator[_FoundDirectory]:

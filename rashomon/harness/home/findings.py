@@ -54,11 +54,16 @@ class TrackedFinding:
     """The schedules that showed the anomaly and have not been valid since."""
 
     @property
+    def is_repeated(self) -> bool:
+        """Whether a second run showed the anomaly. A shrunk run does not count."""
+        return any(not run.is_shrunk for run in self.runs[1:])
+
+    @property
     def state(self) -> FindingState:
-        """The current state. A finding stays new until a second run shows it; shrinking it does not count."""
+        """The current state. A finding stays new until it is repeated."""
         if self.cleared_by is not None:
             return "gone"
-        return "known" if any(not run.is_shrunk for run in self.runs[1:]) else "new"
+        return "known" if self.is_repeated else "new"
 
 
 class FindingMark(NamedTuple):

@@ -21,7 +21,12 @@ VIEWS = {"": "Runs", "campaigns": "By campaign", "findings": "Findings"}
 VERDICT_FILTERS = {"unexpected": "not as expected", "expected": "as expected"} | {
     status: status for status in get_args(Status)
 }
-KIND_FILTERS = {"run": "runs", "exploration": "explorations", "self-test": "self-tests"}
+KIND_FILTERS = {
+    "run": "runs",
+    "exploration": "explorations",
+    "self-test": "self-tests",
+    "latest": "latest of each case",
+}
 
 _SEARCH_TERM = re.compile(r'"([^"]+)"|(seed \d+\b|[^\s",]+)')
 
@@ -90,25 +95,29 @@ class HomeQuery:
             return "\n".join([entry.text, *cleared])
 
         return [
-            entry for entry in entries if self._passes(entry, clock) and has_mark(entry) and self._finds(text(entry))
+            entry
+            for entry in entries
+            if self._passes(entry, overview, clock) and has_mark(entry) and self._finds(text(entry))
         ]
 
-    def select_findings(self, findings: Iterable[TrackedFinding], clock: LocalClock) -> list[TrackedFinding]:
+    def select_findings(
+        self, findings: Iterable[TrackedFinding], overview: Overview, clock: LocalClock
+    ) -> list[TrackedFinding]:
         """Return the findings that are in the selected state, and were shown by a run that passes the other filters."""
         return [
             finding
             for finding in findings
             if self.finding in ("", finding.state)
-            and any(self._passes(run, clock) and self._finds(run.text) for run in finding.runs)
+            and any(self._passes(run, overview, clock) and self._finds(run.text) for run in finding.runs)
         ]
 
-    def _passes(self, entry: ResultEntry, clock: LocalClock) -> bool:
+    def _passes(self, entry: ResultEntry, overview: Overview, clock: LocalClock) -> bool:
         expectation = "" if entry.status == "running" else "expected" if entry.as_expected else "unexpected"
         return (
             self.verdict in ("", entry.status, expectation)
             and self.campaign in ("", entry.campaign)
             and self.system in ("", entry.system)
-            and self.kind in ("", entry.kind)
+            and self.kind in ("", entry.kind, "latest" if entry.path in overview.latest_paths else "")
             and (not self.when or clock.is_in(self.when, entry.started))
         )
 

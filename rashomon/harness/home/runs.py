@@ -31,7 +31,7 @@ def read_run(directory: Path, path: str) -> ResultEntry:
         path=path,
         started=start_time(directory, run.started),
         status=run.status,
-        headline=shorten(run.outcome, 240),
+        headline=_headline(run),
         case=run.case,
         as_expected=run.as_expected,
         expected=run.expected,
@@ -52,6 +52,12 @@ def read_run(directory: Path, path: str) -> ResultEntry:
         progress = _progress(directory, entry.started)
         return replace(entry, status="running", headline=progress, note="", anomalies=(), is_conclusive=False)
     return entry
+
+
+def _headline(run: Summary) -> str:
+    """Return the run's outcome. For a violation of an earlier version, which has no headline, name the first anomaly."""
+    text = run.anomalies[0] if run.anomalies and not run.headline else ""
+    return shorten(text[:1].upper() + text[1:] or run.outcome, 240)
 
 
 def _faults_took_effect(run: Summary) -> bool:
