@@ -41,6 +41,7 @@ nav:
       - how-to/inject-faults.md
       - how-to/inject-faults-by-hand.md
       - how-to/write-a-scenario.md
+      - how-to/browse-results.md
       - how-to/debug-a-failed-run.md
       - how-to/measure-failover.md
       - how-to/use-docker.md

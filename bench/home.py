@@ -6,7 +6,7 @@
 The results directory consists of copies of two simulated runs, in 20 campaigns and with different seeds and times. The
 server runs in a separate process. The baseline is what a page without a cache would have to do for each request: read
 the summary of every run. If Chromium is installed, the benchmark also measures the time until the browser has drawn the
-page. All figures are wall-clock times.
+page, next to the time for a plain listing of the campaigns. All figures are wall-clock times.
 """
 
 from __future__ import annotations
@@ -94,6 +94,15 @@ def load_until(url: str, text: str, scan: str = "yes") -> None:
             return
 
 
+def seconds_to_draw(browser: Browser, url: str) -> list[float]:
+    """Open a page repeatedly, and return the times from the start of the navigation until the page was drawn."""
+    times = []
+    for _ in range(REPETITIONS):
+        browser.open(url)
+        times.append(browser.evaluate("performance.now()") / 1000)
+    return times
+
+
 def measure(scratch: Path, results: Path) -> Iterator[tuple[str, list[float]]]:
     """Yield the name and the times of each measurement."""
     any_row, complete = 'class="entry ', 'class="tiles"'
@@ -113,7 +122,8 @@ def measure(scratch: Path, results: Path) -> Iterator[tuple[str, list[float]]]:
         yield "search", [seconds_of(partial(load_until, f"{url}?q={q}", complete, "no")) for q in SEARCHES * 3]
         if executable := find_browser():
             with Browser(executable, scratch / "browser") as browser:
-                yield "in Chromium: page drawn", [seconds_of(partial(browser.open, url)) for _ in range(REPETITIONS)]
+                yield "in Chromium: plain directory listing drawn", seconds_to_draw(browser, f"{url}?files")
+                yield "in Chromium: home page drawn", seconds_to_draw(browser, url)
                 searches = [browser.evaluate(SEARCH_IN_BROWSER % json.dumps(q)) for q in SEARCHES * 3]
                 yield "in Chromium: key press to drawn search result", searches
 

@@ -16,7 +16,7 @@ from rashomon.harness.cli.options import interruptible, results_option, systems_
 from rashomon.harness.cli.terminal import VERDICT_STYLE, console, plain_table
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import write_atomically
-from rashomon.harness.report import write_index
+from rashomon.harness.report import ensure_index, write_index
 from rashomon.harness.report.compare import ComparedRun, RunComparison, compare_runs, comparison_page, read_compared_run
 from rashomon.harness.report.index import COMPARISON
 from rashomon.harness.runs.directories import make_run_directory
@@ -80,6 +80,7 @@ def compare_systems(
             f"{campaign}: must have one scenario and exactly two systems: name the systems, as in --systems raft,multi-paxos"
         )
     directories = make_run_directory(results, cases[0]), make_run_directory(results, cases[1])
+    ensure_index(directories[0].parent)
     for case, directory in zip(cases, directories, strict=True):
         run(case, directory, NoProgress(), interrupt)
     assert cases[0].scenario is not None
