@@ -162,7 +162,13 @@ def proxy_container(status: str, *checks: tuple[int, str], running: bool = True)
             "Config": {"Labels": {docker_engine.LABEL: "toxiproxy"}, "Env": []},
             "HostConfig": {"PortBindings": {}},
             "NetworkSettings": {"Networks": {}},
-            "State": {"Running": running, "Paused": False, "ExitCode": 0 if running else 2, "Health": health},
+            "State": {
+                "StartedAt": "",
+                "Running": running,
+                "Paused": False,
+                "ExitCode": 0 if running else 2,
+                "Health": health,
+            },
         }
     )
 
