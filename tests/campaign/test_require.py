@@ -211,10 +211,10 @@ def test_a_replica_that_rejects_everything_after_its_restart_has_not_recovered(t
 
     def remember(self, *arguments, **options):
         initialize(self, *arguments, **options)
-        first_instances.setdefault(self.io.me, self)
+        first_instances.setdefault(self.io.id, self)
 
     def reject_after_restart(self, request):
-        if first_instances[self.io.me] is self:
+        if first_instances[self.io.id] is self:
             return on_request(self, request)
         return self.io.reply(request, Outcome.fail("still loading"))
 

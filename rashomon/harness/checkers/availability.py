@@ -31,7 +31,6 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
-from rashomon.harness.checkers.calls import read_calls
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.downtime import PAUSE_NS, CallIndex, calls_around_faults, describe_fault
 from rashomon.harness.checkers.result import CheckResult
@@ -70,7 +69,7 @@ def _measure_failovers(history: Sequence[Event], options: CheckOptions) -> dict[
     faults = [injection for injection in find_injections(history) if injection.proof == "verified"]
     if not faults:
         return {}
-    index = CallIndex(calls_around_faults(read_calls(history, options), faults), writes=True)
+    index = CallIndex(calls_around_faults(history, options, faults), writes=True)
     failovers = [(fault, failover) for fault in faults if (failover := index.failover(fault))]
     if not failovers:
         return {}

@@ -5,7 +5,7 @@ The `availability` and `requirements` checkers measure failovers, outages and la
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from msgspec import Struct
@@ -54,8 +54,13 @@ class ClientCall(Struct, gc=False):
         return (paired.operations or paired.failed)[0]
 
 
-def read_calls(history: Sequence[Event], options: CheckOptions, with_final_reads: bool = False) -> Iterator[ClientCall]:
-    """Yield the operations of the workload in the order in which they ended."""
+def read_calls(
+    history: Sequence[Event],
+    options: CheckOptions,
+    with_final_reads: bool = False,
+    is_wanted: Callable[[int, int], bool] = lambda called, ended: True,
+) -> Iterator[ClientCall]:
+    """Yield the operations of the workload in the order in which they ended. `is_wanted` selects them by their times."""
     pending: dict[Any, tuple[int, Event]] = {}
     time = 0
     for position, event in enumerate(history):
@@ -67,8 +72,8 @@ def read_calls(history: Sequence[Event], options: CheckOptions, with_final_reads
             continue
         if event["type"] == "invoke":
             pending[process] = position, event
-        elif process in pending:
-            yield _make_call(*pending.pop(process), position, event, options)
+        elif (started := pending.pop(process, None)) and is_wanted(started[1]["time"], time):
+            yield _make_call(*started, position, event, options)
     for position, invocation in pending.values():
         yield _make_call(position, invocation, None, {**invocation, "time": time}, options)
 
@@ -80,7 +85,8 @@ def _make_call(
     is_write, succeeded = not options.is_read(operation), completion["type"] == "ok"
     changed_nothing = False
     if is_write and succeeded and options.model is not None:
-        changed_nothing = options.model.pure(pair_events([invocation, completion]).operations[0])
+        (completed,) = pair_events([invocation, completion]).operations
+        changed_nothing = options.model.problem(completed) is None and options.model.pure(completed)
     replica, error = completion.get("replica"), str(completion.get("error") or "")
     called, returned = int(invocation["time"]), int(completion["time"])
     return ClientCall(called, returned, is_write, succeeded, changed_nothing, replica, error, began, ended)

@@ -20,11 +20,14 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import accumulate, islice, pairwise
 
-from rashomon.harness.checkers.calls import ClientCall
+from rashomon.harness.checkers.calls import ClientCall, read_calls
+from rashomon.harness.checkers.checker import CheckOptions
+from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection
 
 PAUSE_NS = 1_000_000_000
 """Clients count as idle if no operation is pending for this long. They never back off for longer after a failure."""
+_MAX_TARGETS_LISTED = 3
 
 Span = tuple[int, int]
 
@@ -142,19 +145,25 @@ class CallIndex:
         return min(times, default=math.inf)
 
 
-def calls_around_faults(calls: Iterable[ClientCall], faults: Sequence[RecordedInjection]) -> list[ClientCall]:
-    """Keep only the calls that can matter for the failover time of writes, so that a long history needs little memory."""
+def calls_around_faults(
+    history: Sequence[Event], options: CheckOptions, faults: Sequence[RecordedInjection]
+) -> list[ClientCall]:
+    """Read only the calls between each fault and the next effective write, so that a long history is measured quickly."""
     upcoming = sorted(faults, key=lambda fault: fault.begun_at, reverse=True)
-    kept: list[ClientCall] = []
+    calls: list[ClientCall] = []
     latest_effect, horizon = 0, -math.inf
-    for call in calls:
-        while upcoming and upcoming[-1].begun_at <= call.ended:
+
+    def is_wanted(called: int, ended: int) -> bool:
+        nonlocal latest_effect, horizon
+        while upcoming and upcoming[-1].begun_at <= ended:
             latest_effect, horizon = max(latest_effect, upcoming.pop().began), math.inf
-        if call.called <= horizon:
-            kept.append(call)
+        return called <= horizon
+
+    for call in read_calls(history, options, is_wanted=is_wanted):
+        calls.append(call)
         if call.is_write and call.succeeded and not call.changed_nothing and call.called > latest_effect:
             horizon = min(horizon, call.ended)
-    return kept
+    return calls
 
 
 def merge(spans: Iterable[Span], max_gap: int = 0) -> list[Span]:
@@ -183,4 +192,7 @@ def covered(spans: Sequence[Span], begin: int, end: int) -> int:
 
 def describe_fault(fault: RecordedInjection) -> str:
     """Name a fault with its targets, as in `kill #2 of n1 (leader)`."""
-    return f"{fault.fault} #{fault.number}" + (f" of {fault.targets_with_roles}" if fault.targets else "")
+    targets = (
+        fault.targets_with_roles if len(fault.targets) <= _MAX_TARGETS_LISTED else f"{len(fault.targets)} replicas"
+    )
+    return f"{fault.fault} #{fault.number}" + (f" of {targets}" if targets else "")

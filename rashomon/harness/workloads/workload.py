@@ -21,6 +21,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache
 from typing import Any, ClassVar, NamedTuple
@@ -34,6 +35,7 @@ from rashomon.harness.history.operations import TRANSACTION, HistoryOperation
 from rashomon.node.machine import Machine, Operation
 from rashomon.node.machines import MACHINES
 from rashomon.node.machines.transactions import Transactions
+from rashomon.node.registry import UnknownName
 
 Memory = dict[str, Any]
 
@@ -77,10 +79,12 @@ def keys_of(operation: Operation) -> list[str]:
 @cache
 def _read_test(machine_name: str, model_name: str) -> Callable[[Operation], bool]:
     """Return the function that recognizes reads: the state machine's if it declares any, and otherwise the model's."""
-    machine: type[Machine] = MACHINES[machine_name or Transactions.name]
-    overrides_test = any("is_query" in vars(base) for base in machine.__mro__ if base is not Machine)
-    if machine.queries or overrides_test or not model_name:
-        return machine.is_query
+    with suppress(UnknownName):  # a stored run can be checked without the code of its state machine
+        machine: type[Machine] = MACHINES[machine_name]
+        if machine.queries or any("is_query" in vars(base) for base in machine.__mro__ if base is not Machine):
+            return machine.is_query
+    if not model_name:
+        return lambda operation: operation["f"] == "read"
     model = MODELS[model_name]()
 
     def is_pure_whatever_its_result(operation: Operation) -> bool:
@@ -171,6 +175,8 @@ class Workload(ABC):
         By default, the reads are the state machine's `queries`. If the state machine declares none, they are the
         operations that the model declares `pure` whatever their result. A transaction is a read if all its steps are.
         """
+        if operation["f"] == TRANSACTION:
+            return Transactions.is_query(operation)
         return _read_test(cls.machine, cls.model)(operation)
 
     def planned_part(self, operation: Operation) -> Any:
