@@ -16,11 +16,12 @@ settings.load_profile("rashomon")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Undo inherited settings that ignore signals.
+    """Undo inherited settings that ignore signals, and keep Rashomon's own plugin from skipping tests.
 
     A shell starts background jobs with Ctrl-C ignored, and nohup ignores hangups. Tests send these signals to this
     process and to its children, which would inherit those settings.
     """
+    config.option.rashomon_no_skip = True
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
     if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:

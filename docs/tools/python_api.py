@@ -22,7 +22,10 @@ from docs.tools.markdown import (
 )
 
 SECTIONS = {
-    "Checking histories": ("check", "CheckResult", "Finding", "Limits", "HistoryOperation", "BadInput"),
+    "Running campaigns": ("run", "CampaignResults", "RunResult", "CampaignCase"),
+    "Recording histories": ("Recorder", "RecordedOperation"),
+    "Checking histories": ("check", "CheckResult", "Finding", "Limits", "HistoryOperation"),
+    "Exceptions": ("UnexpectedVerdict", "RashomonError", "BadInput", "RunFailed", "MissingAbility"),
     "Models and checkers": ("Model", "Checker", "CheckerOptions", "CheckOptions"),
     "Protocols": (
         "Protocol", "Io", "Request", "Outcome", "Status", "ProtocolOptions", "ProtocolTraits", "ProtocolVariant", "Invariants",
@@ -39,7 +42,7 @@ SECTIONS = {
 
 def public_names() -> str:
     """Format every name that `rashomon` exports. Raises `ValueError` if `SECTIONS` lacks a name."""
-    if missing := set(rashomon.__all__).difference(*SECTIONS.values()):
+    if missing := set(vars(rashomon)["__all__"]).difference(*SECTIONS.values()):
         raise ValueError(f"add {', '.join(sorted(missing))} to SECTIONS in docs/tools/python_api.py")
     parts = []
     for title, names in SECTIONS.items():

@@ -29,3 +29,15 @@ class RunFailed(RashomonError):
     """
 
     exit_code = EXIT_RUN_FAILED
+
+
+class MissingAbility(RunFailed):
+    """Raised before anything starts if this machine lacks something that a test needs, such as Docker, network
+    namespaces, a program or a database driver. The pytest plugin skips such a test.
+    """
+
+
+class UnexpectedVerdict(AssertionError):
+    """Raised by `assert_valid` and `assert_as_expected`. The message shows the finding and the operations that prove it,
+    or says why the verdict is `unknown`. The pytest plugin prints the message without a traceback.
+    """

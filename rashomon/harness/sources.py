@@ -6,6 +6,9 @@
 from __future__ import annotations
 
 import hashlib
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import yaml
@@ -104,3 +107,18 @@ def files_of_system(path: Path) -> list[Path]:
     except (OSError, ValueError, AttributeError, yaml.YAMLError):
         return [path]
     return [path, *(path.parent / name for name in named if name and (path.parent / name).is_file())]
+
+
+@contextmanager
+def importable(directory: Path) -> Iterator[None]:
+    """Within the block, make the modules in a campaign's directory importable, which is where its custom classes usually are.
+
+    The directory goes to the end of `sys.path`, so that it cannot shadow an installed module.
+    """
+    entry = str(directory.resolve())
+    sys.path.append(entry)
+    try:
+        yield
+    finally:
+        with suppress(ValueError):  # remove the last occurrence, because the directory may have been listed before
+            del sys.path[-1 - sys.path[::-1].index(entry)]

@@ -39,7 +39,7 @@ from rashomon.harness.history.operation_errors import ENDED, OVERRUN, TOO_EARLY
 from rashomon.harness.report import make_report
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.runs import checked_clients
+from rashomon.harness.runs import checked_clients, client_check
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.client import Client, Connections, RequestId
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
@@ -943,9 +943,9 @@ def test_the_summary_has_the_text_of_errors(capsys: pytest.CaptureFixture[str], 
 
 def test_a_system_that_ignores_the_expected_value_does_not_fail_the_check_of_its_client() -> None:
     result = found("linearizable", "value from nowhere", f="cas", type="ok")
-    assert check_client.describe_client_bug(parse_results(Path(), result))
+    assert client_check.describe_client_bug(parse_results(Path(), result))
     result["checks"][0]["findings"][0]["sentence"] = f"nobody ever wrote 9: {IGNORED_ON_MISSING_KEY}"
-    assert check_client.describe_client_bug(parse_results(Path(), result)) is None
+    assert client_check.describe_client_bug(parse_results(Path(), result)) is None
 
 
 def test_a_lost_transaction_raises_no_question_about_the_isolation_level() -> None:

@@ -93,6 +93,6 @@ def test_docker_compose_speaks_to_the_same_engine(colima: str, tmp_path: Path, m
     program.write_text("#!/bin/sh\necho $DOCKER_HOST\n")
     program.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
-    monkeypatch.setattr(compose, "_command", lambda: ("docker-compose",))
+    monkeypatch.setattr(compose, "compose_command", lambda: ("docker-compose",))
     monkeypatch.setenv("DOCKER_CONTEXT", "colima")
     assert compose.run_compose(tmp_path / "c.yml", "", ["config"], {}, 30) == f"{colima}\n"

@@ -6,6 +6,7 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
+from rashomon.harness.errors import BadInput
 from rashomon.harness.spec import Named, RunSpec
 
 SHRUNK = " shrunk"
@@ -15,6 +16,17 @@ SHRUNK = " shrunk"
 def without_seed(name: str) -> str:
     """Return the name of a case without its seed suffix, such as `, seed 7`."""
     return re.sub(r", seed \d+", "", name)
+
+
+def matching_cases(cases: Sequence[RunSpec], text: str | None, option: str) -> list[RunSpec]:
+    """Return the cases whose name contains `text`, or all cases if `text` is None.
+
+    Raises `BadInput` if no case matches. `option` names the source of `text` in that message.
+    """
+    chosen = [case for case in cases if text is None or text in case.case]
+    if not chosen:
+        raise BadInput(f"{option} {text!r} matches no case: the cases are {'; '.join(case.case for case in cases)}")
+    return chosen
 
 
 def with_unique_names(cases: Sequence[RunSpec]) -> list[RunSpec]:

@@ -441,11 +441,11 @@ def load_campaign(path: Path, overrides: Overrides | None = None) -> list[RunSpe
     return _load(read_document(path, max_items=MAX_CASES), overrides)[1]
 
 
-def parse_campaign(data: Mapping[str, Any], path: Path) -> list[RunSpec]:
+def parse_campaign(data: Mapping[str, Any], path: Path, overrides: Overrides | None = None) -> list[RunSpec]:
     """Return the cases of a campaign given as a mapping, as if it had been read from `path`. Raises `BadInput` if it is
     invalid.
     """
-    return _load(Document(path, yaml.safe_dump(dict(data), sort_keys=False)), None)[1]
+    return _load(Document(path, yaml.safe_dump(dict(data), sort_keys=False)), overrides)[1]
 
 
 def names_external_system(path: Path) -> bool:

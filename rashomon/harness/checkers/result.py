@@ -8,6 +8,7 @@ from typing import Any, Literal
 
 from rashomon.harness.checkers.describe import round_times
 from rashomon.harness.checkers.finding_text import render_bars
+from rashomon.harness.errors import UnexpectedVerdict
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import show
 
@@ -148,19 +149,22 @@ class CheckResult:
         return self.verdict == "valid" and self.statistics.get("ok") != 0
 
     def assert_valid(self) -> None:
-        """Raise an `AssertionError` unless the verdict is `valid` and at least one operation succeeded.
+        """Raise `UnexpectedVerdict`, an `AssertionError`, unless the verdict is `valid` and an operation succeeded.
 
         The error message shows the first finding with a timeline of its operations. If there are no findings, it shows
         `sentence`.
         """
+        __tracebackhide__ = True  # for pytest
         if self:
             return
+        if self.verdict == "valid":
+            raise UnexpectedVerdict("no operation succeeded, so nothing was tested")
         if not self.findings:
-            raise AssertionError(self.sentence)
+            raise UnexpectedVerdict(self.sentence)
         first, *others = self.findings
         more = [f"({len(others)} more {'finding' if len(others) == 1 else 'findings'} not shown)"] if others else []
         lines = [f"{first.anomaly}: {first.sentence}", *render_bars(first.operations), *more]
-        raise AssertionError("\n    ".join(lines))
+        raise UnexpectedVerdict("\n    ".join(lines))
 
     def as_json(self) -> dict[str, Any]:
         """Return the result as a JSON-compatible dictionary. The key `linearization` is omitted if there is none."""

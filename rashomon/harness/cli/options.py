@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 import os
 import signal
-import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
@@ -57,17 +56,14 @@ class _Campaign(click.Path):
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Path:
         from rashomon.harness.campaign.load import find_campaign, locate_system
+        from rashomon.harness.sources import importable
 
         path = Path(str(super().convert(value, param, ctx)))
         if self._or_system and not path.suffix and not path.exists():
             path = Path(locate_system(str(path), Path()))
         path = find_campaign(path)
         if ctx is not None:
-            # A campaign's custom classes are usually in the same directory as the campaign. Append that directory to
-            # the end of the path, so that it cannot shadow an installed module.
-            campaign_directory = str(path.parent.resolve())
-            sys.path.append(campaign_directory)
-            ctx.call_on_close(lambda: sys.path.remove(campaign_directory))
+            ctx.with_resource(importable(path.parent))
         return path
 
 
@@ -138,10 +134,9 @@ def systems_option(help: str) -> Callable[[_Command], _Command]:
 
 def select_cases(cases: Sequence[RunSpec], text: str | None) -> list[RunSpec]:
     """Return the cases whose name contains `text`, or all cases if `text` is None. Raises `BadInput` if no case matches."""
-    chosen = [case for case in cases if text is None or text in case.case]
-    if not chosen:
-        raise BadInput(f"--only {text!r} matches no case: the cases are {'; '.join(case.case for case in cases)}")
-    return chosen
+    from rashomon.harness.campaign.case_names import matching_cases  # slow to import
+
+    return matching_cases(cases, text, "--only")
 
 
 def usable_cores() -> int:

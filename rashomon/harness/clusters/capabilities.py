@@ -6,12 +6,29 @@ still work.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
 
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.faults.fault import RunContext
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.system import System
+
+_assumes_namespaces = ContextVar("assumes_namespaces", default=False)
+
+
+@contextmanager
+def assuming_namespaces() -> Iterator[None]:
+    """Within the block, validate campaigns as if this machine allowed network namespaces.
+
+    This separates errors in a campaign from cases that only this machine cannot run.
+    """
+    token = _assumes_namespaces.set(True)
+    try:
+        yield
+    finally:
+        _assumes_namespaces.reset(token)
 
 
 def uses_network_namespaces(kind: str, system: System) -> bool:
@@ -20,6 +37,8 @@ def uses_network_namespaces(kind: str, system: System) -> bool:
         return system.network_namespaces == "required"
     if not CLUSTER_KINDS[kind].runs_on_this_machine:
         return False
+    if _assumes_namespaces.get():
+        return True
     # This import fails on Windows, where simulated runs must still work.
     from rashomon.harness.clusters.networks import wire_process
 

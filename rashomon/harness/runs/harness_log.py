@@ -3,9 +3,63 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
+
+_LOGGERS = [logging.getLogger(name) for name in ("rashomon.harness", "rashomon.faults")]
+
+
+class _SharedSetting:
+    """A change to the loggers that lasts while at least one thread needs it. Runs in different threads may overlap."""
+
+    def __init__(self, apply: Callable[[logging.Logger], Callable[[], None]]) -> None:
+        """`apply` changes a logger, and returns the function that undoes the change."""
+        self._apply = apply
+        self._lock = threading.Lock()
+        self._users = 0
+        self._undo: list[Callable[[], None]] = []
+
+    @contextmanager
+    def held(self) -> Iterator[None]:
+        with self._lock:
+            self._undo = self._undo if self._users else [self._apply(logger) for logger in _LOGGERS]
+            self._users += 1
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._users -= 1
+                for undo in () if self._users else self._undo:
+                    undo()
+
+
+def _log_info(logger: logging.Logger) -> Callable[[], None]:
+    level = logger.level
+    logger.setLevel(logging.INFO)
+    return lambda: logger.setLevel(level)
+
+
+def _stop_propagation(logger: logging.Logger) -> Callable[[], None]:
+    propagates, handler = logger.propagate, logging.NullHandler()
+    logger.propagate = False
+    logger.addHandler(handler)  # a logger without any handler prints its warnings
+
+    def undo() -> None:
+        logger.propagate = propagates
+        logger.removeHandler(handler)
+
+    return undo
+
+
+_INFO_LEVEL = _SharedSetting(_log_info)
+_NO_PROPAGATION = _SharedSetting(_stop_propagation)
+
+
+def only_to_files() -> AbstractContextManager[None]:
+    """Within the block, keep the log messages of the harness away from the handlers of the program that calls it."""
+    return _NO_PROPAGATION.held()
 
 
 @contextmanager
@@ -13,17 +67,14 @@ def logging_to(path: Path) -> Iterator[None]:
     """Within the block, write the log messages of the packages `harness` and `faults` to the given file."""
     handler = _QuietHandler(path, encoding="utf-8")
     handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
-    loggers = [logging.getLogger(name) for name in ("rashomon.harness", "rashomon.faults")]
-    levels = [logger.level for logger in loggers]
-    for logger in loggers:
+    for logger in _LOGGERS:
         logger.addHandler(handler)
-        logger.setLevel(logging.INFO)
     try:
-        yield
+        with _INFO_LEVEL.held():
+            yield
     finally:
-        for logger, level in zip(loggers, levels, strict=True):
+        for logger in _LOGGERS:
             logger.removeHandler(handler)
-            logger.setLevel(level)
         with suppress(OSError):
             handler.close()
 

@@ -41,7 +41,7 @@ from rashomon.harness.files import locked
 from rashomon.harness.history.events import HistoryWriter
 from rashomon.harness.history.validate import validate
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.runs.directories import save_system
+from rashomon.harness.runs.directories import make_run_directory, save_system
 from rashomon.harness.runs.harness_log import logging_to
 from rashomon.harness.runs.real import CreateCluster, Observe, RealRun, create_cluster
 from rashomon.harness.runs.results import RunRecord, write_results
@@ -80,7 +80,8 @@ def run(
 
     Setting `interrupt` ends the work phase early. The faults are still healed, and the history is checked and reported.
     If `interrupt` is set while the checkers are running, it cancels them. A `KeyboardInterrupt` in the calling thread
-    sets `interrupt`. A second one also cancels the checkers, and is re-raised after the cleanup.
+    sets `interrupt`. A second one also cancels the checkers, and is re-raised after the cleanup. Any other
+    exception from a signal handler, such as the timeout of a test, acts like the second `KeyboardInterrupt`.
 
     If the run itself fails, this function writes as many files as it can, and then raises `RunFailed` or `BadInput`.
     """
@@ -100,6 +101,17 @@ def run(
     if execution.failure is not None:
         raise execution.failure
     return execution.results
+
+
+def run_quietly(
+    spec: RunSpec, results: Path, interrupt: threading.Event, simulate: Simulate = simulate_here
+) -> tuple[RunResult | RashomonError, Path]:
+    """Execute a run in a new directory under `results`. Return its result, or the error that ended it, and the directory."""
+    directory = make_run_directory(results, spec)
+    try:
+        return run(spec, directory, NoProgress(), interrupt, simulate=simulate), directory
+    except RashomonError as error:
+        return error, directory
 
 
 class _Run:
@@ -255,18 +267,19 @@ def _execute_in_thread(execution: _Run, interrupt: threading.Event) -> None:
 
     thread = threading.Thread(target=execute, name="run")
     thread.start()
-    interrupted_twice = False
+    aborted: BaseException | None = None
     # Avoid `thread.join()` here. Before Python 3.13, an interrupted `join` marks a running thread as ended.
     while not ended.is_set():
         try:
             # Use a timeout. Python runs signal handlers only in the main thread, and a signal that is delivered to
             # another thread does not wake this one.
             ended.wait(_SIGNAL_SECONDS)
-        except KeyboardInterrupt:
-            if interrupt.is_set():
+        except BaseException as error:
+            is_ctrl_c = isinstance(error, KeyboardInterrupt)
+            if interrupt.is_set() or not is_ctrl_c:
                 execution.cancel_checks.set()
-                interrupted_twice = True
+                aborted = KeyboardInterrupt() if is_ctrl_c else error
             interrupt.set()
     thread.join()
-    if interrupted_twice:
-        raise KeyboardInterrupt
+    if aborted is not None:
+        raise aborted

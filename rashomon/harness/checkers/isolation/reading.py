@@ -10,7 +10,7 @@ from typing import Any
 
 from msgspec import structs
 
-from rashomon.harness.checkers.isolation.recorder import Recorder
+from rashomon.harness.checkers.isolation.recorder import TransactionCollector
 from rashomon.harness.checkers.isolation.transactions import TransactionHistory
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory
@@ -25,7 +25,7 @@ def read_file(
     reader: HistoryReader, report: Callable[[int], None], whole: bool = True, initial: Any = None
 ) -> TransactionHistory:
     """Read the transactions in a file. `initial` is the initial value of registers. See `HistoryReader.read` for the rest."""
-    recorder = Recorder()
+    recorder = TransactionCollector()
     with garbage_collection_paused():
         record = reader.read(report, whole, recorder)
         _require_steps(recorder, str(reader.path), initial)
@@ -41,7 +41,7 @@ def read_list(
     """
     rest = iter(items)
     first = list(islice(rest, 1))
-    recorder = Recorder()
+    recorder = TransactionCollector()
     with garbage_collection_paused():
         record = record_from(chain(first, rest), recorder, "any" if is_run else "sorted")
     if is_run:
@@ -53,7 +53,7 @@ def read_list(
 
 def transactions_from(record: PairedOperations, initial: Any = None) -> TransactionHistory:
     """Return the transactions among operations that are already paired, numbered in the order of their invocations."""
-    recorder = Recorder()
+    recorder = TransactionCollector()
     for number, operation in enumerate(sorted([*record.operations, *record.failed], key=attrgetter("began"))):
         try:
             recorder.add(structs.replace(operation), number)
@@ -63,7 +63,7 @@ def transactions_from(record: PairedOperations, initial: Any = None) -> Transact
     return recorder.finish(replace(record, lines=()), "operation")
 
 
-def _require_steps(recorder: Recorder, name: str, initial: Any) -> None:
+def _require_steps(recorder: TransactionCollector, name: str, initial: Any) -> None:
     """Raise `BadInput` if the history lacks steps on which the verdict depends."""
     if recorder.are_all_committed_empty:
         raise BadInput(f"{name}: no committed transaction has a step, so there is nothing to check: record their steps")

@@ -53,7 +53,7 @@ _MAX_OTHER_LISTS = 1000
 """The maximum number of stored lists that contradict the longest list of their key. A broken history can have thousands."""
 
 
-class Recorder:
+class TransactionCollector:
     """Collects the transactions of one history. It is the `StepCollector` of the shared reader."""
 
     def __init__(self) -> None:

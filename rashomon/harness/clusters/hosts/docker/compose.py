@@ -90,7 +90,7 @@ def run_compose(
     If `project` is empty, compose chooses the project name.
     """
     named = ["--project-name", project] if project else []
-    command = [*_command(), *named, "--file", str(file), *arguments]
+    command = [*compose_command(), *named, "--file", str(file), *arguments]
     engine = engine_address().variables if command[0] == "docker-compose" else {}  # version 1 ignores DOCKER_CONTEXT
     process = subprocess.Popen(
         command,
@@ -135,7 +135,7 @@ def _with_advice(reason: str) -> str:
 
 
 @cache
-def _command() -> tuple[str, ...]:
+def compose_command() -> tuple[str, ...]:
     if shutil.which("docker"):
         probe = subprocess.run(["docker", "compose", "version"], capture_output=True, timeout=30, check=False)
         if probe.returncode == 0:

@@ -1,0 +1,139 @@
+"""Prepares this machine for a cluster that a Python program starts.
+
+require_abilities(cases)          # raises `MissingAbility`, which makes pytest skip the test
+with using_machine(case.cluster):
+    ...                           # start the cluster
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import os
+import socket
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+
+from pydantic import ValidationError
+
+from rashomon.faults.cluster import ClusterError, NetworkError
+from rashomon.faults.cluster_kinds import CLUSTER_KINDS
+from rashomon.harness.campaign.validate import check_fit, check_scenario
+from rashomon.harness.clusters.cleanup import clean_up
+from rashomon.harness.clusters.hosts.docker.context import engine_address
+from rashomon.harness.clusters.records import waiting_lock
+from rashomon.harness.errors import MissingAbility, RunFailed
+from rashomon.harness.sources import short_name
+from rashomon.harness.spec import RunSpec
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.external import ExternalSystem
+from rashomon.harness.systems.system import System
+from rashomon.harness.yaml_document import explain
+
+_log = logging.getLogger(__name__)
+
+_DOCKER_ADVICE = "start it, or install Docker"
+_PROBE_SECONDS = 30.0
+_threads_with_containers: set[int] = set()
+
+
+def require_abilities(cases: Sequence[RunSpec]) -> None:
+    """Raise `MissingAbility` if this machine lacks something that one of the cases needs."""
+    real = [case for case in cases if not case.cluster_kind.has_virtual_time]
+    systems = [make_system(case.system.name) for case in real]
+    if any(case.cluster_kind.needs_docker for case in real):
+        _require_docker(own_containers=True)
+    elif any(map(_uses_compose, systems)):
+        _require_docker(own_containers=False)
+    for case, system in zip(real, systems, strict=True):
+        if case.cluster_kind.runs_on_this_machine:
+            _require_namespaces(case, system)
+
+
+def _uses_compose(system: System) -> bool:
+    return isinstance(system, ExternalSystem) and bool(system.description.compose)
+
+
+def _require_docker(own_containers: bool) -> None:
+    from rashomon.harness.clusters.hosts.docker import compose
+    from rashomon.harness.clusters.hosts.docker.engine import Engine  # the Docker SDK is slow to import
+
+    try:
+        _probe_docker_socket()
+        Engine(_DOCKER_ADVICE).close()
+        compose.compose_command()
+        if own_containers:
+            compose.compose_file()
+    except ClusterError as error:
+        raise MissingAbility(str(error)) from None
+
+
+def _probe_docker_socket() -> None:
+    """Raise `ClusterError` if nothing listens on the engine's Unix socket.
+
+    The Docker SDK would leak its socket in that case, and the `ResourceWarning` would fail an unrelated test.
+    """
+    address = engine_address()
+    scheme, _, path = {**os.environ, **address.variables}["DOCKER_HOST"].partition("://")
+    if scheme == "unix":
+        with socket.socket(socket.AF_UNIX) as probe:
+            probe.settimeout(_PROBE_SECONDS)
+            try:
+                probe.connect(path)
+            except OSError as error:
+                raise ClusterError(
+                    f"{address.name} does not respond ({error.strerror or error}): {_DOCKER_ADVICE}"
+                ) from error
+
+
+def _require_namespaces(case: RunSpec, system: System) -> None:
+    from rashomon.harness.clusters.networks import wire_process  # unavailable on Windows, which can only simulate
+
+    if system.network_namespaces == "unused" or _uses_compose(system):
+        return
+    if (reason := wire_process.why_no_namespaces()) is None:
+        return
+    if system.network_namespaces == "required" and not system.is_attached:
+        raise MissingAbility(
+            f"{short_name(case.system.name)} needs network namespaces, which this machine does not allow ({reason}): "
+            "see `rashomon doctor`"
+        )
+    try:  # the case was validated under the assumption that the machine allows namespaces
+        check_fit(case, system, 0, 0)
+        if case.scenario is not None:
+            check_scenario(case, system)
+    except ValidationError as error:
+        raise MissingAbility(str(explain(error, RunSpec)[0])) from None
+
+
+@contextmanager
+def using_machine(cluster: str) -> Iterator[None]:
+    """Prepare for a cluster of the given kind, which the block starts and stops.
+
+    This cleans up after killed processes, as every command does. A machine has only one `docker` cluster, so this also
+    waits until no other Python program uses it, such as another worker of pytest-xdist.
+    """
+    kind, thread = CLUSTER_KINDS[cluster], threading.get_ident()
+    with ExitStack() as stack:
+        # A nested block must not wait for itself. Its cluster fails to start, with the usual message.
+        if kind.needs_docker and thread not in _threads_with_containers:
+            stack.enter_context(waiting_lock("docker-queue", "using the docker cluster", math.inf))
+            _threads_with_containers.add(thread)
+            stack.callback(_threads_with_containers.discard, thread)
+        if not kind.has_virtual_time:
+            for sentence in clean_up():
+                _log.info("%s", sentence)
+        yield
+
+
+@contextmanager
+def public_errors() -> Iterator[None]:
+    """Convert the internal errors of clusters and of the operating system into `RunFailed`."""
+    try:
+        yield
+    except (ClusterError, NetworkError) as error:
+        raise RunFailed(str(error)) from error
+    except OSError as error:
+        path = f" ({error.filename})" if error.filename else ""
+        raise RunFailed(f"operating system error: {error.strerror or error}{path}") from error

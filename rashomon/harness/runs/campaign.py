@@ -1,0 +1,85 @@
+"""Runs the cases of a campaign one after the other. `rashomon run` and `rashomon.run` both use this module."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Sequence
+from pathlib import Path
+
+from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.errors import RashomonError
+from rashomon.harness.report import ensure_index, write_index, write_junit
+from rashomon.harness.run_result import RunResult
+from rashomon.harness.runs.directories import campaign_directory, check_results_writable
+from rashomon.harness.runs.run import run_quietly
+from rashomon.harness.spec import RunSpec
+
+
+class CampaignRunner:
+    """Runs cases without printing anything. A subclass can override `run_case` and the `show` methods."""
+
+    def __init__(self, cases: Sequence[RunSpec], results: Path, interrupt: threading.Event) -> None:
+        self.cases = cases
+        self.results = results
+        self.interrupt = interrupt
+        self.finished: list[RunResult] = []
+        self.errors: list[RashomonError] = []
+        """The errors that ended the other runs."""
+        self.directories: list[Path] = []
+        """The directories of the runs in `finished` and `errors`."""
+
+    def run_case(self, case: RunSpec, number: int) -> tuple[RunResult | RashomonError, Path]:
+        """Run a case, which is at position `number` counted from 1. Return its result or error, and its directory."""
+        return run_quietly(case, self.results, self.interrupt)
+
+    def show_start(self) -> None:
+        """Show that the first case is about to run."""
+
+    def show_seeds(self, tried: int, total: int, decisive: RunResult | None) -> None:
+        """Show the progress of `until_violation`. `decisive` is the run that ended the search, or None if it continues."""
+
+    def show_interruption(self, not_started: int) -> None:
+        """Show that the campaign was interrupted."""
+
+    def run(self) -> None:
+        """Run the cases in order. A failed case does not stop the campaign.
+
+        If a case sets `until_violation`, its remaining seeds are skipped once one seed has produced the violation that
+        the case looks for.
+        """
+        check_results_writable(self.results)
+        ensure_index(campaign_directory(self.results, self.cases[0].campaign))
+        self.show_start()
+        waiting = list(self.cases)
+        while waiting:
+            case = waiting.pop(0)
+            outcome, directory = self.run_case(case, len(self.cases) - len(waiting))
+            seeds = seeds_of_search(case, self.cases)
+            if len(seeds) > 1 and isinstance(outcome, RunResult) and not self.interrupt.is_set():
+                if outcome.verdict == "violation" and Expectation.from_spec(case).is_decided_by(outcome.anomalies):
+                    self.show_seeds(seeds.index(case) + 1, len(seeds), outcome)
+                    waiting = [other for other in waiting if other not in seeds]
+                elif case != seeds[-1]:
+                    self.show_seeds(seeds.index(case) + 1, len(seeds), None)
+                    continue
+            self.directories.append(directory)
+            if isinstance(outcome, RashomonError):
+                self.errors.append(outcome)
+            else:
+                self.finished.append(outcome)
+            if self.interrupt.is_set():
+                self.show_interruption(len(waiting))
+                break
+
+    def write_overview(self) -> Path:
+        """Add the runs to the campaign's JUnit file, and write its index page. Return the path of the page."""
+        campaign = self.directories[0].parent
+        write_junit(campaign, runs=self.directories)
+        return write_index(campaign)
+
+
+def seeds_of_search(case: RunSpec, cases: Sequence[RunSpec]) -> list[RunSpec]:
+    """Return the cases that are tried until one has a violation, including `case`. Without `until_violation`, that is
+    only `case` itself.
+    """
+    return [other for other in cases if case.differs_only_by_seed(other)] if case.until_violation else [case]

@@ -1,0 +1,102 @@
+"""The results of a campaign's runs, and the assertion that tests make about them."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from rashomon.harness.checkers.finding_lines import split_finding
+from rashomon.harness.checkers.finding_text import render_bars
+from rashomon.harness.errors import (
+    UnexpectedVerdict,
+)
+from rashomon.harness.history.values import visible
+from rashomon.harness.run_result import RunResult
+
+_MAX_SHOWN_OPERATIONS = 12
+
+
+@dataclass(frozen=True, repr=False)
+class CampaignResults:
+    """The results of the runs of a campaign, as `run` returns them."""
+
+    runs: list[RunResult]
+    """The result of each case, in the order of the campaign. With `until_violation`, only the last seed tried is listed."""
+    client_bugs: dict[str, str] = field(default_factory=dict)
+    """The bug that `rashomon check-client` found in the client of a system, by the path of the system's description.
+
+    A `valid` verdict that relies on such a client proves nothing.
+    """
+
+    @property
+    def as_expected(self) -> bool:
+        """Whether `assert_as_expected` passes. This is also the truth value of the results."""
+        return not self._failures()
+
+    def assert_as_expected(self) -> None:
+        """Raise `UnexpectedVerdict`, an `AssertionError`, unless every run had the verdict that its case expects.
+
+        The assertion never passes if a verdict is `unknown`, even with `expect: unknown`. It also fails if there are no
+        runs, if a history is empty, or if a `valid` verdict relies on a client that failed its check.
+
+        For each failed run, the message shows the first finding, the operations that prove it, the path of the report,
+        and the command that repeats the run.
+        """
+        __tracebackhide__ = True  # for pytest
+        if failures := self._failures():
+            raise UnexpectedVerdict("\n\n".join(failures))
+
+    def __bool__(self) -> bool:
+        return self.as_expected
+
+    def __repr__(self) -> str:
+        return f"<CampaignResults {'; '.join(f'{run.case}: {run.verdict}' for run in self.runs) or 'without runs'}>"
+
+    def _failures(self) -> list[str]:
+        if not self.runs:
+            return ["no case was run, so nothing was tested"]
+        bugs = [self.client_bugs.get(run.system.name) for run in self.runs]
+        return [
+            visible("\n  ".join([f"{run.case}: {problem}", *_details(run, bug)]))
+            for run, bug in zip(self.runs, bugs, strict=True)
+            if (problem := _problem(run, bug))
+        ]
+
+
+def _problem(run: RunResult, client_bug: str | None) -> str | None:
+    """Return a few words that say why a run fails a test, or None if it passes."""
+    if not run.as_expected:
+        return f"{run.verdict} ({run.mismatch or f'expected: {run.expectation}'})"
+    if run.verdict == "unknown":
+        return "unknown, which never passes a test"
+    if not run.operations.ok and (run.verdict == "valid" or not run.operations.unsuccessful):
+        return "no operation succeeded, so nothing was tested"
+    if run.verdict == "valid" and client_bug:
+        return "valid, but the client has a bug, so this proves nothing"
+    return None
+
+
+def _details(run: RunResult, client_bug: str | None) -> Iterator[str]:
+    if run.verdict == "violation" and run.findings:
+        yield from _first_finding(run)
+    else:
+        yield from run.reason.splitlines()
+    if client_bug:
+        yield f"the client failed its check: {client_bug}"
+        yield f"check it again: rashomon check-client {shlex.quote(run.system.name)}"
+    yield f"report: {run.report}" if run.report.exists() else f"recorded files: {run.directory}"
+    yield f"repeat: {run.replay}"
+
+
+def _first_finding(run: RunResult) -> Iterator[str]:
+    """Yield the lines of the first finding that the case does not expect, with a timeline of its operations."""
+    unexpected = run.expectation.unexpected(run.anomalies)
+    finding = next((finding for finding in run.findings if finding.anomaly in unexpected), run.findings[0])
+    text = split_finding(finding.checker, finding.anomaly, finding.sentence)
+    yield f"{text.label}: {text.headline}"
+    yield from (f"  {line}" for line in (*text.details, *render_bars(finding.operations[:_MAX_SHOWN_OPERATIONS])))
+    if (hidden := len(finding.operations) - _MAX_SHOWN_OPERATIONS) > 0:
+        yield f"  (and {hidden:,} more in the report)"
+    if (more := run.findings_total - 1) > 0:
+        yield f"({more:,} more {'finding' if more == 1 else 'findings'} in the report)"

@@ -1,0 +1,293 @@
+"""Looks for bugs in the client of an external system, so that they are not blamed on the system.
+
+The check runs a single replica while the clients' connections are reset, delayed and refused. The replica is never
+stopped, so a violation usually points to a bug in the client.
+"""
+
+from __future__ import annotations
+
+import re
+import threading
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from rashomon.harness.campaign.load import Overrides, load_campaign
+from rashomon.harness.checkers.client_advice import points_at_system, question_of_client
+from rashomon.harness.checkers.client_errors import ClientErrors
+from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS, Liveness
+from rashomon.harness.errors import (
+    EXIT_AS_EXPECTED,
+    EXIT_BAD_INPUT,
+    EXIT_INTERRUPTED,
+    EXIT_RUN_FAILED,
+    EXIT_UNKNOWN,
+    EXIT_VIOLATION,
+    RashomonError,
+)
+from rashomon.harness.history.operation_errors import NO_ROLLBACK
+from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.report.page import is_http
+from rashomon.harness.run_result import RunResult
+from rashomon.harness.runs.checked_clients import known_failure, mark_failed, mark_passed, marker_file
+from rashomon.harness.runs.results import MIN_FAILED_ATTEMPTS
+from rashomon.harness.runs.run import run_quietly
+from rashomon.harness.spec import Named, RunSpec
+from rashomon.harness.systems.by_name import make_system
+
+_CAMPAIGN = Path(__file__).with_name("client_check.yaml")
+_CANNOT_RUN = re.compile(r"exit code 12[67]\b")
+"""Matches the exit codes with which a shell reports that it cannot find or execute a program."""
+
+_SINGLE_REPLICA_HINT = (
+    "This check starts a single replica, with $COUNT = 1 and $REPLICAS = n1. If your replica waits for peers, make its scripts "
+    "handle this case: `if [ $COUNT = 1 ]; then exec my-server --single; fi`"
+)
+
+
+@dataclass(frozen=True)
+class ClientVerdict:
+    """The result of checking the client of one system."""
+
+    exit_code: int
+    """0 if the client passed, and 1 if it has a bug. 3 if one type of operation never works, or if no operation
+    succeeds. Any other code means that the check could not decide.
+    """
+    problem: str = ""
+    """The description of the client's bug, or of the error that prevented the check."""
+    hint: str = ""
+    """Advice on what to change."""
+    directory: Path | None = None
+    """The directory of the check's run. None if the verdict comes from an earlier check."""
+
+
+@dataclass
+class CheckedClients:
+    """The result of checking the clients of a campaign."""
+
+    bug_by_system: dict[str, str] = field(default_factory=dict)
+    """The description of each client's bug, by the path of its system description."""
+    blocking: ClientVerdict | None = None
+    """The verdict that prevents the campaign from starting: the check was interrupted, a system could not be started, or
+    an operation of a client never works.
+    """
+
+
+class ClientCheck:
+    """Checks clients without printing anything. A subclass can override `run_case` and the `show` methods."""
+
+    def __init__(self, results: Path, interrupt: threading.Event) -> None:
+        self.results = results
+        self.interrupt = interrupt
+
+    def run_case(self, title: str, case: RunSpec) -> tuple[RunResult | RashomonError, Path]:
+        """Execute the check's run. Return its result, or the error that ended it, and its directory."""
+        return run_quietly(case, self.results, self.interrupt)
+
+    def show_hint(self, hint: str) -> None:
+        """Show the advice that follows from a check."""
+
+    def show_earlier_failure(self, system: str, problem: str) -> None:
+        """Show that the client failed an earlier check, and has not changed since."""
+
+    def check_new(self, cases: Sequence[RunSpec]) -> CheckedClients:
+        """Check the client of each external system that has not been checked since its files last changed.
+
+        Systems that require several replicas are skipped. If an operation of a client never worked, the client is
+        checked again every time, because the cause may lie outside its files, for example in an environment variable.
+        """
+        checked = CheckedClients()
+        for name, case in {case.system.name: case for case in reversed(cases)}.items():
+            if not _needs_check(name):
+                continue
+            if problem := known_failure(name, case.workload):
+                self.show_earlier_failure(name, problem)
+                checked.bug_by_system[name] = problem
+                continue
+            verdict = self.check(name, case.workload, case.clients.timeout_seconds)
+            if self.interrupt.is_set() or verdict.exit_code in (EXIT_BAD_INPUT, EXIT_RUN_FAILED):
+                checked.blocking = verdict
+                break
+            if verdict.exit_code == EXIT_VIOLATION:
+                checked.bug_by_system[name] = verdict.problem
+        return checked
+
+    def check(self, system: str, workload: Named | None = None, timeout_seconds: float = 0.0) -> ClientVerdict:
+        """Check the client of one system, and remember whether it passed.
+
+        `workload` defines the meaning of the client's operations. By default, the workload that fits them best is used.
+        If every operation times out, and `timeout_seconds` is longer than the check's own timeout, the check is
+        repeated with `timeout_seconds`.
+        """
+        stated = None if workload is None else {name: workload.options[name] for name in workload.stated}
+        workloads = None if workload is None else [{workload.name: stated}]
+        (case,) = load_campaign(_CAMPAIGN, Overrides(systems=[system], workloads=workloads))
+        outcome, directory = self.run_case("checking the client", case)
+        is_slow = isinstance(outcome, RunResult) and not outcome.operations.ok and _has_timed_out(outcome)
+        if is_slow and timeout_seconds > case.clients.timeout_seconds and not self.interrupt.is_set():
+            clients = case.clients.model_copy(update={"timeout_seconds": timeout_seconds})
+            title = f"checking the client with the campaign's timeout of {timeout_seconds:g} s"
+            case = case.model_copy(update={"clients": clients})
+            outcome, directory = self.run_case(title, case)
+        verdict = self._verdict(system, case, outcome, directory)
+        if verdict.hint:
+            self.show_hint(verdict.hint)
+        return verdict
+
+    def _verdict(
+        self, system: str, case: RunSpec, outcome: RunResult | RashomonError, directory: Path
+    ) -> ClientVerdict:
+        if isinstance(outcome, RashomonError):
+            has_failed = outcome.exit_code == EXIT_RUN_FAILED and not self.interrupt.is_set()
+            hint = _SINGLE_REPLICA_HINT if has_failed and not _CANNOT_RUN.search(str(outcome)) else ""
+            return ClientVerdict(outcome.exit_code, str(outcome), hint, directory)
+        if self.interrupt.is_set():
+            return ClientVerdict(EXIT_INTERRUPTED, directory=directory)
+        hint = _hint(outcome, case) or ""
+        if problem := describe_unusable_operation(outcome):
+            return ClientVerdict(EXIT_BAD_INPUT, problem, hint, directory)
+        if problem := describe_client_bug(outcome):
+            mark_failed(system, case.workload, problem)
+            return ClientVerdict(EXIT_VIOLATION, problem, hint, directory)
+        if outcome.verdict == "valid":
+            mark_passed(system)
+            return ClientVerdict(EXIT_AS_EXPECTED, "", hint, directory)
+        # The machine was overloaded, the replica crashed, or the system itself is at fault.
+        return ClientVerdict(EXIT_UNKNOWN, "", hint, directory)
+
+
+def _needs_check(system: str) -> bool:
+    has_client = make_system(system).client_interface is not None
+    return has_client and supports_single_replica(system) and not marker_file(system).exists()
+
+
+def supports_single_replica(system: str) -> bool:
+    """Return whether the system can run with a single replica, which the client check needs to rule out replication bugs."""
+    return make_system(system).replicas in (None, 1)
+
+
+def describe_unusable_operation(result: RunResult) -> str | None:
+    """Return an explanation if the client cannot perform one of its operations at all, regardless of faults. Otherwise
+    None.
+    """
+    if any(error.typical.lacks_rollback for error in result.client_errors):
+        return NO_ROLLBACK
+    for f, counts in result.operations.by_function.items():
+        error = next((error for error in result.client_errors if error.f == f), None)
+        if counts.ok or counts.unsuccessful < MIN_FAILED_ATTEMPTS or error is None:
+            continue
+        if error.is_mistake or not (error.typical.is_network_error or error.typical.suggests_missing_replicas):
+            return f"`{f}` never succeeds: {error.text}"
+    if result.operations.ok:
+        return None
+    errors = result.client_errors
+    total = result.operations.unsuccessful
+    return f"none of its {total:,} operations succeeded" + (f": {errors[0].text}" if errors else "")
+
+
+def _has_timed_out(result: RunResult) -> bool:
+    """Return whether the most frequent error is a timeout."""
+    return any(error.typical.is_timeout and not error.is_mistake for error in result.client_errors[:1])
+
+
+def _hint(result: RunResult, case: RunSpec) -> str | None:
+    """Return advice for a type of operation that never succeeded, based on the most frequent error of such operations.
+
+    Returns None if there is no such operation, or if the client's own code raised the error or ended the client's
+    process.
+    """
+    if not _has_failing_function(result):
+        return None
+    functions = result.operations.by_function
+    error = next((error for error in result.client_errors if not functions[error.f].ok), None)
+    if error is None or error.typical.process_ended:
+        return None
+    if not error.while_connecting or error.typical.suggests_missing_replicas:
+        return _SINGLE_REPLICA_HINT
+    if error.typical.is_timeout:
+        return (
+            f"`connect` did not finish within {case.clients.timeout_seconds:g} s while {case.clients.concurrency} clients "
+            "connected at once. Make `connect` faster, or set a longer `clients: {timeout_seconds: ...}` in the campaign. "
+            "`rashomon run` then repeats this check with that timeout."
+        )
+    return "The client could not connect: check the port and the credentials in `connect`, and read logs/n1.log."
+
+
+def _has_failing_function(result: RunResult) -> bool:
+    """Return whether some type of operation never succeeded, for a reason other than an exception in the client's own
+    code.
+
+    If other types of operation did succeed, a type counts only after `MIN_FAILED_ATTEMPTS` attempts.
+    """
+    functions_with_bugs = {error.f for error in result.client_errors if error.is_mistake}
+    functions = result.operations.by_function
+    min_attempts = MIN_FAILED_ATTEMPTS if any(counts.ok for counts in functions.values()) else 1
+    return any(
+        not counts.ok and counts.unsuccessful >= min_attempts and f not in functions_with_bugs
+        for f, counts in functions.items()
+    )
+
+
+def describe_client_bug(result: RunResult) -> str | None:
+    """Return a description of the client bug that the check found, or None if it found none."""
+    for check in result.checks:
+        if check.checker == ClientErrors.name and check.verdict != "valid" and "traceback" not in check.statistics:
+            return check.sentence
+        if check.rejected is not None:
+            may_be_set = result.workload.name == "counter" and check.rejected.f == "read"  # both have `add` and `read`
+            hint = ". If the service is a set, add `workloads: set` to a campaign" if may_be_set else ""
+            return f"a method returned a result of the wrong type: {check.rejected.problem}{hint}"
+    for error in result.client_errors:
+        if error.is_mistake and error.typical.timed_out_early:
+            return f"{error.f}: {error.text}, which is given in seconds"
+        if error.typical.process_ended:
+            return "its process exited, for example through `os._exit` or a crash in a library: see logs/client.log"
+    findings = [finding for check in result.checks if check.checker != Liveness.name for finding in check.findings]
+    if not findings:
+        return _describe_stuck_connections(result)
+    if all(map(points_at_system, findings)):
+        return None
+    findings = [finding for finding in findings if not points_at_system(finding)]
+    operations = [operation for finding in findings for operation in finding.operations]
+    for operation in operations:
+        if operation["type"] == "fail" and operation.get("error"):
+            rollback = "send ROLLBACK after this error, and " if operation["f"] == TRANSACTION else ""
+            return (
+                f"the client reports that the {operation['f']} had no effect after `{operation['error']}`, but the operation "
+                f"did take effect: {rollback}remove this error from `not_done`"
+            )
+    question = question_of_client(findings[0])
+    if is_http(result.system.name):
+        question = (
+            "does each request implement its operation, and does `result` select exactly the operation's return value?"
+        )
+    return (
+        f"a single replica that was never stopped rarely returns inconsistent results, so check the client first: {question} "
+        "If the client is correct, the system fails even without faults"
+    )
+
+
+def _describe_stuck_connections(result: RunResult) -> str | None:
+    """Return an explanation if the client keeps using connections after they were reset.
+
+    Returns None if the client reconnects, or if the service itself may have hung.
+    """
+    anomalies = [finding.anomaly for finding in result.findings]
+    errors = result.client_errors
+    if (
+        NO_PROGRESS not in anomalies
+        or CRASHED in anomalies
+        or not errors
+        or errors[0].typical.suggests_unreachable_service
+    ):
+        return None
+    is_listed = result.operations.by_function[errors[0].f].info < errors[0].count
+    advice = (
+        "remove this error from `not_done`, so that the client reconnects after it"
+        if is_listed
+        else "make `close` end the connection, and `connect` open a new one"
+    )
+    return (
+        f"no operation succeeded after its connections were reset, although the replica kept running "
+        f"({errors[0].text}): {advice}"
+    )
