@@ -158,7 +158,7 @@ class CheckResult:
         if self:
             return
         if self.verdict == "valid":
-            raise UnexpectedVerdict("no operation succeeded, so nothing was tested")
+            raise UnexpectedVerdict("there is nothing to check: no operation succeeded")
         if not self.findings:
             raise UnexpectedVerdict(self.sentence)
         first, *others = self.findings
