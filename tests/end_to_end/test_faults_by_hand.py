@@ -40,7 +40,7 @@ PROJECT = "rashomon-test"
 
 def rashomon(command: str, exit_code: int = 0) -> str:
     """Run a command in this process. Returns its standard output, or its error message if it is expected to fail."""
-    result: Result = CliRunner().invoke(main, command.split())
+    result: Result = CliRunner().invoke(main, command.split(), prog_name="rashomon")
     assert result.exit_code == exit_code, result.output
     return result.stderr.removeprefix("rashomon: ").strip() if exit_code > 2 else result.stdout
 
@@ -112,7 +112,7 @@ def test_the_walk_on_a_local_cluster_and_further_faults(local: None, tmp_path: P
     assert [rashomon(command, 3) for command in rejected] == snapshot(
         [
             "unknown target 'n9' (the replicas are n1 to n5): did you mean 'n5'?",
-            "fault 'latency': option 'latency_ms': Input should be a valid integer, unable to parse string as an integer, and not 'fast'",
+            "invalid value for '--latency-ms': 'fast' is not a valid integer: see `rashomon fault latency --help`",
             "packet-loss: this fault needs network namespaces, which the replicas of multi-paxos don't have here: use the fault `latency` or `reset`, or run `rashomon doctor` to check whether this machine allows namespaces",
             "no replica is isolated: isolate one with `rashomon fault partition --target leader`",
         ]
@@ -160,6 +160,7 @@ def test_a_start_is_undone_if_the_command_is_killed(local: None) -> None:
     assert is_alive(record.owner) or (list(records()) == [] and not find_marked(f"RASHOMON_CLUSTER={record.name}"))
 
 
+@pytest.mark.long
 @pytest.mark.docker
 def test_the_walk_in_containers_and_the_end_of_their_faults(monkeypatch: pytest.MonkeyPatch) -> None:
     def break_containers() -> ClusterRecord:

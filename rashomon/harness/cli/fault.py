@@ -5,7 +5,8 @@ from __future__ import annotations
 import inspect
 import json
 import sys
-from typing import Any, Literal, get_args, get_origin
+from collections.abc import Callable
+from typing import Any, Literal, cast, get_args, get_origin
 
 import click
 import yaml
@@ -119,12 +120,16 @@ def _option_for(key: str, field: FieldInfo) -> click.Option:
         return click.Option([f"--{flag}/--no-{flag}", key], default=None, help=" ".join(sentences))
     choices = get_args(kind) if get_origin(kind) is Literal else ()
     metavar = "|".join(map(str, choices)) or _METAVARS.get(kind, "VALUE")
-    # The model converts text to numbers itself. Other values, such as lists, are written as in a campaign.
-    is_text = kind in _METAVARS or (str in get_args(kind) and type(None) in get_args(kind))
-    is_text = is_text or (bool(choices) and all(isinstance(choice, str) for choice in choices))
-    return click.Option(
-        [f"--{flag}", key], type=str if is_text else _parse_yaml, metavar=metavar, help=" ".join(sentences)
-    )
+    return click.Option([f"--{flag}", key], type=_parser_for(kind), metavar=metavar, help=" ".join(sentences))
+
+
+def _parser_for(kind: Any) -> Callable[[str], Any]:
+    """Return the function that converts an option's text. Values such as lists are written as in a campaign."""
+    if kind in _METAVARS:
+        return cast(Callable[[str], Any], kind)
+    alternatives = set(get_args(kind))
+    is_choice = get_origin(kind) is Literal and all(isinstance(choice, str) for choice in alternatives)
+    return str if is_choice or alternatives == {str, type(None)} else _parse_yaml
 
 
 def _parse_yaml(text: str) -> Any:
