@@ -176,7 +176,7 @@ def run_cases(cases: Sequence[RunSpec], directory: Path, results: Path) -> Campa
     with public_errors(), importable(directory), only_to_files():
         results = results.absolute()
         require_abilities(cases)
-        clients = ClientCheck(results, interrupt).check_new(cases)
+        clients = _GuardedClientCheck(results, interrupt).check_new(cases)
         runner = _StoppingRunner(cases, results, interrupt)
         if clients.blocking is None:
             runner.run()
@@ -185,6 +185,12 @@ def run_cases(cases: Sequence[RunSpec], directory: Path, results: Path) -> Campa
     if clients.blocking is not None:
         raise _client_error(clients.blocking)
     return CampaignResults(runner.finished, clients.bug_by_system)
+
+
+class _GuardedClientCheck(ClientCheck):
+    def run_case(self, title: str, case: RunSpec) -> tuple[RunResult | RashomonError, Path]:
+        with using_machine(case.cluster):
+            return super().run_case(title, case)
 
 
 class _StoppingRunner(CampaignRunner):

@@ -19,6 +19,7 @@ from pydantic import ValidationError
 
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
+from rashomon.harness.api.cleanup_guard import cleanup_guard
 from rashomon.harness.campaign.validate import check_fit, check_scenario
 from rashomon.harness.clusters.cleanup import clean_up
 from rashomon.harness.clusters.hosts.docker.context import engine_address
@@ -111,8 +112,9 @@ def _require_namespaces(case: RunSpec, system: System) -> None:
 def using_machine(cluster: str) -> Iterator[None]:
     """Prepare for a cluster of the given kind, which the block starts and stops.
 
-    This cleans up after killed processes, as every command does. A machine has only one `docker` cluster, so this also
-    waits until no other Python program uses it, such as another worker of pytest-xdist.
+    This cleans up after killed processes, as every command does, and starts a guard that cleans up if this process is
+    killed. A machine has only one `docker` cluster, so this also waits until no other Python program uses it, such as
+    another worker of pytest-xdist.
     """
     kind, thread = CLUSTER_KINDS[cluster], threading.get_ident()
     with ExitStack() as stack:
@@ -124,6 +126,7 @@ def using_machine(cluster: str) -> Iterator[None]:
         if not kind.has_virtual_time:
             for sentence in clean_up():
                 _log.info("%s", sentence)
+            stack.enter_context(cleanup_guard())
         yield
 
 

@@ -24,6 +24,8 @@ PROJECT = "rashomon"
 """The name of the compose project that the harness starts. Containers that are already running may belong to a
 different project.
 """
+CALLER = "RASHOMON_COMPOSE_CALLER"
+"""The environment variable that holds the pid of the process that started Compose, so that a guard can find Compose."""
 _TAKEN = re.compile(r"([0-9.]+:\d+).*(?:address already in use|port is already allocated)")
 _UP_SECONDS = 900
 """The timeout for `docker compose up`. It is long because the first call may have to pull or build images."""
@@ -99,7 +101,7 @@ def run_compose(
         stderr=subprocess.PIPE,
         text=True,
         errors="replace",
-        env={**os.environ, **engine, **environment},
+        env={**os.environ, **engine, **environment, CALLER: str(os.getpid())},
         cwd=file.parent,
         # Only the harness should receive Ctrl-C. It then removes the containers that this call has started.
         start_new_session=True,
