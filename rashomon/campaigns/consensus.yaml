@@ -36,6 +36,13 @@ cases:
         - {at_seconds: 2, process: 1, replica: n1, f: read, key: l, outcome: ok, results: [[b, a]]}
         - {at_seconds: 3, process: 2, replica: n2, f: read, key: l, outcome: ok, results: [[b, a]]}
         - {at_seconds: 4, process: 3, replica: n3, f: read, key: l, outcome: ok, results: [[b, a]]}
+      point:
+        statement: One instance of consensus per slot puts concurrent messages into one order
+        events:
+          - {message: decide, sender: n2, says: "n1 and n2 compete for slot 1, and the message of n2 is chosen"}
+          - {message: prepare, sender: n1, says: n1 proposes its message again for the next slot}
+          - {complete: 1, results: [1], says: That message gets the second position}
+          - {complete: 5, results: [[b, a]], says: "n3, which proposed neither message, delivers them in the same order"}
 
   # This scenario shows why the order matters. n2 receives `open` before `register`, so it rejects an auction that n1
   # has opened.
@@ -51,3 +58,11 @@ cases:
         - {at_seconds: 1, process: 1, replica: n1, f: register, key: h, value: ann}
         - {at_seconds: 1.02, process: 2, replica: n1, f: open, key: h, value: [ann, vase], outcome: ok, results: [true]}
         - {at_seconds: 5, process: 3, replica: n2, f: look, key: h, value: vase}
+      point:
+        statement: Replicas that apply the same operations in different orders diverge
+        events:
+          - {message: update, receiver: n2, says: "The primary sends `register` to n2, and the message is delayed"}
+          - {message: update, receiver: n2, says: "`open` overtakes it"}
+          - {complete: 2, results: [true], says: "The primary has opened the auction, because the seller is registered"}
+          - {complete: 3, results: [null], says: "n2 applied `open` first and rejected it, so it has no such auction"}
+        anomaly: no order

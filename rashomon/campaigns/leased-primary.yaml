@@ -45,6 +45,14 @@ cases:
         - {at_seconds: 5.6, process: 4, replica: n1, f: read, key: x}
         - {at_seconds: 5.6, process: 5, replica: n2, f: read, key: x}
         - {at_seconds: 5.6, process: 6, replica: n3, f: read, key: x}
+      point:
+        statement: A primary that is cut off gives up its lease before another primary is elected
+        events:
+          - {inject: 1, says: The primary is cut off from the other replicas}
+          - {log: stops leading, says: "The primary cannot renew its lease, and steps down"}
+          - {role: primary, says: Another replica becomes the primary}
+          - {complete: 3, outcome: ok, says: The new primary acknowledges a write}
+          - {complete: 4, results: [new, newer], says: A later read returns a new value}
 
   # The old primary is cut off again, but its clock runs at a fifth of the normal rate. It believes that its lease is
   # still valid.
@@ -63,6 +71,15 @@ cases:
         - {at_seconds: 5.6, process: 4, replica: n1, f: read, key: x}
         - {at_seconds: 5.6, process: 5, replica: n2, f: read, key: x}
         - {at_seconds: 5.6, process: 6, replica: n3, f: read, key: x}
+      point:
+        statement: A lease does not prevent a stale read if the primary's clock drifts beyond the bound
+        events:
+          - {inject: 1, says: The clock of the primary slows to a fifth of the normal rate}
+          - {inject: 2, says: The primary is cut off from the other replicas}
+          - {role: primary, says: "The lease expires on the other clocks, and another replica becomes the primary"}
+          - {complete: 3, outcome: ok, says: The new primary acknowledges a write}
+          - {complete: 4, results: [old], says: "On its slow clock, the old primary still has the lease, and serves the old value"}
+        anomaly: stale read
     expect: violation
 
   # The clocks are accurate, but with this bug the primary keeps serving after its lease has expired.
@@ -80,6 +97,14 @@ cases:
         - {at_seconds: 5.6, process: 4, replica: n1, f: read, key: x}
         - {at_seconds: 5.6, process: 5, replica: n2, f: read, key: x}
         - {at_seconds: 5.6, process: 6, replica: n3, f: read, key: x}
+      point:
+        statement: A primary that ignores the expiry of its lease serves a stale read
+        events:
+          - {inject: 1, says: The primary is cut off from the other replicas}
+          - {role: primary, says: "The lease expires, and another replica becomes the primary"}
+          - {complete: 3, outcome: ok, says: The new primary acknowledges a write}
+          - {complete: 4, results: [old], says: The old primary still serves the old value}
+        anomaly: stale read
     expect: violation
 
   # The clocks are accurate, but with this bug the backups elect a new primary before the old lease has expired.
@@ -97,6 +122,14 @@ cases:
         - {at_seconds: 5.6, process: 4, replica: n1, f: read, key: x}
         - {at_seconds: 5.6, process: 5, replica: n2, f: read, key: x}
         - {at_seconds: 5.6, process: 6, replica: n3, f: read, key: x}
+      point:
+        statement: Backups that do not wait for the lease to expire cause a stale read
+        events:
+          - {inject: 1, says: The primary is cut off from the other replicas}
+          - {role: primary, says: The backups elect a new primary during the six-second lease}
+          - {complete: 3, outcome: ok, says: The new primary acknowledges a write}
+          - {complete: 4, results: [old], says: "The old primary relies on its lease, and serves the old value"}
+        anomaly: stale read
     expect: violation
 
   # A six-second lease lasts longer on a slow clock. The backups wait long enough to cover the maximum drift.
@@ -115,6 +148,14 @@ cases:
         - {at_seconds: 10, process: 4, replica: n1, f: read, key: x}
         - {at_seconds: 10, process: 5, replica: n2, f: read, key: x}
         - {at_seconds: 10, process: 6, replica: n3, f: read, key: x}
+      point:
+        statement: Backups that allow for clock drift wait until a slow primary's lease has expired
+        events:
+          - {inject: 1, says: "The clock of the primary slows by 30%, which is within the bound"}
+          - {inject: 2, says: The primary is cut off from the other replicas}
+          - {complete: 4, results: [old], says: "More than six seconds later, the primary still serves reads under its lease"}
+        never:
+          - {message: vote, after: 2, before: 3, says: "Until then, no backup asks for votes, so the value is still current"}
 
   # With this bug, the backups do not allow for drift, and elect a new primary too early.
   - clients: *persistent
@@ -132,6 +173,15 @@ cases:
         - {at_seconds: 10, process: 4, replica: n1, f: read, key: x}
         - {at_seconds: 10, process: 5, replica: n2, f: read, key: x}
         - {at_seconds: 10, process: 6, replica: n3, f: read, key: x}
+      point:
+        statement: Backups that do not allow for clock drift elect a new primary too early
+        events:
+          - {inject: 1, says: "The clock of the primary slows by 30%, which is within the bound"}
+          - {inject: 2, says: The primary is cut off from the other replicas}
+          - {role: primary, says: "The backups wait only six seconds, and elect a new primary"}
+          - {complete: 3, outcome: ok, says: The new primary acknowledges a write}
+          - {complete: 4, results: [old], says: "On its slow clock, the old primary still has the lease, and serves the old value"}
+        anomaly: stale read
     expect: violation
 
   # The backups grant an eight-second lease and are then restarted. They no longer remember the grant, so they wait for
@@ -152,6 +202,14 @@ cases:
         - {at_seconds: 9.2, process: 4, replica: n1, f: read, key: x}
         - {at_seconds: 9.2, process: 5, replica: n2, f: read, key: x}
         - {at_seconds: 9.2, process: 6, replica: n3, f: read, key: x}
+      point:
+        statement: Restarted backups wait for a full lease period, because they may have granted a lease
+        events:
+          - {inject: 1, says: The primary is cut off from the other replicas}
+          - {heal: 3, says: "Both backups restart, and no longer remember the lease that they granted"}
+          - {complete: 4, results: [old], says: The primary still serves reads under that lease}
+        never:
+          - {message: vote, after: 1, before: 3, says: "Until then, no backup asks for votes, so the value is still current"}
 
   # With this bug, the restarted backups vote without waiting.
   - clients: *persistent
@@ -170,4 +228,13 @@ cases:
         - {at_seconds: 9.2, process: 4, replica: n1, f: read, key: x}
         - {at_seconds: 9.2, process: 5, replica: n2, f: read, key: x}
         - {at_seconds: 9.2, process: 6, replica: n3, f: read, key: x}
+      point:
+        statement: Restarted backups that forget the lease they granted cause a stale read
+        events:
+          - {inject: 1, says: The primary is cut off from the other replicas}
+          - {heal: 3, says: "Both backups restart, and no longer remember the lease that they granted"}
+          - {role: primary, says: They elect a new primary without waiting}
+          - {complete: 3, outcome: ok, says: The new primary acknowledges a write}
+          - {complete: 4, results: [old], says: "The old primary relies on its lease, and serves the old value"}
+        anomaly: stale read
     expect: violation

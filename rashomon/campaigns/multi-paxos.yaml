@@ -39,3 +39,12 @@ cases:
         - {at_seconds: 2, process: 1, replica: n1, f: cas, key: x, value: [null, first], outcome: ok, results: [true]}
         - {at_seconds: 7, process: 2, replica: n2, f: cas, key: x, value: [null, second], outcome: ok, results: [false]}
         - {at_seconds: 10.5, process: 3, replica: n1, f: read, key: x, outcome: ok, results: [first]}
+      point:
+        statement: A retried operation takes effect only once, although its leader crashed
+        events:
+          - {message: accept, says: The leader sends the operation to the followers}
+          - {inject: 2, says: The leader crashes before it can reply}
+          - {role: leader, says: Another replica becomes the leader}
+          - {complete: 1, results: [true],
+             says: "The client retries, and gets the result of a first execution: its `cas` succeeded"}
+          - {complete: 3, results: [first], says: A later read returns the value}

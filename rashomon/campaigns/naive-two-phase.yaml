@@ -42,6 +42,15 @@ cases:
       operations:
         - {at_seconds: 4, process: 1, replica: n1, f: write, key: x, value: first, outcome: ok, results: [true]}
         - {at_seconds: 4.2, process: 2, replica: n2, f: write, key: x, value: second, outcome: ok, results: [true]}
+      point:
+        statement: Without ballots, two coordinators can commit different values for the same slot
+        events:
+          - {inject: 2, says: "n1 and n2 lose contact, but both still reach n3"}
+          - {role: leader, replica: n2, says: "n2 suspects that n1 has crashed, and becomes a second coordinator"}
+          - {message: ack, sender: n3, receiver: n1, says: n3 acknowledges the proposal of n1}
+          - {message: ack, sender: n3, receiver: n2, says: n3 also acknowledges the proposal of n2}
+          - {complete: 2, results: [true], says: Both writes succeed}
+        anomaly: written twice
 
   # n1 receives both acknowledgments and replies to its client, but its commit message is lost. n2 takes over without
   # asking which values were acknowledged. Heartbeats are rare, so that they do not delay other messages.
@@ -58,3 +67,12 @@ cases:
       operations:
         - {at_seconds: 1.5, process: 1, replica: n1, f: write, key: x, value: first, outcome: ok, results: [true]}
         - {at_seconds: 17, process: 2, replica: n2, f: write, key: x, value: second, outcome: ok, results: [true]}
+      point:
+        statement: A new coordinator that does not ask what was acknowledged overwrites a committed value
+        events:
+          - {inject: 2, says: The messages of n1 stop reaching the other replicas}
+          - {complete: 1, results: [true], says: "n1 has all acknowledgments and replies to its client, but its commit is lost"}
+          - {role: leader, replica: n2, says: n2 takes over}
+          - {message: value, sender: n2, says: n2 proposes another value for the same slot}
+          - {complete: 2, results: [true], says: The second write succeeds too}
+        anomaly: written twice

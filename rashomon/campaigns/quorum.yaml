@@ -52,6 +52,14 @@ cases:
         - {at_seconds: 2.6, process: 9, replica: n3, f: write, key: x, value: new 8}
         - {at_seconds: 7, process: 10, replica: n1, f: read, key: x, outcome: ok, results: [old]}
         - {at_seconds: 7, process: 11, replica: n2, f: read, key: x, outcome: ok, results: [old]}
+      point:
+        statement: If R + W = N, a read can miss an acknowledged write
+        events:
+          - {inject: 1, says: n1 and n2 are cut off from the other three replicas}
+          - {complete: 9, outcome: ok, says: "A write reaches n3, n4 and n5, which are a write quorum"}
+          - {inject: 4, says: "The partition heals, but n3, n4 and n5 are slow"}
+          - {complete: 10, results: [old], says: "n1 and n2 are a read quorum, and both have only the old value"}
+        anomaly: stale read
 
   # R = W = 1: every replica responds on its own. This is fast, but reads can be stale.
   - systems: {quorum: {read_quorum: 1, write_quorum: 1}}

@@ -44,6 +44,15 @@ cases:
         - {at_seconds: 2, process: 1, replica: n1, f: cas, key: x, value: [null, first], outcome: ok, results: [true]}
         - {at_seconds: 7, process: 2, replica: n2, f: cas, key: x, value: [null, second], outcome: ok, results: [false]}
         - {at_seconds: 10.5, process: 3, replica: n1, f: read, key: x, outcome: ok, results: [first]}
+      point:
+        statement: A retried operation takes effect only once, although its leader crashed
+        events:
+          - {message: append, says: The leader sends the operation to the followers}
+          - {inject: 2, says: The leader crashes before it can reply}
+          - {role: leader, says: Another replica becomes the leader}
+          - {complete: 1, results: [true],
+             says: "The client retries, and gets the result of a first execution: its `cas` succeeded"}
+          - {complete: 3, results: [first], says: A later read returns the value}
 
   # The leader is cut off, and its clock runs at a tenth of the normal rate. It still believes that it is the leader
   # while a new leader accepts a write. It confirms its leadership with a majority before each read, so the slow clock
@@ -63,6 +72,15 @@ cases:
         - {at_seconds: 5.6, process: 4, replica: n1, f: read, key: x}
         - {at_seconds: 5.6, process: 5, replica: n2, f: read, key: x}
         - {at_seconds: 5.6, process: 6, replica: n3, f: read, key: x}
+      point:
+        statement: A deposed leader serves no stale read, because it confirms its leadership before each read
+        events:
+          - {inject: 1, says: "The leader's clock slows down, so the leader will not notice that it is isolated"}
+          - {inject: 2, says: The leader is cut off}
+          - {role: leader, says: Another replica becomes the leader}
+          - {complete: 3, outcome: ok, says: The new leader acknowledges a write}
+          - {complete: 4, results: [new, newer],
+             says: "A later read returns a new value, because only the new leader reaches a majority"}
 
   # With this bug, the old leader skips that confirmation and serves a stale read.
   - replicas: 3
@@ -81,6 +99,15 @@ cases:
         - {at_seconds: 5.6, process: 4, replica: n1, f: read, key: x}
         - {at_seconds: 5.6, process: 5, replica: n2, f: read, key: x}
         - {at_seconds: 5.6, process: 6, replica: n3, f: read, key: x}
+      point:
+        statement: A deposed leader that does not confirm its leadership serves a stale read
+        events:
+          - {inject: 1, says: "The leader's clock slows down, so the leader will not notice that it is isolated"}
+          - {inject: 2, says: The leader is cut off}
+          - {role: leader, says: Another replica becomes the leader}
+          - {complete: 3, outcome: ok, says: The new leader acknowledges a write}
+          - {complete: 4, results: [old], says: The old leader serves the old value without asking a majority}
+        anomaly: stale read
     expect: violation
 
   # With this bug, two of five replicas count as a majority, so both sides of a partition accept writes.

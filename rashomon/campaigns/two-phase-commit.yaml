@@ -58,3 +58,12 @@ cases:
         - {at_seconds: 3, process: 3, replica: n3, f: write, key: x, value: second, outcome: fail}
         - {at_seconds: 9.5, process: 2, replica: n2, f: read, key: x, outcome: ok, results: [null]}
         - {at_seconds: 16, process: 3, replica: n3, f: read, key: x, outcome: ok, results: [null]}
+      point:
+        statement: "Two-phase commit blocked: the leader crashed after the other replicas had voted yes"
+        events:
+          - {message: vote, sender: n2, says: n2 votes yes. It may now neither commit nor abort on its own}
+          - {inject: 2, says: The leader n1 crashes before it has decided}
+          - {message: ask, sender: n2, says: "n2 asks for the decision, which only n1 can make"}
+          - {complete: 2, outcome: fail, says: "A read at n2 fails, because n2 does not know whether the write took effect"}
+          - {message: decide, sender: n1, says: "The leader restarts, and aborts the write"}
+          - {complete: 4, results: [null], says: Only now can n2 serve a read}

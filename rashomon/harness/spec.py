@@ -7,7 +7,7 @@ directory. The descriptions of the fields are published as the reference of camp
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Annotated, Any, ClassVar, Literal
 
@@ -666,6 +666,12 @@ class ScenarioSpec(ExtensibleSpec):
         return sorted(self.operations, key=lambda operation: operation.at_seconds)
 
 
+def assign_parts(replicas: int, sizes: Mapping[str, int]) -> dict[str, str]:
+    """Map the name of each replica to its part, given the number of replicas in each part. The others are servers."""
+    parts = [part for part, count in sizes.items() for _ in range(count)] + [SERVER] * replicas
+    return {f"n{number}": part for number, part in enumerate(parts[:replicas], 1)}
+
+
 class CodeFile(Spec):
     """The path and checksum of a user's source file or system description at the start of a run."""
 
@@ -809,8 +815,7 @@ class RunSpec(ExtensibleSpec):
     @property
     def part_by_replica(self) -> dict[str, str]:
         """Maps each replica's name to its part of the cluster, such as `server` or `spare`."""
-        parts = [part for part, count in self.parts.items() for _ in range(count)]
-        return dict(zip(self.replica_names, [*parts, *[SERVER] * self.replicas], strict=False))
+        return assign_parts(self.replicas, self.parts)
 
     @property
     def initial_members(self) -> tuple[str, ...]:

@@ -122,7 +122,10 @@ def test_a_seeded_bug_is_named(violation: Path, tmp_path: Path) -> None:
 def test_messages_are_described_in_the_words_of_the_protocol(violation: Path, tmp_path: Path) -> None:
     directory = Path(shutil.copytree(violation, tmp_path / "run"))
     message = {"type": "accept", "ballot": [1, 1], "entries": []}
-    step = {"time": 5, "what": "send", "replica": "n1", "peer": "n2", "key": "n1->n2 accept 1", "message": message}
+    results = json.loads((directory / "results.json").read_text("utf-8"))
+    (directory / "results.json").write_text(json.dumps({**results, "cluster": "simulated"}), "utf-8")
+    time = results["checks"][0]["findings"][0]["prefix_end"]
+    step = {"time": time, "what": "send", "replica": "n1", "peer": "n2", "key": "n1->n2 accept 1", "message": message}
     (directory / "trace.jsonl").write_text(json.dumps(step) + "\n", "utf-8")
     assert snapshot("accept: nothing (ballot 1.1)") in wording(read_page(directory).text)
 

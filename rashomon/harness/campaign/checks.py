@@ -70,7 +70,7 @@ def check_options(spec: RunSpec, limits: Limits | None = None) -> CheckOptions:
         model=MODELS[model]() if model else None,
         staleness_limit_ms=spec.checks.staleness_limit_ms,
         faults_expected=bool(spec.nemesis.streams),
-        scenario=None if spec.scenario is None else _expected_operations(spec.scenario),
+        scenario=None if spec.scenario is None else expected_operations(spec.scenario),
         recovery_seconds=spec.recovery_seconds,
         require=spec.require,
         is_read=workload.is_read,
@@ -136,7 +136,8 @@ def is_builtin(checker: type[Checker]) -> bool:
     return checker.__module__.startswith("rashomon.")
 
 
-def _expected_operations(scenario: ScenarioSpec) -> list[ExpectedOperation]:
+def expected_operations(scenario: ScenarioSpec) -> list[ExpectedOperation]:
+    """Return the operations of a scenario in the form that the `scenario` checker needs."""
     return [
         ExpectedOperation(
             operation.process, operation.f, operation.key, operation.value, operation.outcome, operation.results

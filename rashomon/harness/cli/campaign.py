@@ -11,6 +11,7 @@ from rich.markup import escape
 
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.cli.case import exit_code, print_network, run_case
+from rashomon.harness.cli.story import has_few_scenarios
 from rashomon.harness.cli.terminal import console, plain_table, verdict_cell
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
@@ -29,12 +30,17 @@ from rashomon.harness.systems.by_name import make_system
 
 
 def run_campaign(
-    cases: Sequence[RunSpec], results: Path, interrupt: threading.Event, executor: RemoteExecutor | None = None
+    cases: Sequence[RunSpec],
+    results: Path,
+    interrupt: threading.Event,
+    executor: RemoteExecutor | None = None,
+    stories: bool | None = None,
 ) -> int:
     """Run the cases of a campaign in order, and return the exit code. A failed case does not stop the campaign.
 
     If a case sets `until_violation`, its remaining seeds are skipped once one seed has produced the violation that the
-    case looks for. Simulated cases run on `executor` if it is given.
+    case looks for. Simulated cases run on `executor` if it is given. `stories` says whether to print the whole story of
+    each scenario. By default, the stories are printed if there are few scenarios.
     """
     out = console()
     simulate = simulate_here if executor is None else SimulateAhead(executor, cases)
@@ -48,6 +54,7 @@ def run_campaign(
     check_results_writable(results)
     ensure_index(campaign_directory(results, cases[0].campaign))
     print_network(out, cases)
+    whole_stories = has_few_scenarios(cases) if stories is None else stories
     finished: list[RunResult] = []
     directories: list[Path] = []
     code = EXIT_AS_EXPECTED
@@ -55,7 +62,9 @@ def run_campaign(
     while waiting:
         case = waiting.pop(0)
         number = len(cases) - len(waiting)
-        outcome, directory = run_case(out, f"{case.campaign} {number}/{len(cases)}", case, results, interrupt, simulate)
+        outcome, directory = run_case(
+            out, f"{case.campaign} {number}/{len(cases)}", case, results, interrupt, simulate, whole_story=whole_stories
+        )
         seeds = [other for other in cases if case.differs_only_by_seed(other)] if case.until_violation else []
         if len(seeds) > 1 and isinstance(outcome, RunResult) and not interrupt.is_set():
             tried = f"{seeds.index(case) + 1} of {len(seeds)} seeds tried"
@@ -78,6 +87,8 @@ def run_campaign(
             break
     if finished:
         _print_table(out, finished)
+    if stories is None and not whole_stories:
+        out.print("To see every step of a scenario, select it with --only, or add --story.", style="dim")
     code = code or exit_code(finished, interrupt.is_set())
     if failed_clients:
         doubtful = [result for result in finished if result.verdict == "valid"]

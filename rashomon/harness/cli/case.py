@@ -25,6 +25,8 @@ from rashomon.harness.errors import (
     RashomonError,
 )
 from rashomon.harness.fault_catalog import builtin_faults
+from rashomon.harness.report.narration.story import read_story
+from rashomon.harness.report.run_directory import read_run_directory
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.run import run
@@ -69,11 +71,12 @@ def run_case(
     interrupt: threading.Event,
     simulate: Simulate = simulate_here,
     show: Callable[[Console, RunResult], None] | None = None,
+    whole_story: bool = False,
 ) -> tuple[RunResult | RashomonError, Path]:
     """Run one case and print its verdict. Return its result, or the error that ended it, together with the run
     directory.
 
-    If `show` is given, it prints the result instead of `print_verdict`.
+    If `show` is given, it prints the result instead of `print_verdict`. `whole_story` prints all events of a scenario.
     """
     directory = make_run_directory(results, case)
     in_order = case.scenario is not None and case.scenario.order
@@ -90,7 +93,12 @@ def run_case(
         out.print(f"  [bold red]failed[/]: {escape(str(error))}")
         out.print(f"    recorded files: {directory}", markup=False, soft_wrap=True)
         return error, directory
-    (show or print_verdict)(out, outcome)
+    if show is not None:
+        show(out, outcome)
+    elif case.scenario is not None and outcome.report.exists() and (whole_story or case.scenario.point):
+        print_verdict(out, outcome, read_story(read_run_directory(directory)), whole_story)
+    else:
+        print_verdict(out, outcome)
     return outcome, directory
 
 

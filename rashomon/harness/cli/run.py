@@ -42,6 +42,8 @@ from rashomon.harness.systems.by_name import make_system
 @only_option
 @executor_option
 @results_option
+@click.option("--story/--no-story", default=None,
+              help="Print every step of each scenario. Default: only if at most two scenarios run.")  # fmt: skip
 @click.option("--dry-run", is_flag=True, help="Print the cases with all defaults filled in, without running anything.")
 def run_command(
     campaign: Path,
@@ -52,6 +54,7 @@ def run_command(
     only: str | None,
     executor: str,
     results: Path,
+    story: bool | None,
     dry_run: bool,
 ) -> None:
     """Run every case of CAMPAIGN: start a cluster, inject faults while clients send operations, and check the history.
@@ -67,6 +70,7 @@ def run_command(
     rashomon run quickstart
     rashomon run quickstart --only multi-paxos --duration 60 --seed 7
     rashomon run quickstart --cluster simulated
+    rashomon run partitioned --only "a single coordinator"
     rashomon run multi-paxos --dry-run
 
     Exit codes: 0 as expected, 1 an unexpected violation (or an expected one was not found), 2 unknown, 3 bad input, 4 a
@@ -82,7 +86,7 @@ def run_command(
     from rashomon.harness.cli.campaign import run_campaign  # slow to import, and not needed by --dry-run
 
     with interruptible() as interrupt, executor_and_jobs(executor, None) as (workers, _):
-        code = run_campaign(cases, results, interrupt, workers)
+        code = run_campaign(cases, results, interrupt, workers, story)
         if code == EXIT_AS_EXPECTED and any(map(_is_external, cases)) and all(case.expect == "valid" for case in cases):
             _print_next_steps(console(), campaign, cases)
         sys.exit(code)

@@ -12,8 +12,10 @@ from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.checkers.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.finding_lines import split_finding
 from rashomon.harness.checkers.result import Finding
+from rashomon.harness.cli.story import print_point, print_story
 from rashomon.harness.cli.terminal import VERDICT_STYLE, counted, print_finding, print_indented
 from rashomon.harness.report.log_summary import warning_sentences
+from rashomon.harness.report.narration.story import Story
 from rashomon.harness.report.page import notes_on_client
 from rashomon.harness.report.summary import limits_sentence, silent_sentence
 from rashomon.harness.run_result import RunResult
@@ -21,8 +23,11 @@ from rashomon.harness.run_result import RunResult
 _MAX_FIRST_FINDINGS = 3
 
 
-def print_verdict(out: Console, result: RunResult) -> None:
-    """Print the verdict of a run with its reason, the first findings, and the commands that replay and shrink it."""
+def print_verdict(out: Console, result: RunResult, story: Story | None = None, whole_story: bool = False) -> None:
+    """Print the verdict of a run with its reason, the first findings, and the commands that replay and shrink it.
+
+    `story` is the story of the run's scenario. Unless `whole_story` is set, only the events of its point are printed.
+    """
     verdict = result.verdict
     findings = result.findings
     expected = ", as expected" if result.as_expected else f" (expected: {escape(str(result.expectation))})"
@@ -32,7 +37,14 @@ def print_verdict(out: Console, result: RunResult) -> None:
         reason = f"{result.headline} ({count})" if result.headline else count
         if lost and result.headline and lost.lower().startswith(result.headline.lower()):
             reason, lost = f"{lost}; {count}", None  # the headline is the beginning of this sentence
-    print_indented(out, f"  [{VERDICT_STYLE[verdict]}]{verdict}[/]{expected}: {escape(reason)}", "    ")
+    point = story.point if story else None
+    is_headline = point is not None and point.statement == result.headline
+    opening = f"[bold]{escape(result.headline)}[/]" if is_headline else escape(reason)
+    print_indented(out, f"  [{VERDICT_STYLE[verdict]}]{verdict}[/]{expected}: {opening}", "    ")
+    if point and not findings:
+        print_point(out, point, result.headline, with_steps=not whole_story)
+    if is_headline:
+        print_indented(out, f"    {escape(reason)}", "      ")
     if result.mismatch:
         is_shown = not set(result.anomalies).isdisjoint(result.expected_anomalies)
         hint = (
@@ -59,6 +71,8 @@ def print_verdict(out: Console, result: RunResult) -> None:
         print_finding(out, f"[red]{escape(lines.label)}[/]", lines, "    ", after="" if index else result.headline)
     if (more := result.findings_total - len(shown)) > 0:
         out.print(f"    and {more} more in the report")
+    if point and findings:  # a violation always comes first
+        print_point(out, point, result.headline, with_steps=not whole_story)
     if (demand := result.statistics("isolation").get("demand")) and demand not in reason:
         print_indented(out, f"    [dim]{escape(demand)}[/]", "      ")
     if result.failover:
@@ -75,6 +89,8 @@ def print_verdict(out: Console, result: RunResult) -> None:
         print_indented(out, f"    note: {escape(note)}", "      ")
     for note in [note for note in result.notes if note not in reason][:5]:
         out.print(f"    note: {escape(note)}")
+    if story and whole_story:
+        print_story(out, story)
     if result.proxy:
         out.print(f"    proxy: {result.proxy}", markup=False)
     if result.report.exists():  # if there is no report, a note explains why

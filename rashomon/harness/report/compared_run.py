@@ -13,9 +13,9 @@ from rashomon.harness.report.headline import headline, read_causes, why_lost
 from rashomon.harness.report.narration.narrator import Fields, Line
 from rashomon.harness.report.narration.overview import narrate_overview
 from rashomon.harness.report.run_directory import RunDirectory, read_run_directory
-from rashomon.harness.report.sequence_diagram import find_protocol, read_first_steps
 from rashomon.harness.report.summary import summarize
 from rashomon.harness.report.text import format_date, format_time, name_with_options, plain_text
+from rashomon.harness.report.trace_file import find_protocol, read_first_steps
 from rashomon.harness.run_result import RunResult
 
 _MAX_STEPS = 100_000

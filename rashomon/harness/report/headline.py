@@ -22,6 +22,7 @@ from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report.fault_timeline import RoleInterval, read_roles
 from rashomon.harness.report.finding_picture import FindingView, read_findings
+from rashomon.harness.report.narration.point import CheckedPoint
 from rashomon.harness.report.operations import DisplayedOperation, last_time, read_operations
 from rashomon.harness.report.persisted_write import stored_before_reply
 from rashomon.harness.report.run_directory import RunDirectory
@@ -202,8 +203,10 @@ def read_causes(run: RunDirectory, operations: Sequence[DisplayedOperation] = ()
     return Causes(findings, read_roles(run.statuses, end, faults), faults, lost_by_key.keys(), end)
 
 
-def headline(summary: Summary, causes: Causes) -> str:
-    """Return the headline of a run."""
+def headline(summary: Summary, causes: Causes, point: CheckedPoint | None = None) -> str:
+    """Return the headline of a run. The `point` of a scenario replaces only the headline of a valid run."""
+    if summary.verdict == "valid" and point is not None:
+        return point.statement if point.is_shown else f"No violation found, but the run did not show {point.missing}"
     if summary.verdict == "valid":
         kept = summary.kept_by
         if kept:

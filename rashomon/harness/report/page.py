@@ -17,6 +17,7 @@ from rashomon.harness.report.finding_picture import FindingView, read_findings
 from rashomon.harness.report.headline import headline, read_causes, why_lost
 from rashomon.harness.report.log_lines import Entry, merge_with_events, read_log_lines
 from rashomon.harness.report.log_summary import warning_sentences
+from rashomon.harness.report.narration.story import read_story
 from rashomon.harness.report.operations import DisplayedOperation, read_operations
 from rashomon.harness.report.page_data import page_data, script_json, time_axis_data
 from rashomon.harness.report.page_header import (
@@ -27,18 +28,19 @@ from rashomon.harness.report.page_header import (
     page_warnings,
     strongest_model,
 )
-from rashomon.harness.report.page_messages import narrative, sequence_diagram
+from rashomon.harness.report.page_messages import narrative
 from rashomon.harness.report.page_settings import setup_rows
 from rashomon.harness.report.page_tables import availability_statistics, check_rows, error_rows, recovery_rows
 from rashomon.harness.report.render import policy, render, scripts, style
 from rashomon.harness.report.run_directory import RunDirectory
-from rashomon.harness.report.sequence_diagram import read_steps
+from rashomon.harness.report.sequence_diagram import lay_out
 from rashomon.harness.report.summary import Summary, summarize
 from rashomon.harness.report.text import (
     as_integer,
     as_sentences,
     plain_text,
 )
+from rashomon.harness.report.trace_file import read_steps
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.sources import is_description_path
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, BadDescription, load_external_system
@@ -57,7 +59,8 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
     causes = read_causes(run, operations)
     findings, intervals, faults = causes.findings, causes.intervals, causes.faults
     question = client_advice(run.results, causes.followers_that_acknowledged())
-    summary = replace(summary, headline=headline(summary, causes), question=question)
+    story = read_story(run)
+    summary = replace(summary, headline=headline(summary, causes, story.point if story else None), question=question)
     log = read_log_lines(run.path, faults)
     replicas = sorted({interval.replica for interval in intervals}, key=replica_order)
     data = page_data(
@@ -111,8 +114,9 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         errors=error_rows(run.results),
         by_function={f: counts.by_outcome() for f, counts in run.results.operations.by_function.items()},
         has_timeline=bool(operations or faults or intervals),
-        messages=sequence_diagram(run, faults),
-        narrative=narrative(run),
+        story=story,
+        messages=story and lay_out(story),
+        narrative=narrative(run, story),
     )
     return html, summary
 

@@ -6,6 +6,7 @@ import json
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +20,8 @@ SENT_MESSAGES_FILE = "messages.jsonl"
 """The steps that real replicas recorded during a scenario: see `rashomon.harness.runs.sent_messages`."""
 MAX_TRACED_OPERATIONS = 200
 """A scenario with more operations than this gets a trace only if it has a finding, and only up to its findings."""
-_LAST_STEPS = 6_000
+LAST_STEPS = 6_000
+"""The number of steps before a finding that a report reads from the trace of a randomized run."""
 
 _FIELD_TYPES_BY_KIND: dict[str, dict[str, type]] = {
     "send": {"peer": str, "key": str, "message": dict},
@@ -28,6 +30,7 @@ _FIELD_TYPES_BY_KIND: dict[str, dict[str, type]] = {
     "request": {"client": str, "sequence": int, "operation": dict},
     "reply": {"client": str, "sequence": int, "outcome": dict},
     "state": {"subject": str, "before": str, "after": str},
+    "role": {"role": str},
     "log": {"text": str},
 }
 
@@ -58,8 +61,17 @@ def read_step_file(path: Path, until_ns: int | None = None, limit: int = MAX_STE
 
 def read_steps(directory: Path, until_ns: int | None = None) -> Sequence[Step] | None:
     """Return the last steps of the run's trace, up to `until_ns`; None if it has no trace."""
-    recorded = read_step_file(directory / TRACE_FILE, until_ns, _LAST_STEPS)
+    recorded = read_step_file(directory / TRACE_FILE, until_ns, LAST_STEPS)
     return None if recorded is None else recorded.steps
+
+
+def read_first_steps(directory: Path, count: int) -> list[Step]:
+    """Return at most `count` steps from the start of the run's trace. The list is empty if the run has no trace."""
+    try:
+        with (directory / TRACE_FILE).open(encoding="utf-8", errors="replace") as file:
+            return list(islice(iter(lambda: _parse_step(file.readline()), None), count))
+    except OSError:
+        return []
 
 
 def _parse_step(line: str) -> Step | None:

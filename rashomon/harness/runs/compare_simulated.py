@@ -76,10 +76,11 @@ def _essential_fields(line: _Line) -> str:
 def _compare_internals(name: str, left: list[_Line], right: list[_Line], was_interrupted: bool) -> tuple[Label, str]:
     # Earlier versions did not take an extra status sample when a role changed, so ignore those samples.
     left, right = ([line for line in lines if _field(line, "changed") is not True] for lines in (left, right))
-    # Their traces had no changes of state, and ended before the end of a scenario.
+    # Their traces had no changes of role or state, and ended before the end of a scenario.
     is_trace = name == _TRACE
-    if is_trace and not all(any(_field(line, "what") == "state" for line in lines) for lines in (left, right)):
-        left, right = ([line for line in lines if _field(line, "what") != "state"] for lines in (left, right))
+    for kind in ("role", "state") if is_trace else ():
+        if not any(_field(line, "what") == kind for line in left):
+            right = [line for line in right if _field(line, "what") != kind]
     for old, new in zip(left, right, strict=False):
         if not _agree_on_common_fields(old.data, new.data):
             return "note", _describe_difference(name, old, new)

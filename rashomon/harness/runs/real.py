@@ -35,6 +35,7 @@ from rashomon.harness.invariants.recorded_actions import check_recorded_actions
 from rashomon.harness.report.log_summary import describe_stall_from_logs
 from rashomon.harness.runs.client_probes import probe_clients
 from rashomon.harness.runs.results import RunRecord
+from rashomon.harness.runs.sent_messages import write_sent_messages
 from rashomon.harness.runs.triggers import triggered_streams
 from rashomon.harness.runs.violation_watch import ViolationWatch
 from rashomon.harness.spec import RunSpec
@@ -110,6 +111,8 @@ class RealRun:
                 self._explain_stall(cluster, history)
                 if checks_invariants:
                     self._check_recorded_actions(history, until_ns)
+                if spec.scenario is not None:
+                    write_sent_messages(spec, self.directory, time.monotonic_ns() - history.now())
         for note in cluster.host.shutdown_notes:
             self._record.note(note)
 

@@ -168,6 +168,8 @@ class SimulatedReplica:
         """The role, leader and term that the protocol last reported."""
         self.role_since_ns = 0
         """The virtual time at which the role, leader or term last changed."""
+        self._traces_roles = world.traces_roles
+        self._traced_role: str | None = None
         self._has_logged = False
         """Whether the protocol wrote a log line since its last sync, which hints that its role may have changed."""
         self.deaths: list[Death] = []
@@ -226,6 +228,7 @@ class SimulatedReplica:
     def start(self) -> None:
         """Start the replica, and let the protocol recover from the records on its disk."""
         self.incarnation += 1
+        self._traced_role = None
         self._next_due = _NEVER
         self._heard_at.clear()
         elapsed_seconds = self.elapsed_seconds()
@@ -591,6 +594,9 @@ class SimulatedReplica:
                 self.log_lines.append((self.world.loop.now, f"warning: {warning}"))
             if (role := (status["role"], status["leader"], status["term"])) != self.role:
                 self.role, self.role_since_ns = role, self.world.loop.now
+        if self._traces_roles and (name := self.status()["role"]) != self._traced_role:
+            self._traced_role = name
+            self.add_step("role", role=name)
         if self.actions:
             actions, self.actions = self.actions, []
             self.world.check_actions(self.id, actions, self._turn_began)

@@ -18,6 +18,7 @@ Only the last 500,000 steps (`MAX_STEPS`) of a run are kept. `trace.jsonl` has o
 - `append`, `compact`, `sync`: `record` is appended to the journal, the journal is replaced, or the journal becomes
   durable.
 - `log`: the replica logs the line `text`.
+- `role`: the replica has a new `role`. Only the trace of a scenario has these steps.
 - `state`: the protocol reports that its `subject` changes from the state `before` to the state `after`.
 - `start`, `kill`, `die`: the replica's `incarnation` starts, is killed, or exits unexpectedly for the reason `why`.
 - `pause`, `resume`, `clock`, `wipe`: a fault changes the replica's state.

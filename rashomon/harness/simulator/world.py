@@ -60,6 +60,7 @@ class World:
         model: Model | None = None,
         overrides: DeliveryOverrides | None = None,
         trace: Trace | None = None,
+        traces_roles: bool = False,
         allows_partitions: bool = False,
         stop_at_violation: bool = False,
     ) -> None:
@@ -74,6 +75,8 @@ class World:
         self.first_members = tuple(name for name, part in parts.items() if part != SPARE)
         self.loop = EventLoop(MAX_EVENTS)
         self.trace = trace
+        self.traces_roles = trace is not None and traces_roles
+        """Whether the trace has each change of role. This needs a status after every turn, which is slow for a long run."""
         self.begun = False
         self.began_ns = 0
         """The virtual time at which the setup ended and the run began. Times in the history and the trace are relative
@@ -137,6 +140,7 @@ class World:
             spec.simulation,
             model=model_of(spec.workload.name),
             overrides=spec.scenario.messages if spec.scenario else None,
+            traces_roles=spec.scenario is not None,
             trace=trace,
             allows_partitions=any(recorded_fault_traits(fault).isolation is not None for fault in spec.allowed_faults),
             stop_at_violation=stop_at_violation,

@@ -52,6 +52,7 @@ class FirstValueWins(Protocol):
     tolerates = "none for certain"
     machines = {"write-once": frozenset({"read", "write"})}
     machines_reason = "each key is decided once, and never changes"
+    message_templates = {"propose": "propose for {key}: {v:request}", "holds": "holds for {key}: {v:request}"}
 
     def __init__(self, io: Io, machine: Machine, options: ProtocolOptions) -> None:
         super().__init__(io, machine, options)

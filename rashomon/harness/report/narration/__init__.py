@@ -1,7 +1,9 @@
-"""Describes the trace of a run in words.
+"""Describes the events of a run in words.
 
 - `narrator.py` has the wording of every kind of event. The sequence diagram uses it for its labels too.
 - `relevance.py` has the rules for selecting events that all views share.
+- `story.py` assembles the story that `rashomon run` prints for a scenario, and that the report draws. `events.py`
+  collects its events, `point.py` checks the scenario's point against them, and `folding.py` makes them short.
 - `overview.py` selects the few events that `rashomon compare` and `rashomon demo` show.
 - `details.py` selects the events that `rashomon shrink` prints and saves for the report.
 """

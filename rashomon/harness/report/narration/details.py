@@ -18,7 +18,12 @@ from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.report.narration.narrator import Delivery, Fields, Line, Narrator
-from rashomon.harness.report.narration.relevance import is_background, is_replica_event, is_send_between_replicas
+from rashomon.harness.report.narration.relevance import (
+    is_background,
+    is_replica_event,
+    is_send_between_replicas,
+    without_start_logs,
+)
 from rashomon.node.protocol import Protocol
 
 MAX_LINES = 80  # a longer description loses its beginning
@@ -80,7 +85,7 @@ def _select_steps(steps: Sequence[Fields], protocol: type[Protocol], narrator: N
             yield narrator.broadcast(time_ns, source, description, deliveries)
         deliveries_by_broadcast.clear()
 
-    for time_ns, simultaneous_steps in groupby(_without_start_logs(steps), key=lambda step: step["time"]):
+    for time_ns, simultaneous_steps in groupby(without_start_logs(steps), key=lambda step: step["time"]):
         for step in simultaneous_steps:
             if is_send_between_replicas(step) and not is_background(step["message"], protocol):
                 fate = "lost" if (step["key"], time_ns) in lost else step.get("fate", "on time")
@@ -91,15 +96,6 @@ def _select_steps(steps: Sequence[Fields], protocol: type[Protocol], narrator: N
                 yield from finish_broadcasts()
                 yield entry
         yield from finish_broadcasts()
-
-
-def _without_start_logs(steps: Sequence[Fields]) -> Iterator[Fields]:
-    """Omit the log line that the simulator writes right after each start, since the start is shown already."""
-    previous = None
-    for step in steps:
-        if (previous, step["what"]) != ("start", "log"):
-            yield step
-        previous = step["what"]
 
 
 def _select_step(

@@ -11,12 +11,12 @@ Each event has a brief phrase, which a detailed narrator extends:
 
 from __future__ import annotations
 
-import json
+from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple, TypeGuard
 
 from rashomon.harness.history.values import show
-from rashomon.node.describe import describe_message, describe_operation
+from rashomon.node.describe import describe_message, describe_operation, describe_value
 from rashomon.node.protocol import Protocol
 
 Fields = Mapping[str, Any]
@@ -25,6 +25,8 @@ Fields = Mapping[str, Any]
 CLIENT = "client"
 """The name that stands for any client in a trace."""
 VIOLATION_PREFIX = "INVARIANT VIOLATED: "
+_MAX_OMITTED_NAMES = 5
+_SLOW_MESSAGE_NS = 50_000_000
 
 
 class ReplicaPhrase(NamedTuple):
@@ -52,7 +54,7 @@ class Line(NamedTuple):
 
     time_ns: int
     """The time of the event on the history's clock. It is negative for events before the clients start."""
-    kind: Literal["request", "reply", "message", "store", "fault", "role", "log", "violation", "note"]
+    kind: Literal["request", "reply", "retry", "message", "store", "fault", "role", "state", "log", "violation", "note"]
     text: str
     replica: str = ""
     """The replica that acted or was affected, if there is exactly one."""
@@ -66,8 +68,12 @@ class Delivery(NamedTuple):
 
     peer: str
     fate: str = "on time"
-    """How the message was delivered: `on time`, `lost`, `late` or `duplicated`, as recorded in the trace."""
+    """How the message was delivered: `on time`, `lost`, `late` or `duplicated`, as recorded in the trace. A story also
+    distinguishes `receiver down`.
+    """
     late_ns: int = 0
+    arrival_ns: int | None = None
+    """The time at which the message arrived, if that is known."""
 
 
 class Narrator:
@@ -96,47 +102,94 @@ class Narrator:
         except (KeyError, TypeError, ValueError):  # the trace was written by another version of the protocol
             return describe_message(fields)
 
-    def label_arrow(self, message: Fields, peer: str, is_reply_to_query: bool) -> str:
-        """Return the label of a request, a reply or a message between replicas in a diagram."""
-        if "f" in message:
-            return describe_operation(message)
-        if peer != CLIENT:
-            return self.describe_message(message)
-        content = message.get("result", message.get("error"))
-        has_content = content is not None or (message.get("type") == "ok" and is_reply_to_query)
-        return f"{message.get('type')}" + (f" {json.dumps(content, ensure_ascii=False)}" if has_content else "")
-
     # ---- clients
 
     def request(self, time_ns: int, replica: str, client: str, operation: Fields) -> Line:
-        text = f"{client if self._detailed else CLIENT} sends to {replica}: {describe_operation(operation)}"
+        text = f"{client if self._detailed else CLIENT} sends to {replica}: {self._operation(operation)}"
         return Line(time_ns, "request", text, replica)
 
+    def retry(self, time_ns: int, replica: str, client: str, operation: Fields) -> Line:
+        return Line(time_ns, "retry", f"{client} retries at {replica}: {self._operation(operation)}", replica)
+
     def reply(self, time_ns: int, replica: str, client: str, operation: Fields, outcome: Fields) -> Line:
-        status, result = outcome["type"], outcome.get("result")
-        if status != "ok":
-            content = outcome.get("error")
-        else:  # show a null result only for an operation without a value, such as a read
-            content = None if result is None and operation.get("value") is not None else show(result)
         if not self._detailed:
-            return Line(time_ns, "reply", f"{replica} replies: {content or status}", replica)
-        text = f"{replica} replies to {client}'s {describe_operation(operation)}: {status}"
-        return Line(time_ns, "reply", f"{text}, {content}" if content else text, replica)
+            text = f"{replica} replies: {self._content(operation, outcome) or outcome['type']}"
+        else:
+            text = f"{replica} replies to {client}'s {self._operation(operation)}: {self._outcome(operation, outcome)}"
+        return Line(time_ns, "reply", text, replica)
+
+    def completion(self, time_ns: int, replica: str, client: str, event: Fields) -> Line:
+        """Describe the end of an operation as its client saw it. An operation can fail without any reply."""
+        if event.get("type") == "ok":
+            return self.reply(time_ns, replica, client, event, event)
+        ending = "fails" if event.get("type") == "fail" else "ends with an unknown outcome"
+        text = (
+            f"{client}'s {self._operation(event)} {ending} at {replica}: {event.get('error') or 'no reason was given'}"
+        )
+        return Line(time_ns, "reply", text, replica)
+
+    def label_request(self, client: str, operation: Fields, is_retry: bool = False) -> str:
+        """Return the label of a request in a diagram."""
+        return f"{client}{' retries' if is_retry else ''}: {self._operation(operation)}"
+
+    def label_reply(self, client: str, operation: Fields, outcome: Fields) -> str:
+        """Return the label of a reply in a diagram."""
+        return f"{client}'s {self._operation(operation)}: {self._outcome(operation, outcome)}"
+
+    def _operation(self, operation: Fields) -> str:
+        if self._detailed and _is_transaction(operation.get("value")):
+            return f"{operation['f']} ({describe_value(operation['value'], 'steps')})"
+        return describe_operation(operation)
+
+    def _outcome(self, operation: Fields, outcome: Fields) -> str:
+        status, content = outcome.get("type"), self._content(operation, outcome)
+        return f"{status}, {content}" if content else str(status)
+
+    def _content(self, operation: Fields, outcome: Fields) -> str | None:
+        """Return the result or the error of an operation. For a transaction, the result is the values that it read."""
+        value, result = operation.get("value"), outcome.get("result")
+        if outcome.get("type") != "ok":
+            return outcome.get("error")
+        if self._detailed and _is_transaction(value) and _is_transaction(result):
+            steps = zip(value, result, strict=False)
+            return ", ".join(f"{key} = {show(read)}" for (_, _, written), (_, key, read) in steps if written is None)
+        return None if result is None and value is not None else show(result)  # null is the result of a read
 
     # ---- replicas
 
     def broadcast(self, time_ns: int, source: str, description: str, deliveries: Sequence[Delivery]) -> Line:
         """Describe a replica sending the same message to one or more peers. `description` comes from `describe_message`."""
-        parts = [f"{source} -> {' '.join(delivery.peer for delivery in deliveries)}: {description}"]
+        route = f"{source} -> {' '.join(delivery.peer for delivery in deliveries)}"
+        return Line(time_ns, "message", "; ".join([f"{route}: {description}", *self.mishaps(deliveries)]), source)
+
+    def mishaps(self, deliveries: Sequence[Delivery]) -> list[str]:
+        """Describe the deliveries of a message that were lost, delayed or duplicated."""
+        parts = []
         if lost_to := [delivery.peer for delivery in deliveries if delivery.fate == "lost"]:
             parts.append(f"lost on the way to {' and '.join(lost_to)}")
-        for peer, fate, late_ns in deliveries:
+        if down := [delivery.peer for delivery in deliveries if delivery.fate == "receiver down"]:
+            parts.append(f"{', '.join(down)} {'is' if len(down) == 1 else 'are'} down on arrival")
+        for peer, fate, late_ns, _ in deliveries:
             delay = f"{late_ns / 1e6:.3g} ms"
             if fate == "late":
                 parts.append(f"delayed by {delay} on the way to {peer}")
             elif fate == "duplicated":
                 parts.append(f"a duplicate reaches {peer} {delay} later")
-        return Line(time_ns, "message", "; ".join(parts), source)
+        return parts
+
+    def arrivals(self, sent_ns: int, deliveries: Sequence[Delivery], unless_all: bool = False) -> list[str]:
+        """Say when a slow message arrived. With `unless_all`, say nothing if it was slow for all of its receivers."""
+        times = {peer: at for peer, fate, _, at in deliveries if at is not None and fate == "on time"}
+        slow = {peer: at for peer, at in times.items() if at - sent_ns >= _SLOW_MESSAGE_NS}
+        if slow and len(slow) == len(times) and max(slow.values()) - min(slow.values()) < _SLOW_MESSAGE_NS:
+            return [] if unless_all else [f"arrives at {min(slow.values()) / 1e9:.3f}"]
+        return [f"reaches {peer} at {at / 1e9:.3f}" for peer, at in slow.items()]
+
+    def repetition(self, count: int, last_ns: int, other_receivers: Sequence[str]) -> str:
+        """Return the remark that follows a message which was sent again."""
+        also = f", also to {' '.join(other_receivers)}" if other_receivers else ""
+        when = f"at {last_ns / 1e9:.3f}" if count == 1 else f"{count} times until {last_ns / 1e9:.3f}"
+        return f" [repeated {when}{also}]"
 
     def persist(self, time_ns: int, replicas: Sequence[str], description: str) -> Line:
         """Describe one or more replicas writing the same journal record. `description` comes from `describe_record`."""
@@ -151,6 +204,14 @@ class Narrator:
 
     def new_leader(self, time_ns: int, replica: str, role: str | None) -> Line:
         return Line(time_ns, "role", f"{replica} becomes {role or 'leader'}", replica)
+
+    def new_role(self, time_ns: int, replica: str, role: str, is_exact: bool) -> Line:
+        """Describe a change of role. Unless `is_exact`, a periodic sample noticed the change some time after it happened."""
+        return Line(time_ns, "role", f"{replica} {'becomes' if is_exact else 'has become'} {role}", replica)
+
+    def state_changes(self, time_ns: int, replica: str, subject: str, states: Sequence[str]) -> Line:
+        """Describe something in a replica passing through these states."""
+        return Line(time_ns, "state", f"{replica}: {subject} goes from {' to '.join(states)}", replica)
 
     def log(self, time_ns: int, replica: str, text: str) -> Line:
         return Line(time_ns, "log", f"{replica}: {text}", replica)
@@ -171,8 +232,29 @@ class Narrator:
             time_ns, "violation", f'{VIOLATION_PREFIX}{" ".join(sentence.splitlines())} (invariant: "{invariant}")'
         )
 
+    def finding(self, time_ns: int, headline: str) -> Line:
+        return Line(time_ns, "violation", f"VIOLATION: {headline}")
+
+    def routine(self, time_ns: int, name: str, count: int) -> Line:
+        return Line(time_ns, "note", f"{name}: {count:,} message{'s' * (count != 1)}")
+
+    def omitted(self, time_ns: int, last_ns: int, counts_by_name: Counter[str]) -> Line:
+        """Describe the events that a long story omits. `counts_by_name` counts them by message type or kind of line."""
+        names = [f"{count:,} {name}" for name, count in counts_by_name.most_common(_MAX_OMITTED_NAMES)]
+        listed = ", ".join(names) + (", ..." if len(counts_by_name) > _MAX_OMITTED_NAMES else "")
+        return Line(time_ns, "note", f"({counts_by_name.total():,} more events until {last_ns / 1e9:.3f}: {listed})")
+
     def repeated(self, line: Line, count: int) -> Line:
         return line if count == 1 else line._replace(text=f"{line.text} [{count} times]")
 
     def omission(self, time_ns: int, count: int) -> Line:
         return Line(time_ns, "note", f"({count} earlier lines are omitted)")
+
+
+def _is_transaction(value: object) -> TypeGuard[list[list[Any]]]:
+    """Return whether a value is a list of steps such as `["r", "x", null]`."""
+    return (
+        isinstance(value, list)
+        and bool(value)
+        and all(isinstance(step, list) and len(step) == 3 and isinstance(step[0], str) for step in value)
+    )

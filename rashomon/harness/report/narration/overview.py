@@ -18,11 +18,13 @@ from typing import NamedTuple
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.report.narration.narrator import Delivery, Fields, Line, Narrator
-from rashomon.harness.report.narration.relevance import is_background, is_replica_event, is_send_between_replicas
+from rashomon.harness.report.narration.relevance import (
+    HEALING_STEPS,
+    is_background,
+    is_replica_event,
+    is_send_between_replicas,
+)
 from rashomon.node.protocol import Protocol, replica_number
-
-_HEALING_STEPS = {"kill": "start", "wipe": "start", "pause": "resume"}
-"""For each fault that acts on a replica's process, the kind of trace step that follows when the fault is healed."""
 
 
 def narrate_overview(
@@ -109,7 +111,7 @@ def _select_faults(events: Sequence[Event], narrator: Narrator, has_trace: bool)
         fault, applied_at, healed_at = injection.fault, injection.applied_at, injection.healed_at
         if applied_at is None:
             continue
-        if fault not in _HEALING_STEPS:
+        if fault not in HEALING_STEPS:
             yield narrator.fault_begins(applied_at, fault, injection.description)
             if healed_at is not None:
                 yield narrator.fault_ends(healed_at, fault, injection.description)
@@ -117,7 +119,7 @@ def _select_faults(events: Sequence[Event], narrator: Narrator, has_trace: bool)
             for replica in injection.targets:
                 yield narrator.replica_event(applied_at, replica, fault)
                 if healed_at is not None:
-                    yield narrator.replica_event(healed_at, replica, _HEALING_STEPS[fault])
+                    yield narrator.replica_event(healed_at, replica, HEALING_STEPS[fault])
 
 
 def _select_new_leaders(statuses: Iterable[Fields], narrator: Narrator) -> Iterator[Line]:

@@ -218,8 +218,8 @@ class Partitioned(GroupHost):
     def routine_traffic(cls, message: Mapping[str, Any]) -> str | None:
         if "group" in message:
             return f"replication within {message['group']}"
-        if "view" in (message["type"], message.get("to")):
-            return "lease requests to the map"
+        if {"view", "name"} & {message["type"], message.get("to")}:
+            return "requests to the map for views and leases"
         return "redirects to a group's leader" if message["type"] == "answer" and message["result"] is None else None
 
     @classmethod
@@ -336,7 +336,8 @@ class Partitioned(GroupHost):
         locked = {key for held in group.state.locked.values() for key in held["keys"]}
         before, self.reported_locks[group.name] = self.reported_locks.get(group.name, set()), locked
         for key in sorted(locked ^ before) if group.is_leader else ():
-            self.io.state_changed(key, *(("unlocked", "locked") if key in locked else ("locked", "unlocked")))
+            old, new = ("unlocked", "locked") if key in locked else ("locked", "unlocked")
+            self.io.state_changed(f"key {key}", old, new)
 
     def begin_to_lead(self, group: Group) -> None:
         """Called when this replica becomes a group's leader. All unfinished work that it must resume is in the group's

@@ -1,0 +1,68 @@
+"""Prints the story of a scenario, and whether the run showed the scenario's point."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from rich.console import Console
+from rich.markup import escape
+
+from rashomon.harness.cli.terminal import print_indented
+from rashomon.harness.report.narration.point import CheckedCondition, CheckedPoint
+from rashomon.harness.report.narration.story import Story
+from rashomon.harness.spec import RunSpec
+
+MAX_STORIES = 2
+"""The number of scenarios up to which `rashomon run` prints their whole stories without being asked."""
+_STYLES = {"request": "bold", "reply": "bold", "fault": "magenta", "role": "cyan", "state": "green", "violation": "red"}
+_DIM_KINDS = ("log", "note")
+_TEXT_INDENT = " " * 12
+
+
+def has_few_scenarios(cases: Sequence[RunSpec]) -> bool:
+    return sum(case.scenario is not None for case in cases) <= MAX_STORIES
+
+
+def print_point(out: Console, point: CheckedPoint, headline: str, with_steps: bool) -> None:
+    """Print the point unless it is the headline, or else say which part of it the run did not show."""
+    if not point.is_shown:
+        print_indented(out, f"    [yellow]the scenario's point was not shown[/]: {escape(point.statement)}", "      ")
+        for condition in point.conditions:
+            if condition.problem:
+                text = f"{_marker(condition)} {condition.says}: {condition.problem}"
+                print_indented(out, f"      [yellow]missing[/] {escape(text)}", "        ")
+        return
+    if point.statement != headline:
+        print_indented(out, f"    the scenario's point: [bold]{escape(point.statement)}[/]", "      ")
+    for condition in point.conditions if with_steps else ():
+        when = f" [dim]({condition.event.time_ns / 1e9:.3f} s)[/]" if condition.event else ""
+        print_indented(out, f"    {_marker(condition)} {escape(condition.says)}.{when}", "        ")
+
+
+def print_story(out: Console, story: Story) -> None:
+    """Print the events of a scenario. Each event of the point is followed by its explanation."""
+    conditions = story.point.conditions if story.point else []
+    out.print()
+    print_indented(out, f"    {escape(story.cast)}", "      ")
+    for row in story.text_rows():
+        style = "dim" if row.kind in _DIM_KINDS else _STYLES.get(row.kind, "none")
+        print_indented(
+            out, f"   [dim]{row.first.time_ns / 1e9:7.3f}[/]  [{style}]{escape(story.text(row))}[/]", _TEXT_INDENT
+        )
+        for condition in conditions:
+            if condition.number in row.steps:
+                _print_explanation(out, condition)
+    for condition in conditions:
+        if condition.number is None and not condition.problem:
+            _print_explanation(out, condition)
+    for remark in filter(None, (story.folded, story.limitation)):
+        print_indented(out, f"    [dim]{escape(remark)}[/]", "      ")
+    out.print()
+
+
+def _print_explanation(out: Console, condition: CheckedCondition) -> None:
+    print_indented(out, f"        [bold blue]{_marker(condition)} {escape(condition.says)}.[/]", _TEXT_INDENT)
+
+
+def _marker(condition: CheckedCondition) -> str:
+    return f"({condition.number or '*'})"

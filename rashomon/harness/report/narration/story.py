@@ -1,0 +1,231 @@
+"""The story of a run: its operations, faults, changes of role and state, and the messages that matter.
+
+    1.905  n4 -> n1: votes yes, and keeps its locks until it learns the decision
+    2.100  n1 is killed, and loses its unsynced data
+    5.581  p2's transaction (r a) fails at n3: waited 0.5 s for p1/1 of coordinator
+
+The story of a scenario covers the whole run. For a randomized run, it covers the last events before the first finding.
+The terminal prints the story as text, and the report also draws it as a sequence diagram.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from pydantic import ValidationError
+
+from rashomon.faults.cluster_kinds import CLUSTER_KINDS
+from rashomon.harness.campaign.checks import expected_operations
+from rashomon.harness.checkers.checker import CheckOptions, run_checker
+from rashomon.harness.checkers.scenario import ScenarioChecker
+from rashomon.harness.history.faults import find_injections
+from rashomon.harness.report.log_lines import read_log_lines
+from rashomon.harness.report.narration.events import (
+    StoryEvent,
+    fault_events,
+    finding_events,
+    first_roles,
+    in_order,
+    log_event,
+    operation_events,
+    retry_events,
+    role_events,
+    step_events,
+)
+from rashomon.harness.report.narration.folding import StoryRow, fold_events, shorten
+from rashomon.harness.report.narration.narrator import Narrator
+from rashomon.harness.report.narration.point import CheckedPoint, PointEvidence, check_against_run
+from rashomon.harness.report.run_directory import RunDirectory
+from rashomon.harness.report.text import as_dictionary, as_integer, plain_text
+from rashomon.harness.report.trace_file import (
+    LAST_STEPS,
+    MAX_TRACED_OPERATIONS,
+    SENT_MESSAGES_FILE,
+    TRACE_FILE,
+    RecordedSteps,
+    find_protocol,
+    read_step_file,
+)
+from rashomon.harness.spec import ScenarioSpec, assign_parts
+
+MAX_LINES = 70
+"""The number of lines to which the text of a story is shortened."""
+MAX_ROWS_BEFORE_FINDING = 70
+_MAX_REPLICAS = 25
+_MAX_TEXT_LENGTH = 300
+
+
+@dataclass(frozen=True)
+class Story:
+    """The events of a run that a reader needs, and the result of checking the scenario's point."""
+
+    rows: list[StoryRow]
+    narrator: Narrator
+    parts: dict[str, str]
+    """The part of each replica, such as `group 1`, in the order of the replicas."""
+    roles: dict[str, str]
+    """The role of each replica when the story begins."""
+    process_states: dict[str, str]
+    """The replicas that were killed, paused or restarted before the story begins, each with its state."""
+    leader_role: str | None
+    routine: Counter[str]
+    """The number of routine messages of each kind."""
+    limitation: str
+    """A sentence about what the run did not record. Empty if the story is complete."""
+    is_whole_run: bool
+    """Whether the story covers a whole scenario, and not only the events before a finding."""
+    point: CheckedPoint | None = None
+
+    def text_rows(self) -> list[StoryRow]:
+        """Return the rows for the text of the story, which has no rows for routine traffic."""
+        return shorten([row for row in self.rows if not row.fold], MAX_LINES)
+
+    def text(self, row: StoryRow) -> str:
+        """Return the words of a row, made safe to display."""
+        return plain_text(row.line(self.narrator).text, _MAX_TEXT_LENGTH)
+
+    @property
+    def cast(self) -> str:
+        """The replicas by part, with their leaders: `map: n1 (leader) n2 n3; group 1: n4 (leader) n5 n6`."""
+        names: dict[str, list[str]] = {}
+        for replica, part in self.parts.items():
+            leads = self.leader_role is not None and self.roles.get(replica) == self.leader_role
+            names.setdefault(part, []).append(f"{replica} ({self.leader_role})" if leads else replica)
+        lists = [f"{part if len(names) > 1 else 'replicas'}: {', '.join(group)}" for part, group in names.items()]
+        return plain_text("; ".join(lists))
+
+    @property
+    def folded(self) -> str:
+        """A sentence that says which routine messages are not shown. Empty if there are none."""
+        kinds = ", ".join(f"{name} ({count:,})" for name, count in self.routine.most_common())
+        return plain_text(f"Folded routine messages: {kinds}.") if kinds else ""
+
+
+def read_story(run: RunDirectory) -> Story | None:
+    """Return the story of a stored run. None if the run has no scenario, and no trace that leads to a finding."""
+    scenario = _scenario_of(run)
+    is_simulated = run.results.cluster in CLUSTER_KINDS and CLUSTER_KINDS[run.results.cluster].has_virtual_time
+    path = run.path / (TRACE_FILE if is_simulated else SENT_MESSAGES_FILE)
+    if scenario is not None:
+        return _Reader(run, scenario, read_step_file(path), is_simulated).whole_story()
+    ends = [finding.prefix_end for finding in run.results.findings if finding.prefix_end is not None]
+    recorded = read_step_file(path, min(ends), LAST_STEPS) if ends else None
+    if recorded is None or not recorded.steps:
+        return None
+    return _Reader(run, None, recorded, is_simulated).story_before(recorded.steps[0]["time"], min(ends))
+
+
+def _scenario_of(run: RunDirectory) -> ScenarioSpec | None:
+    try:
+        return ScenarioSpec.model_validate(run.spec["scenario"])
+    except (KeyError, ValidationError):
+        return None
+
+
+class _Reader:
+    """Assembles a story from the files of a run."""
+
+    def __init__(
+        self, run: RunDirectory, scenario: ScenarioSpec | None, recorded: RecordedSteps | None, is_simulated: bool
+    ) -> None:
+        self.run = run
+        self.scenario = scenario
+        self.recorded = recorded
+        self.is_simulated = is_simulated
+        self.protocol = find_protocol(run.results.system.name)
+        self.narrator = Narrator(self.protocol, detailed=True)
+        sizes = {
+            str(part): min(as_integer(size) or 0, _MAX_REPLICAS)
+            for part, size in as_dictionary(run.spec.get("parts")).items()
+        }
+        self.parts = assign_parts(min(run.results.replicas or 0, _MAX_REPLICAS), sizes)
+
+    def whole_story(self) -> Story:
+        events = self._events(0, None)
+        point = self._check_point(events)
+        steps = {id(met.event): met.number for met in (point.conditions if point else ()) if met.event and met.number}
+        folded = fold_events(events, self.protocol, self.narrator, steps)
+        return self._story(folded.rows, folded.routine, 0, {}, point)
+
+    def story_before(self, first_ns: int, last_ns: int) -> Story:
+        events = [event for event in self._events(first_ns, last_ns) if event.time_ns <= last_ns]
+        recent = [event for event in events if event.time_ns >= first_ns]
+        rows = fold_events(recent, self.protocol, self.narrator, {}).rows[-MAX_ROWS_BEFORE_FINDING:]
+        begin_ns = rows[0].first.time_ns if rows else last_ns
+        folded = fold_events((e for e in recent if e.time_ns >= begin_ns), self.protocol, self.narrator, {})
+        states = {e.line.replica: e.process_state for e in events if e.process_state and e.time_ns < begin_ns}
+        return self._story(folded.rows, folded.routine, begin_ns, states, None)
+
+    def _story(
+        self,
+        rows: list[StoryRow],
+        routine: Counter[str],
+        begin_ns: int,
+        states: dict[str, str],
+        point: CheckedPoint | None,
+    ) -> Story:
+        return Story(
+            rows=rows,
+            narrator=self.narrator,
+            parts=self.parts,
+            roles=first_roles(self.run.statuses, begin_ns),
+            process_states=states,
+            leader_role=self.protocol.leader_role if self.protocol else None,
+            routine=routine,
+            limitation=self._limitation(),
+            is_whole_run=self.scenario is not None,
+            point=point,
+        )
+
+    def _events(self, first_ns: int, last_ns: int | None) -> list[StoryEvent]:
+        run, narrator = self.run, self.narrator
+        steps, faults = list(self.recorded.steps if self.recorded else ()), find_injections(run.events)
+        recorded = list(step_events(steps, narrator))
+        has_trace = self.is_simulated and self.recorded is not None
+        traced_from_ns = (steps[0]["time"] if steps else 0) if has_trace else None
+        return in_order(
+            [
+                *operation_events(run.events, self.scenario, narrator, first_ns, last_ns),
+                *fault_events(faults, recorded, traced_from_ns, narrator),
+                *retry_events(steps, narrator),
+                *recorded,
+                *(log_event(line, narrator) for line in ([] if has_trace else read_log_lines(run.path, faults).lines)),
+                *(() if any(step["what"] == "role" for step in steps) else role_events(run.statuses, narrator)),
+                *finding_events(run.results.findings, narrator),
+            ]
+        )
+
+    @property
+    def _covers_scenario(self) -> bool:
+        results = self.run.results
+        is_short = self.scenario is not None and len(self.scenario.operations) <= MAX_TRACED_OPERATIONS
+        has_ended = not (results.interrupted or results.error)
+        return self.recorded is not None and self.recorded.is_whole and is_short and has_ended
+
+    def _limitation(self) -> str:
+        if self.recorded is None:
+            return "This run recorded no messages between the replicas."
+        if not self.is_simulated:
+            return "Real replicas record the messages that they send, except heartbeats, but not whether they arrive."
+        return "" if self._covers_scenario or self.scenario is None else "The trace covers only a part of the scenario."
+
+    def _check_point(self, events: Sequence[StoryEvent]) -> CheckedPoint | None:
+        if self.scenario is None or self.scenario.point is None:
+            return None
+        options = CheckOptions(scenario=expected_operations(self.scenario))
+        outcomes = run_checker(ScenarioChecker(), self.run.events, options)
+        verified = {event.value for event in events if event.key == "inject" and event.is_verified}
+        evidence = PointEvidence(
+            events=events,
+            parts=self.parts,
+            protocol=self.protocol,
+            has_steps=self.recorded is not None,
+            is_simulated=self.is_simulated,
+            is_whole=self._covers_scenario,
+            anomalies=self.run.results.anomalies,
+            unverified_faults=[number for number in range(1, len(self.scenario.faults) + 1) if number not in verified],
+            deviation="" if outcomes.verdict == "valid" else plain_text(outcomes.sentence),
+        )
+        return check_against_run(self.scenario.point, evidence)
