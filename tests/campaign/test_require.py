@@ -15,6 +15,9 @@ from rashomon.harness.cli.main import main
 from rashomon.harness.engine.machine_watch import watch_machine
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.generate_run import generate_run
+from rashomon.harness.explore.real.plan import Plan
+from rashomon.harness.explore.real.reduce import smaller_versions
+from rashomon.harness.explore.real.subject import load_entry, subjects_of
 from rashomon.harness.explore.shrink.shrink import shrink
 from rashomon.harness.explore.simulate_and_check import explore_run, findings_of
 from rashomon.harness.runs.replay import read_spec
@@ -201,6 +204,20 @@ def test_exploring_and_shrinking_keep_the_cluster_that_the_limits_describe(tmp_p
     assert result.finding.kind.anomaly == "slow failover"
     assert result.after.operations < result.before.operations
     assert (result.spec.replicas, result.spec.system, result.spec.clients) == (3, case.system, case.clients)
+
+
+@pytest.mark.slow
+def test_a_search_in_a_real_system_limits_only_the_runs_with_the_campaigns_faults_and_clients(tmp_path):
+    description = 'run: exec true\nhttp: {port: 8000, operations: {read: {request: "GET /{key}", result: ""}, '
+    (tmp_path / "store.yaml").write_text(description + 'write: {request: "PUT /{key}", body: "{value}"}}}\n')
+    (case,) = load(tmp_path, "require: {failover_seconds: 3}", "systems: store.yaml\nfaults: {ours: [kill]}\n")
+    (subject,) = subjects_of(tmp_path / "limits.yaml")
+    plan = Plan(subject, 1)
+    runs = [plan.generate("register", number) for number in range(4 * len(plan.shapes))]
+    limited = [run for run in runs if "require" in run.entry]
+    assert {run.shape for run in limited} == {"ours"} < {run.shape for run in runs}
+    assert load_entry(limited[0].entry)[0].clients == case.clients
+    assert all("require" in entry for _, entry in smaller_versions(limited[0].entry))
 
 
 @pytest.mark.slow

@@ -101,7 +101,9 @@ class Plan:
             is_heavy = is_heavy and not any(case.loses_power for case in self.subject.cases)
             entry = self._entry(workload, is_heavy, rng, self.subject.cases[0].duration_seconds, shape, faults)
             if self.subject.require and not is_heavy:  # limits hold only for the campaign's own faults and clients
-                entry |= {"require": self.subject.require, "clients": self.subject.fixed_keys.get("clients", {})}
+                clients = self.subject.cases[0].clients
+                stated = {"concurrency": clients.concurrency, **self.subject.fixed_keys.get("clients", {})}
+                entry |= {"require": self.subject.require, "clients": stated}
         return GeneratedRun(shape, entry)
 
     def without_faults(self, workload: str) -> Entry:
