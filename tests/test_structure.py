@@ -17,15 +17,13 @@ SPECIAL_CASES = {
     ("fault", "harness/explore/selftest/attribution.py"): 1,  # the liveness check kills replicas
     ("fault", "harness/explore/shrink/to_scenario.py"): 1,  # `kill` as a step of a trace
     # These decide by a system's name, before it is loaded or where it must not be loaded.
-    ("system", "harness/campaign/load.py"): 2,
+    ("system", "harness/campaign/load.py"): 1,
     ("system", "harness/report/page.py"): 1,
     ("system", "harness/runs/checked_clients.py"): 1,
     ("system", "harness/sources.py"): 1,
     ("system", "harness/clusters/capabilities.py"): 1,  # sets `RunContext.is_described` for users' faults
     # Commands that exist only for systems that are described in YAML.
     ("system", "harness/cli/check_client.py"): 1,
-    ("system", "harness/cli/explore_real.py"): 1,
-    ("system", "harness/cli/isolation.py"): 1,
 }
 
 LONG_FILES = {

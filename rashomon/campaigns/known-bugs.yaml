@@ -1,5 +1,5 @@
 description: Real systems in configurations that are known to lose writes, serve stale reads or stall. Control cases must stay valid.
-# Install the systems with `sudo scripts/install-systems`. A bug case stops at the first seed that shows the bug. A
+# `rashomon run` says how to install missing systems. A bug case stops at the first seed that shows the bug. A
 # control case must be valid with every seed. Each bug case expects the anomaly of its bug, and tolerates the other
 # anomalies that a stale or lost value causes on a busy key.
 replicas: 3

@@ -1,6 +1,6 @@
 name: transactions
 description: "Transactions on PostgreSQL and MariaDB. Shows which isolation levels hold in several configurations, and which do not."
-# Install both databases with `sudo scripts/install-systems postgresql-plain mariadb`.
+# If a database or its driver is missing, `rashomon run` says how to install it.
 duration_seconds: 20
 workloads: {list-append: {keys: 5, read_only: 0.5}}
 clients: {concurrency: 20}

@@ -31,7 +31,7 @@ class ProcessFault(Fault):
         if run.is_attached:
             return (
                 f"{self.name}: the replicas of {run.system} were not started by Rashomon, so it will not stop them: "
-                "add `run` to the system description, so that Rashomon starts them"
+                "use a fault on the clients' links, or a system description with `run`"
             )
         return target_problem(self.options.target, run)
 

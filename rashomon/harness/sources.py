@@ -1,4 +1,4 @@
-"""Determines where the code for a name comes from: Rashomon itself, a user's Python class, or a system description.
+"""Determines where the code for a name comes from: Rashomon itself, a user's class, a system description or a URL.
 
 `source_of` looks only at the name, so it also works for stored runs whose code is missing or must not be imported.
 """
@@ -13,6 +13,8 @@ from pathlib import Path
 
 import yaml
 
+from rashomon.harness.database_url import is_database_url, normalize, short_url
+from rashomon.harness.errors import BadInput
 from rashomon.node.registry import find_code
 
 
@@ -82,8 +84,31 @@ class DescriptionSource(CodeSource):
         return Path(self.name).resolve(), digest.hexdigest()
 
 
+class DatabaseSource(CodeSource):
+    """The source of a running database that is named by URL. Its client is built in, so it has no files."""
+
+    is_external = True
+    is_python_class = False
+
+    @property
+    def short_name(self) -> str:
+        return short_url(self.name)
+
+    def locate(self, directory: Path) -> str:
+        """Return the URL without its password. An invalid URL is returned unchanged, and is rejected when it is loaded."""
+        try:
+            return normalize(self.name, directory)
+        except BadInput:
+            return self.name
+
+    def find(self) -> None:
+        return None
+
+
 def source_of(name: str) -> CodeSource:
     """Return the source of a system, fault, workload, checker, state machine or bug."""
+    if is_database_url(name):
+        return DatabaseSource(name)
     if is_description_path(name):
         return DescriptionSource(name)
     return PythonSource(name) if ":" in name else CodeSource(name)

@@ -11,6 +11,7 @@ import yaml
 from pydantic import BaseModel, ValidationError
 from pydantic_core import InitErrorDetails, PydanticCustomError
 
+from rashomon.harness.database_url import hide_passwords, mentions_database_url, password_spans
 from rashomon.harness.errors import BadInput
 from rashomon.node.registry import UnknownName, renamed, unknown_name
 
@@ -21,6 +22,9 @@ MAX_FILE_BYTES = 16 * 2**20
 _MERGE = "tag:yaml.org,2002:merge"
 _NO_BREAK = ":\xa0"
 _NO_BREAK_SENTENCE = "the space after a colon is a no-break space (U+00A0): type an ordinary one"
+_URL_NEEDS_QUOTES = (
+    "not valid YAML: put the database URL in quotes, since characters such as , ? [ { have a meaning in YAML"
+)
 _HINTS = {
     "but got '{'": "; a string that contains braces needs quotes",
     "character '`'": "; if this is a Markdown code fence (```), remove the line",
@@ -39,6 +43,8 @@ class DocumentError(BadInput):
     """An error in a YAML file, printed as `campaigns/x.yaml:7: problem`. `line` is None if the line is unknown."""
 
     def __init__(self, path: Path, line: int | None, problem: Problem) -> None:
+        if (hidden := hide_passwords(str(problem))) != str(problem):
+            problem = hidden
         super().__init__(path, line, problem)
         self.path, self.line, self.problem = path, line, problem
 
@@ -77,10 +83,13 @@ class Document:
         self._lines: dict[KeyPath, int] = {(): 1}
         # Without aliases, each value takes at least one character of the text.
         self._values_left = len(text) + _MAX_REPEATED_VALUES
+        self._passwords = password_spans(text)
         try:
             self.data: Any = self._parse(text)
         except yaml.MarkedYAMLError as error:
             mark = error.problem_mark or error.context_mark
+            if mark and mentions_database_url(text[text.rfind("\n", 0, mark.index) + 1 : mark.index]):
+                raise DocumentError(path, mark.line + 1, _URL_NEEDS_QUOTES) from None  # the error may quote a password
             problem = str(error.problem or error.context)
             hint = next((hint for part, hint in _HINTS.items() if part in problem), "")
             if match := re.search(rf"^[ -]*[\w-]+{_NO_BREAK}", text, re.MULTILINE):
@@ -106,6 +115,7 @@ class Document:
 
     def _read(self, node: yaml.Node, key_path: KeyPath, loader: yaml.SafeLoader) -> Any:
         self._lines[key_path] = node.start_mark.line + 1
+        self._reject_split_password(node)
         self._values_left -= 1
         if self._values_left < 0:
             raise self.error(
@@ -115,6 +125,7 @@ class Document:
             mapping: dict[Any, Any] = {}
             merged: dict[Any, Any] = {}
             for key_node, value_node in node.value:
+                self._reject_split_password(key_node)
                 if key_node.tag == _MERGE:
                     merged = {**self._read_merged(value_node, key_path, loader), **merged}
                     continue
@@ -125,7 +136,7 @@ class Document:
                 if _NO_BREAK in str(key):
                     raise BadInput(f"{self.path}:{key_node.start_mark.line + 1}: {_NO_BREAK_SENTENCE}")
                 if key in mapping:
-                    raise BadInput(f"{self.path}:{key_node.start_mark.line + 1}: {key!r} is given twice: keep one")
+                    raise DocumentError(self.path, key_node.start_mark.line + 1, f"{key!r} is given twice: keep one")
                 mapping[key] = self._read(value_node, (*key_path, key), loader)
                 self._lines[(*key_path, key)] = key_node.start_mark.line + 1
                 if (
@@ -141,6 +152,11 @@ class Document:
             return loader.construct_object(node, deep=True)
         except ValueError as error:  # for example, a date with month 13 or a number with 5,000 digits
             raise self.error(f"this value can't be read: {str(error).partition(';')[0]}", key_path) from error
+
+    def _reject_split_password(self, node: yaml.Node) -> None:
+        """Reject a value that ends inside a URL's password. Another error would quote the rest of the password."""
+        if self._passwords and any(node.end_mark.index in span for span in self._passwords):
+            raise DocumentError(self.path, node.end_mark.line + 1, _URL_NEEDS_QUOTES)
 
     def _read_merged(self, node: yaml.Node, place: KeyPath, loader: yaml.SafeLoader) -> dict[str, Any]:
         """Return the keys that `<<: *name`, or a list of such names, adds to the mapping at `place`."""
@@ -233,7 +249,7 @@ def explain(error: ValidationError, model: type[BaseModel]) -> tuple[Problem, Ke
     is_quoted = isinstance(given, str) and re.fullmatch(r"[+-]?\d+(\.\d+)?|true|false", given)
     if is_quoted and first["type"] in ("int_type", "float_type", "bool_type"):
         message += ": remove the quotes"
-    return f"{name} {given!r:.60}: {message[0].lower()}{message[1:]}", key_path
+    return f"{name} {hide_passwords(repr(given)):.60}: {message[0].lower()}{message[1:]}", key_path
 
 
 def _keys_at(model: type[BaseModel], key_path: KeyPath) -> Iterator[str]:

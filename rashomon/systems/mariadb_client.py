@@ -10,8 +10,6 @@ from typing import Any
 import pymysql
 from pymysql.constants import CLIENT, ER
 
-WRITE = "INSERT INTO main.kv VALUES (%s, %s) ON DUPLICATE KEY UPDATE value = "
-
 
 class Deadlock(Exception):
     """MariaDB has rolled back the whole transaction."""
@@ -20,14 +18,18 @@ class Deadlock(Exception):
 class MariaDB:
     not_done = Deadlock
     options: dict[str, Any]
+    table = "main.kv"
 
     def connect(self, host: str, timeout: float) -> None:
+        self.connection = self.open(host, timeout)
+        self.execute(f"SET SESSION TRANSACTION ISOLATION LEVEL {self.options['isolation']}")
+
+    def open(self, host: str, timeout: float) -> Any:
         limits: dict[str, Any] = {"connect_timeout": timeout, "read_timeout": timeout, "write_timeout": timeout}
         # Without `ssl_disabled`, PyMySQL spends 0.1 s per connection loading the machine's certificates.
         limits["ssl_disabled"] = True
         # With FOUND_ROWS, an UPDATE counts a matching row even if its value does not change.
-        self.connection = pymysql.connect(host=host, autocommit=True, client_flag=CLIENT.FOUND_ROWS, **limits)
-        self.execute(f"SET SESSION TRANSACTION ISOLATION LEVEL {self.options['isolation']}")
+        return pymysql.connect(host=host, autocommit=True, client_flag=CLIENT.FOUND_ROWS, **limits)
 
     def read(self, key: str) -> Any:
         return self.step("r", key, None)
@@ -37,8 +39,10 @@ class MariaDB:
 
     def cas(self, key: str, old: Any, new: Any) -> bool:
         if old is None:
-            return self.execute("INSERT IGNORE INTO main.kv VALUES (%s, %s)", key.encode(), json.dumps(new))[0] == 1
-        statement = "UPDATE main.kv SET value = %s WHERE name = %s AND value = %s"
+            return (
+                self.execute(f"INSERT IGNORE INTO {self.table} VALUES (%s, %s)", key.encode(), json.dumps(new))[0] == 1
+            )
+        statement = f"UPDATE {self.table} SET value = %s WHERE name = %s AND value = %s"
         return self.execute(statement, json.dumps(new), key.encode(), json.dumps(old))[0] == 1
 
     def transaction(self, steps: Iterable[list[Any]]) -> list[list[Any]]:
@@ -60,15 +64,16 @@ class MariaDB:
         for a write or an append.
         """
         if f == "r":
-            rows = self.execute("SELECT value FROM main.kv WHERE name = %s", key.encode())[1]
+            rows = self.execute(f"SELECT value FROM {self.table} WHERE name = %s", key.encode())[1]
             return json.loads(rows[0][0]) if rows else None
         if f == "find":
-            rows = self.execute("SELECT name FROM main.kv WHERE value = %s", json.dumps(value))[1]
+            rows = self.execute(f"SELECT name FROM {self.table} WHERE value = %s", json.dumps(value))[1]
             return sorted(row[0].decode() for row in rows)
+        write = f"INSERT INTO {self.table} VALUES (%s, %s) ON DUPLICATE KEY UPDATE value = "
         if f == "append":
-            self.execute(WRITE + "JSON_ARRAY_APPEND(value, '$', %s)", key.encode(), json.dumps([value]), value)
+            self.execute(write + "JSON_ARRAY_APPEND(value, '$', %s)", key.encode(), json.dumps([value]), value)
         else:
-            self.execute(WRITE + "VALUES(value)", key.encode(), json.dumps(value))
+            self.execute(write + "VALUES(value)", key.encode(), json.dumps(value))
         return None
 
     def close(self) -> None:

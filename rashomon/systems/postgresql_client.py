@@ -16,12 +16,11 @@ from typing import Any
 import psycopg
 from psycopg import errors
 
-WRITE = "INSERT INTO kv VALUES (%s, %s) ON CONFLICT (key) DO UPDATE SET value = "
-
 
 class PostgreSQL:
     not_done = (errors.ReadOnlySqlTransaction, errors.SerializationFailure, errors.DeadlockDetected)
     options: dict[str, Any]
+    table = "kv"
     waiting: tuple[psycopg.Connection, float] | None = None
     """The connection on which the client is waiting for a response, and the deadline for that response."""
     closed: Event | None = None
@@ -46,20 +45,23 @@ class PostgreSQL:
 
     def read(self, key: str) -> Any:
         with self.limit(self.nearest):
-            return step(self.nearest, "r", key, None)
+            return step(self.nearest, self.table, "r", key, None)
 
     def write(self, key: str, value: Any) -> None:
         with self.limit(self.primary):
-            step(self.primary, "w", key, value)
+            step(self.primary, self.table, "w", key, value)
 
     def cas(self, key: str, old: Any, new: Any) -> bool:
         values: tuple[str, ...]
         statement, values = (
-            "UPDATE kv SET value = %s WHERE key = %s AND value = %s",
+            f"UPDATE {self.table} SET value = %s WHERE key = %s AND value = %s",
             (json.dumps(new), key, json.dumps(old)),
         )
         if old is None:
-            statement, values = "INSERT INTO kv VALUES (%s, %s) ON CONFLICT DO NOTHING", (key, json.dumps(new))
+            statement, values = (
+                f"INSERT INTO {self.table} VALUES (%s, %s) ON CONFLICT DO NOTHING",
+                (key, json.dumps(new)),
+            )
         with self.limit(self.primary):
             return self.primary.execute(statement, values).rowcount == 1
 
@@ -79,9 +81,9 @@ class PostgreSQL:
             return self.execute(server, steps)
         with self.limit(server):  # a single statement is atomic and cheaper, so the servers can run more transactions
             if len(steps) == 1:
-                return [[f, key, step(server, f, key, value)] for f, key, value in steps]
+                return [[f, key, step(server, self.table, f, key, value)] for f, key, value in steps]
             keys = [key for _, key, _ in steps]
-            rows = server.execute("SELECT key, value FROM kv WHERE key = ANY(%s)", [keys]).fetchall()
+            rows = server.execute(f"SELECT key, value FROM {self.table} WHERE key = ANY(%s)", [keys]).fetchall()
             value_by_key: dict[str, Any] = dict(rows)
             return [["r", key, value_by_key.get(key)] for key in keys]
 
@@ -90,7 +92,7 @@ class PostgreSQL:
         with self.limit(server):
             server.execute(f"BEGIN ISOLATION LEVEL {self.level(server)}")
             try:
-                done = [[f, key, step(server, f, key, value)] for f, key, value in steps]
+                done = [[f, key, step(server, self.table, f, key, value)] for f, key, value in steps]
                 server.execute("COMMIT")
                 return done
             except BaseException:
@@ -130,19 +132,22 @@ class PostgreSQL:
         self.nearest.close()
 
 
-def step(server: psycopg.Connection, f: str, key: str, value: Any) -> Any:
+def step(server: psycopg.Connection, table: str, f: str, key: str, value: Any) -> Any:
     """Execute one step of a transaction. Returns the value for a read, the sorted matching keys for `find`, or None for
     a write or an append.
     """
     if f == "r":
-        row = server.execute("SELECT value FROM kv WHERE key = %s", [key]).fetchone()
+        row = server.execute(f"SELECT value FROM {table} WHERE key = %s", [key]).fetchone()
         return row and row[0]
     if f == "find":
-        return sorted(row[0] for row in server.execute("SELECT key FROM kv WHERE value = %s", [json.dumps(value)]))
+        return sorted(
+            row[0] for row in server.execute(f"SELECT key FROM {table} WHERE value = %s", [json.dumps(value)])
+        )
+    write = f"INSERT INTO {table} AS stored VALUES (%s, %s) ON CONFLICT (key) DO UPDATE SET value = "
     if f == "append":
-        server.execute(WRITE + "kv.value || excluded.value", [key, json.dumps([value])])
+        server.execute(write + "stored.value || excluded.value", [key, json.dumps([value])])
     else:
-        server.execute(WRITE + "excluded.value", [key, json.dumps(value)])
+        server.execute(write + "excluded.value", [key, json.dumps(value)])
     return None
 
 

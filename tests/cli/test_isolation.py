@@ -22,7 +22,7 @@ HTTP = 'http: {port: 80, operations: {read: {request: "GET /{key}", result: ""}}
 @pytest.mark.parametrize(
     ("system", "sentence"),
     [
-        ("raft", snapshot("raft is not a database: name a system description such as my.yaml")),
+        ("raft", snapshot("raft is not a database: give a URL such as postgresql://USER@HOST/DATABASE")),
         ("etcd", snapshot("Etcd has no method `transaction(self, steps)`")),
         ("http.yaml", snapshot("`http` of http.yaml has no method `transaction(self, steps)`")),
         ("missing.yaml", snapshot("cannot read the system")),

@@ -741,7 +741,7 @@ def run_builtin_system(trial: Trial, campaign: str, *options: str) -> str:
     """Run a campaign that has to end as expected. Returns its output."""
     with ended(trial.start(campaign, *options)) as process:
         output, _ = process.communicate(timeout=280)
-    if "scripts/install-systems" in output and os.environ.get("CI") != "true" and not ALL_SYSTEMS:
+    if "not installed: " in output and os.environ.get("CI") != "true" and not ALL_SYSTEMS:
         pytest.skip(f"IT IS NOT INSTALLED, SO IT IS NOT TESTED: {output}")
     assert process.returncode == 0, output
     trial.assert_nothing_left({})
@@ -830,11 +830,10 @@ def test_the_snapshots_of_pysyncobj_have_the_data(trial: Trial) -> None:
 
 
 def test_a_missing_program_of_a_builtin_system_is_named_with_the_command_that_installs_it(trial: Trial) -> None:
-    skip_client_check(trial, str(BUILTIN_SYSTEMS_DIRECTORY / "pysyncobj.yaml"))
     with ended(trial.start("systems: {pysyncobj: {version: 0.0.0}}\nreplicas: 1")) as process:
         output, _ = process.communicate(timeout=100)
     assert process.returncode == 4, output
-    assert snapshot("`sudo scripts/install-systems pysyncobj` installs what it needs") in wording(
+    assert snapshot("pysyncobj-0.0.0/bin/pip install pysyncobj==0.0.0 flask waitress") in wording(
         " ".join(output.split())
     )
 

@@ -34,6 +34,11 @@ def test_levels_prevent_what_is_published(tmp_path: Path, system: str) -> None:
     trial = Trial(tmp_path)
     code, output = trial.run("isolation", system, "--json")
     assert code == 0, output
+    assert_published_rows(system, output)
+    trial.assert_nothing_left({})
+
+
+def assert_published_rows(system: str, output: str) -> None:
     levels = {level["name"]: level["found"] for level in json.loads(output)}
     for name, prevented in PREVENTED[system].items():
         by_how = {
@@ -43,4 +48,3 @@ def test_levels_prevent_what_is_published(tmp_path: Path, system: str) -> None:
         assert by_how["reads only"] == READS_ONLY.get((system, name), "")
         others = [anomaly for anomaly in levels[name] if levels[name][anomaly] not in by_how]
         assert " ".join(others) == prevented, name
-    trial.assert_nothing_left({})

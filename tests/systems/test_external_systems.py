@@ -60,7 +60,10 @@ def test_links_with_clients_can_be_impaired(tmp_path: Path, fault: str) -> None:
         ("faults: partition", snapshot("can only affect their links with clients: use `shape: clients`")),
         ("faults: latency", snapshot("can only affect their links with clients: add `links: clients`")),
         ("faults: packet-loss", snapshot("can only affect their links with clients: add `links: clients`")),
-        ("faults: kill", snapshot("so it will not stop them: add `run` to the system description")),
+        (
+            "faults: kill",
+            snapshot("so it will not stop them: use a fault on the clients' links, or a system description with `run`"),
+        ),
         ("faults: pause", snapshot("were not started by Rashomon, so it will not stop them")),
         ("faults: wipe", snapshot("were not started by Rashomon, so it will not stop them")),
         ("faults: clock", snapshot("the clocks of mine can't be set")),

@@ -20,6 +20,7 @@ from pydantic import ValidationError
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.api.cleanup_guard import cleanup_guard
+from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.campaign.validate import check_fit, check_scenario
 from rashomon.harness.clusters.cleanup import clean_up
 from rashomon.harness.clusters.hosts.docker.context import engine_address
@@ -40,7 +41,10 @@ _threads_with_containers: set[int] = set()
 
 
 def require_abilities(cases: Sequence[RunSpec]) -> None:
-    """Raise `MissingAbility` if this machine lacks something that one of the cases needs."""
+    """Raise `MissingAbility` if this machine lacks something that one of the cases needs. Raise `BadInput` or
+    `RunFailed` if a database that is named by URL rejects the login or is unreachable.
+    """
+    check_requirements(cases)
     real = [case for case in cases if not case.cluster_kind.has_virtual_time]
     systems = [make_system(case.system.name) for case in real]
     if any(case.cluster_kind.needs_docker for case in real):

@@ -299,8 +299,9 @@ class _CampaignEntry(BaseModel):
             default_factory=list,
             validate_default=True,
             description="The systems to test (required). Each item is the name of a built-in protocol or system, the path of a "
-            "system description, or `package.module:Class`. An item can have options and seeded bugs, as in `primary-backup: "
-            "{replication: async, bugs: [NAME]}`. Every combination of `systems`, `workloads`, `faults` and `seeds` is a case.",
+            "system description, `package.module:Class`, a database URL, or `$NAME` for a URL in an environment variable. An "
+            "item can have options and seeded bugs, as in `primary-backup: {replication: async, bugs: [NAME]}`. Every "
+            "combination of `systems`, `workloads`, `faults` and `seeds` is a case.",
         )
     )
     workloads: Annotated[list[Annotated[Named, PlainValidator(_parse_workload)]], BeforeValidator(_parse_axis)] = Field(
@@ -459,7 +460,7 @@ def names_external_system(path: Path) -> bool:
     named = [_locate_systems(entry, path.parent).get("systems") for entry in entries]
     items = [item for systems in named for item in (systems if isinstance(systems, list) else [systems])]
     names = [next(iter(item), "") if isinstance(item, dict) else item for item in items]
-    return _is_description(data) or any(is_description_path(str(name)) for name in names)
+    return _is_description(data) or not all(source_of(str(name)).is_python_class for name in names)
 
 
 def _is_description(data: Mapping[str, Any]) -> bool:
@@ -617,9 +618,7 @@ def _split_parts(entry: dict[str, Any]) -> tuple[dict[str, Any], dict[str, int]]
 
 def locate_system(name: str, directory: Path) -> str:
     """Return the absolute path of a system description, given a path relative to `directory` or a built-in system's
-    name.
-
-    Any other name, such as the name of a protocol, is returned unchanged.
+    name. A database URL loses its password. Any other name, such as the name of a protocol, is returned unchanged.
     """
     builtin = BUILTIN_SYSTEMS_DIRECTORY / f"{name}.yaml"
     return source_of(name).locate(directory) or (str(builtin) if builtin.is_file() else name)

@@ -252,6 +252,8 @@ def check_options(
 
 def check_client(system: System, workload: Named, is_stated: bool, *key_path: str | int) -> None:
     """Reject an external system if the source of its client shows that it cannot perform the workload's operations."""
+    if problem := system.problem_of_workload(workload.name):
+        raise validation_error(problem, *key_path)
     if (client := system.client_interface) is None:
         return
     if client.methods is not None and not can_serve(system, workload.name, client.methods):
@@ -359,6 +361,8 @@ def _check_machine(case: RunSpec, system: System, *key_path: str | int) -> None:
 
 def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFault, *key_path: str | int) -> None:
     """Reject a fault that this cluster does not support, or whose target does not exist in it."""
+    if problem := system.problem_of_faults:
+        raise validation_error(problem, *key_path)
     parts, hits_packets = case.part_by_replica if case.parts else {}, uses_network_namespaces(case.cluster, system)
     context = run_context(case.cluster, case.replica_names, system, short_name(case.system.name), parts, hits_packets)
     fault_class = FAULTS[choice.fault]

@@ -20,6 +20,7 @@ from rashomon.harness.cli.case import run_case
 from rashomon.harness.cli.options import interruptible, results_option
 from rashomon.harness.cli.terminal import console, print_finding, print_indented
 from rashomon.harness.cli.verdict import print_verdict
+from rashomon.harness.database_url import is_database_url
 from rashomon.harness.errors import (
     BadInput,
     RashomonError,
@@ -54,6 +55,8 @@ def check_client_command(system: str, results: Path) -> None:
     rashomon check-client redis
     """
     name = locate_system(system, Path())
+    if is_database_url(name):
+        raise BadInput("a database URL uses a built-in client, which needs no check: try `rashomon isolation URL`")
     if not is_description_path(name):
         raise BadInput(f"{system} is not an external system: name a system description, such as redis.yaml")
     if not supports_single_replica(name):

@@ -11,6 +11,7 @@ import click
 
 from rashomon.harness.campaign.load import locate_system
 from rashomon.harness.clusters import detached
+from rashomon.harness.database_url import is_database_url, short_url
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.values import visible
 from rashomon.harness.systems.by_name import make_system
@@ -42,7 +43,10 @@ def up_command(cluster: str | None, replicas: int | None, system: str) -> None:
     rashomon status --cluster local
     rashomon down --cluster local
     """
-    with detached.noting_failure(system), _deferred_notices() as notify:
+    with (
+        detached.noting_failure(short_url(system) if is_database_url(system) else system),
+        _deferred_notices() as notify,
+    ):
         name = locate_system(system, Path())
         try:
             instance = make_system(name)

@@ -14,6 +14,7 @@ from rich.console import Console
 from rich.markup import escape
 
 from rashomon.harness.campaign.expectation import Expectation
+from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.cli.case import RunProgress
 from rashomon.harness.cli.check_client import check_new_clients
@@ -36,7 +37,7 @@ from rashomon.harness.explore.real.trigger_events import TriggerEventCounter
 from rashomon.harness.files import locked
 from rashomon.harness.runs.directories import make_results_directory, make_run_directory
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.sources import is_description_path, source_of
+from rashomon.harness.sources import source_of
 
 MINUTES = 10.0
 _PLANNED_RUNS = 8  # the number of runs that --dry-run prints by default
@@ -65,6 +66,7 @@ def explore_real(
             text = yaml.safe_dump(entry, explicit_start=number > 0, sort_keys=False, default_flow_style=None, width=120)
             click.echo(text, nl=False)
         return EXIT_AS_EXPECTED
+    check_requirements([case for subject in subjects for case in subject.cases])
     earlier = find_state(results, first.campaign, state.fingerprint) if seed is None else None
     with interruptible() as interrupt:
         code, failed_clients = check_new_clients(out, [subject.cases[0] for subject in subjects], results, interrupt)
@@ -90,7 +92,7 @@ def _subjects(out: Console, campaign: Path, only: str | None) -> list[Subject]:
     if subjects and only is not None:
         chosen = select_cases([case for subject in subjects for case in subject.cases], only)
         subjects = subjects_of(campaign, chosen.__contains__)
-    external = [subject for subject in subjects if is_description_path(subject.cases[0].system.name)]
+    external = [subject for subject in subjects if not source_of(subject.cases[0].system.name).is_python_class]
     if not external:
         raise BadInput(
             f"{campaign}: no case tests an external system without a scenario; put simulated systems into a separate campaign"

@@ -6,6 +6,7 @@ import json
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import cast
 
 import click
 from rich.console import Console
@@ -17,9 +18,11 @@ from rashomon.harness.campaign.load import locate_system
 from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_indented
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, BadInput, RunFailed
 from rashomon.harness.runs.real import create_cluster
-from rashomon.harness.sources import is_description_path
+from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.studies.interleavings import ANOMALIES, Interleavings, LevelResult
-from rashomon.harness.systems.external import ExternalSystem, load_external_system
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.external import ExternalSystem
+from rashomon.harness.systems.software import require_software
 from rashomon.node.registry import UnknownName
 
 _MEANINGS = {
@@ -41,22 +44,30 @@ _STYLES = {"possible": "red", "reads only": "red", "unknown": "yellow", "not tri
 def isolation_command(system: str, explain: bool, as_json: bool) -> None:
     """Test which anomalies each isolation level of a database prevents.
 
-    SYSTEM is a system description (a YAML file) or the name of a built-in database. The command starts the database. At
-    each isolation level, it executes ten short interleavings of two or three transactions, one step at a time.
+    SYSTEM is the URL of a running database (postgresql://, mysql:// or sqlite:///), a system description (a YAML file),
+    or the name of a built-in database, which the command then starts. At each isolation level, the command executes ten
+    short interleavings of two or three transactions, one step at a time.
 
-    Examples (PostgreSQL and psycopg must be installed):
+    With a URL, the command creates a table with a random name, drops it at the end, and touches nothing else. The
+    password can also come from PGPASSWORD, ~/.pgpass, MYSQL_PWD or ~/.my.cnf.
+
+    Examples (the server and its Python driver must be installed):
 
     \b
-    rashomon isolation postgresql-plain
+    rashomon isolation postgresql://app@localhost:5432/shop
+    rashomon isolation sqlite:///test.db
     rashomon isolation postgresql-plain --explain
 
-    Exit codes: 0 every test was conclusive, 2 some test was inconclusive, 3 bad input, 4 the database could not be
-    started.
+    Exit codes: 0 every test was conclusive, 2 some test was inconclusive, 3 bad input or a rejected login, 4 the
+    database could not be started or reached.
     """
-    database = _find_system(system)
+    name = locate_system(system, Path())
+    database = _find_system(name)
+    require_software((short_name(name), software) for software in database.required_software())
     out = console()
     levels: list[LevelResult] = []
-    with LiveDisplay(out, lambda: Text(f"level {len(levels)}" if levels else f"starting {system}")) as display:
+    starting = f"{'connecting to' if database.is_attached else 'starting'} {short_name(name)}"
+    with LiveDisplay(out, lambda: Text(f"level {len(levels)}" if levels else starting)) as display:
         try:
             with create_cluster("local", database.replicas or 1, database) as cluster:
                 cluster.begin_run("isolation", seed=0)
@@ -82,13 +93,13 @@ def isolation_command(system: str, explain: bool, as_json: bool) -> None:
 
 
 def _find_system(name: str) -> ExternalSystem:
-    path = locate_system(name, Path())
-    if not is_description_path(path):
+    if source_of(name).is_python_class:
         raise BadInput(
-            f"{name} is not a database: name a system description such as my.yaml, or a built-in one such as postgresql-plain"
+            f"{name} is not a database: give a URL such as postgresql://USER@HOST/DATABASE, a system description such as "
+            "my.yaml, or a built-in database (postgresql-plain or mariadb)"
         )
     try:
-        system = load_external_system(path)()
+        system = cast(ExternalSystem, make_system(name))
     except UnknownName as error:
         raise BadInput(str(error)) from error
     if system.methods is not None and "transaction" not in system.methods:

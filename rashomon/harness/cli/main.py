@@ -13,6 +13,7 @@ import click
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.cli.options import signals_interrupt
+from rashomon.harness.database_url import hide_passwords
 from rashomon.harness.errors import EXIT_BAD_INPUT, EXIT_INTERRUPTED, EXIT_RUN_FAILED, RashomonError
 from rashomon.harness.history.values import visible
 from rashomon.node.registry import renamed, unknown_name
@@ -118,7 +119,7 @@ class _Group(click.Group):
 
 def _fail(sentence: str, code: int) -> NoReturn:
     # The message may quote an untrusted file, whose control characters must not reach the terminal.
-    click.echo(f"rashomon: {visible(' '.join(sentence.splitlines()))}", err=True)
+    click.echo(f"rashomon: {visible(hide_passwords(' '.join(sentence.splitlines())))}", err=True)
     sys.exit(code)
 
 

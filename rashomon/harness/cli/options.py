@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from rashomon.harness.database_url import mentions_database_url
 from rashomon.harness.errors import BadInput
 
 if TYPE_CHECKING:
@@ -58,6 +59,8 @@ class _Campaign(click.Path):
         from rashomon.harness.campaign.load import find_campaign, locate_system
         from rashomon.harness.sources import importable
 
+        if mentions_database_url(str(value)) or str(value).startswith("sqlite:/"):
+            raise BadInput("a database URL is a system, not a campaign: list it in a campaign file, as `systems: URL`")
         path = Path(str(super().convert(value, param, ctx)))
         if self._or_system and not path.suffix and not path.exists():
             path = Path(locate_system(str(path), Path()))

@@ -12,6 +12,7 @@ import click
 from rich.console import Console
 
 from rashomon.harness.campaign.load import Overrides, load_campaign
+from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.cli.options import (
     SECONDS,
     campaign_argument,
@@ -85,6 +86,7 @@ def run_command(
         return
     from rashomon.harness.cli.campaign import run_campaign  # slow to import, and not needed by --dry-run
 
+    check_requirements(cases)
     with interruptible() as interrupt, executor_and_jobs(executor, None) as (workers, _):
         code = run_campaign(cases, results, interrupt, workers, story)
         if code == EXIT_AS_EXPECTED and any(map(_is_external, cases)) and all(case.expect == "valid" for case in cases):

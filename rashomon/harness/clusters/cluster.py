@@ -107,6 +107,7 @@ class RealCluster:
                 self._take_down()
 
     def _start_parts(self) -> None:
+        self.system.acquire_resources()
         self.host.open()
         self.network.open()
         places = {replica: self._place(replica) for replica in self.replicas}
@@ -140,8 +141,11 @@ class RealCluster:
         finally:
             self._is_connected = False
             self._replicas.expect_shutdown()
-            self.network.close()
-            self.host.close()
+            try:
+                self.network.close()
+                self.host.close()
+            finally:
+                self.system.release_resources()  # the clients have ended, and hold no more locks
 
     def repair(self) -> None:
         """Restore the replicas that a killed command has left behind to a healthy state, and leave them running."""

@@ -6,6 +6,7 @@
     local     external, with `run`         `hosts/processes.py`          `networks/namespaces.py`
     local     external, with `compose`     `hosts/compose_services.py`   `networks/between_containers.py`
     local     external, with `addresses`   `hosts/running.py`            `networks/namespaces.py`, or `proxies.py`
+    local     database URL                 `hosts/running.py`            the same, or `direct.py` for a socket or a file
     docker    built-in                     `hosts/containers.py`         `networks/proxies_in_container.py`
 
 Network namespaces need Linux and the permission to create them. Where two networks are listed, proxies are the
@@ -24,6 +25,7 @@ from rashomon.harness.clusters.cluster import RealCluster, replica_names
 from rashomon.harness.clusters.hosts.processes import Processes
 from rashomon.harness.clusters.hosts.running import Running
 from rashomon.harness.clusters.networks import wire_process
+from rashomon.harness.clusters.networks.direct import DirectAccess
 from rashomon.harness.clusters.networks.namespaces import Namespaces, NamespacesToRunning
 from rashomon.harness.clusters.networks.proxies import Proxies, ProxiesToRunning
 from rashomon.harness.systems.external import ExternalSystem
@@ -48,6 +50,8 @@ def make_cluster(kind: str, replicas: int, system: System, detached: bool = Fals
 
 def _factory_for(kind: str, system: System) -> ClusterFactory:
     if isinstance(system, ExternalSystem):
+        if system.is_attached and not all(system.addresses):
+            return running_without_links
         if system.is_attached:
             return running_behind_proxies if wire_process.why_no_namespaces() else running_replicas
         return services if system.description.compose else processes_in_namespaces
@@ -90,9 +94,14 @@ def running_behind_proxies(replicas: int, system: System, detached: bool = False
     return RealCluster(Running(addresses, children), ProxiesToRunning(addresses, children, system), system, replicas)
 
 
+def running_without_links(replicas: int, system: System, detached: bool = False) -> RealCluster:
+    children = Children(system, replicas, detached)
+    return RealCluster(Running({}, children), DirectAccess(replica_names(replicas), children), system, replicas)
+
+
 def _addresses(replicas: int, system: System) -> dict[str, str]:
     assert isinstance(system, ExternalSystem)
-    if replicas > len(listed := system.description.addresses):
+    if replicas > len(listed := system.addresses):
         raise ClusterError(f"{system.path} lists addresses for {len(listed)} replicas, not {replicas}")
     return dict(zip(replica_names(replicas), listed, strict=False))
 

@@ -157,7 +157,7 @@ class ClientCheck:
 
 
 def _needs_check(system: str) -> bool:
-    has_client = make_system(system).client_interface is not None
+    has_client = make_system(system).client_interface is not None and make_system(system).needs_client_check
     return has_client and supports_single_replica(system) and not marker_file(system).exists()
 
 

@@ -19,6 +19,7 @@ from pydantic import ValidationError
 
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.faults.targets import names_role
+from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.campaign.validate import check_case
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput
@@ -26,6 +27,7 @@ from rashomon.harness.files import reject_links
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, BadHistory, Event, read_history
 from rashomon.harness.runs.compare_simulated import Label, compare_simulated
 from rashomon.harness.runs.earlier_formats import ADDED_KEYS, translate_spec
+from rashomon.harness.runs.known_databases import is_unknown_database
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec import FORMAT, CodeFile, RunSpec
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
@@ -108,11 +110,17 @@ def check_replayable(directory: Path, trust: bool) -> None:
             f"{directory}: the system description {system} no longer exists. The run has copies of its files in "
             f"{directory / 'system'}: review them, copy them to {system.parent}, and repeat this command"
         )
+    if not trust and is_unknown_database(spec.system.name):
+        raise BadInput(
+            f"{directory}: the run logs in to {spec.system.name}, which you have not tested on this machine: check that "
+            "this is your database, then add --trust"
+        )
     verify_custom_code(spec, directory, spec.external_code_names(), trust)
     try:
         check_case(spec)
     except ValidationError as error:
         raise BadInput(f"{directory / 'run.yaml'}: {explain(error, RunSpec)[0]}") from error
+    check_requirements([spec])
 
 
 def verify_custom_code(spec: RunSpec, directory: Path, names: Iterable[str], trust: bool = False) -> None:

@@ -121,8 +121,6 @@ LITERATURE: Final = {
 }
 """The anomalies that each isolation level prevents, as the levels are defined in the literature."""
 
-_LEVELS: Final = ("read uncommitted", "read committed", "repeatable read", "serializable")
-"""The isolation levels of the SQL standard."""
 _CLIENT_SECONDS = 10.0
 """The timeout that is passed to the client's `connect`. It ends a deadlock that the database does not detect."""
 _PATIENCE_SECONDS = (0.1, 1.0, 5.0)
@@ -174,8 +172,7 @@ class Interleavings:
     @property
     def levels(self) -> Sequence[str]:
         """The isolation levels to test. If the system description has no `isolation` option, this is a single empty name."""
-        configured = self._system.options.model_dump().get("isolation")
-        return [""] if configured is None else list(dict.fromkeys([*_LEVELS, configured]))
+        return self._system.isolation_settings or [""]
 
     def check_level(self, level: str) -> LevelResult:
         """Run all interleavings at one isolation level, and return how the database handled each anomaly."""
@@ -225,10 +222,10 @@ class Interleavings:
     def _examine_client(self, options: Mapping[str, Any]) -> None:
         """Reject a client whose transactions cannot be interleaved or are not rolled back, and detect unsupported steps."""
         name = f"`transaction` of {self._system.client_name}"
-        execution = self._new_key_space(options).interleave(
-            "1 r x, 2 w x 11, 2 commit, 1 commit", _PATIENCE_SECONDS[-1]
-        )
-        if execution.reads.get(1) == [11]:
+        turns = "1 r x, 2 w x 11, 2 commit, 1 commit"
+        # A first read that is merely slow also sees the write, so the test is repeated with more patience.
+        executions = (self._new_key_space(options).interleave(turns, patience) for patience in _PATIENCE_SECONDS)
+        if all(execution.reads.get(1) == [11] for execution in executions):
             raise BadInput(
                 f"{name} consumes all steps before it executes the first: it must execute each step before it takes the next, "
                 "as in `for f, key, value in steps`"

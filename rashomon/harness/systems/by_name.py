@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from rashomon.harness.database_url import is_database_url
 from rashomon.harness.sources import is_description_path
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 from rashomon.harness.systems.external import load_external_system
@@ -16,13 +17,21 @@ def make_system(
     name: str, options: Mapping[str, Any] | None = None, machine: str = "kv", bugs: Sequence[str] = ()
 ) -> System:
     """Return the system called `name`: a built-in protocol, a `Protocol` or `System` given as `package.module:Class`,
-    or the path of a system description (a YAML file).
+    the path of a system description (a YAML file), or a database URL.
 
     Raises `rashomon.node.registry.UnknownName` for an unknown name, and pydantic's `ValidationError` for invalid
     options.
     """
-    system_class = load_external_system(name) if is_description_path(name) else PROTOCOLS[name]
+    system_class = _find_class(name)
     if isinstance(system_class, type) and issubclass(system_class, System):
         system: System = system_class(system_class.Options.model_validate(options or {}))
         return system
     return BuiltinReplicas(name, options, machine, bugs)
+
+
+def _find_class(name: str) -> Any:
+    if is_database_url(name):
+        from rashomon.harness.systems.database import load_database  # imports the workloads
+
+        return load_database(name)
+    return load_external_system(name) if is_description_path(name) else PROTOCOLS[name]

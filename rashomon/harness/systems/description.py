@@ -5,12 +5,13 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
 from typing import Annotated, Any
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, ValidationError, field_validator, model_validator
 
 from rashomon.harness.checkers.isolation.models import MODEL_OF
-from rashomon.harness.yaml_document import validation_error
+from rashomon.harness.yaml_document import Document, validation_error
 from rashomon.node.registry import unknown_name
 
 _ADDRESS = re.compile(r"([\w.-]+|\[[\w.:%]+\])(:\d{1,5})?")
@@ -21,6 +22,7 @@ _REQUIRED_ARGUMENTS = {
 }
 """The placeholders that the HTTP request of each operation must contain, in addition to `{key}`."""
 _NEED_RESULT = ("read", "cas", "contains", "dequeue", "list", "look")
+_PROGRAM_SUFFIXES = (".py", ".js", ".mjs", ".cjs", ".ts", ".jar", ".sh", ".rb", ".pl", ".php", ".lua", ".exs", ".dll")
 _PLACEHOLDER = re.compile(r"(?<!\$)\{(\w+)\}")
 
 
@@ -225,7 +227,7 @@ class Description(BaseModel):
         default="",
         description="A Docker Compose file that runs the replicas in containers, with a path relative to the description. Use "
         "this key instead of `run`, together with `replicas`. All services are started, with new containers, networks and "
-        "volumes that are removed at the end. Needs a local Docker engine, Docker Compose and the Python package `docker`.",
+        "volumes that are removed at the end. Needs a local Docker engine and Docker Compose.",
     )
     replicas: list[str] = Field(
         default=[],
@@ -342,6 +344,46 @@ class Description(BaseModel):
         if self.addresses and (useless := [key for key in ("prepare", "assemble", "user") if getattr(self, key)]):
             raise ValueError(f"`{useless[0]}` is for replicas that Rashomon starts, not for `addresses`: remove it")
         return self
+
+
+def reject_common_errors(document: Document) -> None:
+    """Reject a campaign or compose file that was passed as a description, and unquoted placeholders such as `{value}`."""
+    if not isinstance(document.data, dict):
+        raise document.error(
+            "this file is not a system description: expected a mapping with keys such as `run` and `client`"
+        )
+    name = document.path.name
+    for key in {"systems", "cases"} & document.data.keys():
+        raise document.error(f"this file is a campaign, not a system description: use `rashomon run {name}`", (key,))
+    if "services" in document.data:
+        sentence = (
+            f"this is a compose file, not a system description: run `rashomon init {name}` to generate a description"
+        )
+        raise document.error(sentence, ("services",))
+    options = document.data.get("options")
+    for place, word in document.words_in_braces.items():
+        if place[:1] == ("http",) and word in {*HTTP_ARGUMENTS, *(options if isinstance(options, dict) else ())}:
+            raise document.error(f'{{{word}}} is a mapping in YAML: write "{{{word}}}" in quotes', place)
+
+
+def files_without_here(script: str, directory: Path) -> list[str]:
+    """Return the files in `directory` that a script refers to by a relative path, such as `wallet.js`. The script runs
+    in another directory, so it probably should have written `$HERE/wallet.js`.
+    """
+    words = [word.removeprefix("./") for word in re.findall(r"[\w./-]+", script) if not word.startswith(("-", "/"))]
+    return [word for word in words if "." in word and (directory / word).is_file()]
+
+
+def program_without_here(description: Description, directory: Path) -> str | None:
+    """Return the name of a program file that `run` refers to by a relative path although it is next to the description,
+    or None. The script cannot find such a file without the prefix `$HERE/`.
+
+    Only single-command scripts are checked. A longer script might create the file or change the directory first.
+    """
+    run = description.run
+    if not isinstance(run, str) or description.prepare or re.search(r"[$]\{?HERE|dir\b|-C\b|[;&|\n]", run.strip()):
+        return None
+    return next((name for name in files_without_here(run, directory) if name.endswith(_PROGRAM_SUFFIXES)), None)
 
 
 def _placeholders_of(headers: Mapping[str, str]) -> set[str]:

@@ -47,10 +47,15 @@ from rashomon.faults.cluster import CLIENT, ClusterError
 from rashomon.harness.checkers.isolation.settings import level_of_setting
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.client_class import ClientClass, read_class
-from rashomon.harness.systems.description import HTTP_ARGUMENTS, Description
+from rashomon.harness.systems.description import (
+    Description,
+    files_without_here,
+    program_without_here,
+    reject_common_errors,
+)
 from rashomon.harness.systems.external_client import ExternalClient
-from rashomon.harness.systems.install_advice import install_advice
 from rashomon.harness.systems.redact import redact
+from rashomon.harness.systems.software import DOCKER_COMPOSE, PROGRAMS_BY_SYSTEM, Software, describe_missing, drivers_of
 from rashomon.harness.systems.system import (
     HARNESS,
     PING_SECONDS,
@@ -62,13 +67,15 @@ from rashomon.harness.systems.system import (
     System,
     SystemOptions,
 )
-from rashomon.harness.yaml_document import Document, explain, read_document
+from rashomon.harness.yaml_document import explain, read_document
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import SPARE, Outcome
 from rashomon.node.registry import UnknownName
 
 _PROGRAMS = Path(__file__).with_name("programs")
 BUILTIN_SYSTEMS_DIRECTORY = Path(rashomon.__file__).parent / "systems"
+SQL_LEVELS = ("read uncommitted", "read committed", "repeatable read", "serializable")
+"""The isolation levels of the SQL standard."""
 _TRACING_SLOWDOWN = 4
 
 _IDLE = "while sleep 60; do :; done"
@@ -77,7 +84,6 @@ _EXIT_NOT_FOUND = 127
 """The exit code with which a shell, or `programs/inside.py`, reports that a program does not exist."""
 
 _VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)\})")
-_PROGRAM_SUFFIXES = (".py", ".js", ".mjs", ".cjs", ".ts", ".jar", ".sh", ".rb", ".pl", ".php", ".lua", ".exs", ".dll")
 
 
 class ExternalSystem(System):
@@ -157,6 +163,12 @@ class ExternalSystem(System):
         return level_of_setting(str(options.get("isolation", "")), self.description.levels).reason
 
     @property
+    def isolation_settings(self) -> Sequence[str]:
+        """The values of the option `isolation` that are worth testing. Empty if the system has no such option."""
+        configured = self.options.model_dump().get("isolation")
+        return [] if configured is None else list(dict.fromkeys([*SQL_LEVELS, configured]))
+
+    @property
     def programs(self) -> dict[str, str]:
         """The scripts that make up one replica, by name."""
         run = self.description.run
@@ -185,10 +197,33 @@ class ExternalSystem(System):
                         )
         return None
 
+    def required_software(self) -> Sequence[Software]:
+        programs = PROGRAMS_BY_SYSTEM.get(self.path.stem, []) if self._is_builtin else []
+        programs = [DOCKER_COMPOSE] if self.description.compose else programs
+        # The packages of another interpreter are unknown.
+        drivers = drivers_of(self.client_class.path) if self.client_class and not self.description.python else []
+        return [software.with_options(self.option_variables) for software in (*programs, *drivers)]
+
     @property
     def how_to_install(self) -> str:
-        """Advice on installing the missing software of a built-in system description. Empty for a user's description."""
-        return install_advice(self.path.stem) if self._is_builtin else ""
+        """Advice on installing the software that the system lacks, to append to an error message. May be empty."""
+        missing = describe_missing((self.path.stem, software) for software in self.required_software())
+        return missing and f"; {missing}"
+
+    @property
+    def addresses(self) -> Sequence[str]:
+        """The address of each replica of a running cluster. An address is empty if clients do not reach it over TCP."""
+        return self.description.addresses
+
+    @property
+    def client_options(self) -> Mapping[str, Any]:
+        """Options for the client class that must stay out of command lines and files, such as a password."""
+        return {}
+
+    @property
+    def client_variables(self) -> Mapping[str, str]:
+        """Additional environment variables of the processes that run the client class."""
+        return {}
 
     @property
     def _is_builtin(self) -> bool:
@@ -282,7 +317,7 @@ class ExternalSystem(System):
         def start(member: str) -> Path:
             command = [python, str(_PROGRAMS / "clients.py"), f"{member}.sock", *arguments]
             try:
-                return run(member, command, {"REPLICAS": " ".join(replicas)})
+                return run(member, command, {"REPLICAS": " ".join(replicas), **self.client_variables})
             except ProgramEnded as error:
                 hint = self.how_to_install if error.exit_code == _EXIT_NOT_FOUND else ""
                 reason = str(error) or "the client class cannot be started"
@@ -322,7 +357,7 @@ class ExternalSystem(System):
     def client(self) -> ExternalClient:
         if self.socket_path is None:
             raise ClusterError("cannot create a client because the cluster is not running")
-        return ExternalClient(self.socket_path, self.key_prefix)
+        return ExternalClient(self.socket_path, self.key_prefix, self.client_options)
 
     def shared_by_clients(self) -> Sequence[str]:
         if self.socket_path is None or self.client_class is None:
@@ -343,7 +378,7 @@ class ExternalSystem(System):
     ) -> Outcome:
         if self.status_socket_path is None or self._is_idle(place.replica):
             return Outcome.fail(f"{place.replica} is no member")
-        client = ExternalClient(self.status_socket_path)
+        client = ExternalClient(self.status_socket_path, options=self.client_options)
         try:
             client.open(place.replica, timeout_seconds)
             client.change_members(f, other.replica)
@@ -358,7 +393,7 @@ class ExternalSystem(System):
             return None
         if self._is_idle(place.replica):
             return {"role": None, "leader": None}
-        client = ExternalClient(self.status_socket_path)
+        client = ExternalClient(self.status_socket_path, options=self.client_options)
         try:
             client.open(place.replica, PING_SECONDS)
             role = client.role()
@@ -395,7 +430,7 @@ def load_external_system(name: str) -> type[ExternalSystem]:
 @lru_cache(maxsize=64)
 def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     document = read_document(path, number_keys=("results",))
-    _reject_common_errors(document)
+    reject_common_errors(document)
     try:
         description = Description.model_validate(document.data)
     except ValidationError as error:
@@ -417,7 +452,7 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
         raise document.error(f"`leader_role` needs {kind} `role` that returns a replica's role", ("leader_role",))
     if description.compose and not (path.parent / description.compose).is_file():
         raise document.error(f"there is no compose file {path.parent / description.compose}", ("compose",))
-    if program := _program_without_here(description, path.parent):
+    if program := program_without_here(description, path.parent):
         sentence = f"each replica runs in its own directory, which has no {program}. Did you mean $HERE/{program}?"
         raise document.error(sentence, ("run",))
     fields: dict[str, Any] = {option: (type(default), default) for option, default in description.options.items()}
@@ -432,26 +467,6 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     return type(path.stem, (ExternalSystem,), {**members, "leader_role": description.leader_role})
 
 
-def _reject_common_errors(document: Document) -> None:
-    """Reject a campaign or compose file that was passed as a description, and unquoted placeholders such as `{value}`."""
-    if not isinstance(document.data, dict):
-        raise document.error(
-            "this file is not a system description: expected a mapping with keys such as `run` and `client`"
-        )
-    name = document.path.name
-    for key in {"systems", "cases"} & document.data.keys():
-        raise document.error(f"this file is a campaign, not a system description: use `rashomon run {name}`", (key,))
-    if "services" in document.data:
-        sentence = (
-            f"this is a compose file, not a system description: run `rashomon init {name}` to generate a description"
-        )
-        raise document.error(sentence, ("services",))
-    options = document.data.get("options")
-    for place, word in document.words_in_braces.items():
-        if place[:1] == ("http",) and word in {*HTTP_ARGUMENTS, *(options if isinstance(options, dict) else ())}:
-            raise document.error(f'{{{word}}} is a mapping in YAML: write "{{{word}}}" in quotes', place)
-
-
 def _problem_of_variable(name: str) -> str | None:
     value = os.environ.get(name)
     if value is None:
@@ -464,26 +479,6 @@ def _problem_of_variable(name: str) -> str | None:
             "marks it as secret, such as API_TOKEN"
         )
     return None
-
-
-def files_without_here(script: str, directory: Path) -> list[str]:
-    """Return the files in `directory` that a script refers to by a relative path, such as `wallet.js`. The script runs
-    in another directory, so it probably should have written `$HERE/wallet.js`.
-    """
-    words = [word.removeprefix("./") for word in re.findall(r"[\w./-]+", script) if not word.startswith(("-", "/"))]
-    return [word for word in words if "." in word and (directory / word).is_file()]
-
-
-def _program_without_here(description: Description, directory: Path) -> str | None:
-    """Return the name of a program file that `run` refers to by a relative path although it is next to the description,
-    or None. The script cannot find such a file without the prefix `$HERE/`.
-
-    Only single-command scripts are checked. A longer script might create the file or change the directory first.
-    """
-    run = description.run
-    if not isinstance(run, str) or description.prepare or re.search(r"[$]\{?HERE|dir\b|-C\b|[;&|\n]", run.strip()):
-        return None
-    return next((name for name in files_without_here(run, directory) if name.endswith(_PROGRAM_SUFFIXES)), None)
 
 
 def _as_text(value: Any) -> str:

@@ -31,7 +31,9 @@ _MAX_ERROR_LENGTH = 300
 class ExternalClient(Client):
     """A proxy for one instance of the user's client class, which runs in a separate process (`programs/clients.py`)."""
 
-    def __init__(self, path: Path, key_prefix: str = "") -> None:
+    def __init__(self, path: Path, key_prefix: str = "", options: Mapping[str, Any] | None = None) -> None:
+        """`options` are added to the options of the client class. Unlike those, they appear in no command line."""
+        self._options = {**(options or {})}
         self._socket = socket.socket(socket.AF_UNIX)
         self._path = path
         self._key_prefix = key_prefix
@@ -39,7 +41,7 @@ class ExternalClient(Client):
     def open(self, address: str, timeout_seconds: float) -> None:
         self._response_timeout_seconds = max(timeout_seconds + _GRACE_SECONDS, timeout_seconds * _TIMEOUT_FACTOR)
         self._connect_to_process(self._response_timeout_seconds)
-        response = self._request({"connect": [address, timeout_seconds]})
+        response = self._request({"connect": [address, timeout_seconds], "options": self._options})
         if "ok" not in response:
             raise ConnectionError(next(iter(response.values())))
 

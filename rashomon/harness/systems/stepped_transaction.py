@@ -35,12 +35,12 @@ class SteppedTransaction(ExternalClient):
         self, system: ExternalSystem, address: str, options: Mapping[str, Any], timeout_seconds: float
     ) -> None:
         assert system.socket_path is not None, "the cluster must be up"
-        super().__init__(system.socket_path, system.key_prefix)
+        super().__init__(system.socket_path, system.key_prefix, {**system.client_options, **options})
         self.outcome: Outcome | None = None
         self._is_working = False
         self._may_be_committed = False
         self._connect_to_process(2 * timeout_seconds)
-        response = self._request({"connect": [address, timeout_seconds], "options": {**options}})
+        response = self._request({"connect": [address, timeout_seconds], "options": self._options})
         if "ok" not in response:
             self.close()
             raise ConnectionError(next(iter(response.values())))

@@ -29,6 +29,7 @@ from pydantic import BaseModel, ConfigDict
 
 from rashomon.faults.cluster import ClockReading, ClusterError, Ping, WipeResult
 from rashomon.harness.systems.client import Client, Connect
+from rashomon.harness.systems.software import Software
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import SERVER, SPARE, Outcome
 
@@ -220,6 +221,8 @@ class System(ABC):
     """Whether the role in a replica's status comes from the `role` method of the system's client. That method may be
     wrong, so the harness checks the reported roles for plausibility.
     """
+    needs_client_check: ClassVar[bool] = True
+    """Whether a client with a `client_interface` must pass `rashomon check-client` before its first campaign."""
     can_be_watched: ClassVar[bool] = True
     """Whether the replicas' logs and files are on this machine, so that log lines and file changes can trigger faults."""
     network_namespaces: ClassVar[Literal["unused", "optional", "required"]] = "unused"
@@ -293,6 +296,28 @@ class System(ABC):
         explains why not.
         """
         return None
+
+    def problem_of_workload(self, workload: str) -> str | None:
+        """Return why the system cannot run the workload with this name, regardless of its client, or None."""
+        return None
+
+    @property
+    def problem_of_faults(self) -> str | None:
+        """Why no fault at all can affect the system, or None."""
+        return None
+
+    def required_software(self) -> Sequence[Software]:
+        """Return the programs and Python packages that the system is known to need with its options."""
+        return ()
+
+    def check_access(self) -> None:  # noqa: B027
+        """Raise `BadInput` or `RunFailed` if an already running system is unreachable, or rejects the login."""
+
+    def acquire_resources(self) -> None:  # noqa: B027
+        """Create what a cluster needs inside an already running system, such as a table. Called before clients start."""
+
+    def release_resources(self) -> None:  # noqa: B027
+        """Undo `acquire_resources`, even if it failed or was never called. Called after all clients have ended."""
 
     def isolation_level(self, options: Mapping[str, Any]) -> str:
         """Return the standard name of the isolation level that the system provides with these options, or an empty

@@ -20,7 +20,7 @@ from rashomon.harness.explore.real.search import RealFinding, SearchState
 from rashomon.harness.explore.real.subject import Subject
 from rashomon.harness.files import write_atomically
 from rashomon.harness.runs.directories import campaign_directory, referenced_files
-from rashomon.harness.sources import files_of_system
+from rashomon.harness.sources import files_of_system, source_of
 
 STATE = "explore-real.json"
 
@@ -29,7 +29,7 @@ def fingerprint(subjects: Sequence[Subject]) -> str:
     """Return a hash of the cases, their systems' files, and the programs that those files refer to as `$HERE/server`."""
     cases = [[subject.entry, [case.case for case in subject.cases]] for subject in subjects]
     digest = hashlib.sha256(json.dumps(cases, default=str).encode())
-    for description in [Path(subject.cases[0].system.name) for subject in subjects]:
+    for description in filter(None, [source_of(subject.cases[0].system.name).copied_file for subject in subjects]):
         for file in files_of_system(description):
             digest.update(file.read_bytes())
         for file in [file for file in referenced_files(description) if file.is_file()]:

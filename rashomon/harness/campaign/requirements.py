@@ -1,0 +1,44 @@
+"""Checks, before anything starts, that this machine has the software and the access that all cases of a campaign need."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from rashomon.harness.sources import short_name
+from rashomon.harness.spec import RunSpec
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.software import Software, debian_program, require_software
+from rashomon.harness.systems.system import System
+
+_STRACE = debian_program("strace", "strace")
+
+
+def check_requirements(cases: Sequence[RunSpec]) -> None:
+    """Raise `MissingAbility` with a single message that lists all missing programs and drivers.
+
+    If nothing is missing, log in to each database that the cases name by URL. That raises `BadInput` or `RunFailed` if
+    the database cannot be used.
+    """
+    systems = _systems_of(cases)
+    require_software(_needs(systems))
+    for system in {case.system.name: system for case, system in systems}.values():
+        system.check_access()
+
+
+def _systems_of(cases: Sequence[RunSpec]) -> list[tuple[RunSpec, System]]:
+    """Return a case and its system for each distinct configuration that runs on real replicas."""
+    distinct = {
+        (case.system.model_dump_json(), case.cluster, case.loses_power): case
+        for case in cases
+        if not case.cluster_kind.has_virtual_time
+    }
+    return [
+        (case, make_system(case.system.name, case.system.options, case.machine or "kv")) for case in distinct.values()
+    ]
+
+
+def _needs(systems: Sequence[tuple[RunSpec, System]]) -> Iterator[tuple[str, Software]]:
+    for case, system in systems:
+        yield from ((short_name(case.system.name), software) for software in system.required_software())
+        if case.loses_power and system.enable_sync_tracing():
+            yield "`power: true`", _STRACE

@@ -1,0 +1,241 @@
+"""Parses database URLs, and keeps their passwords out of messages and files.
+
+A campaign or a command can name a system as `postgresql://app:secret@db/shop`, or as `$DATABASE_URL`. `normalize`
+replaces such a name by the URL without its password, which is the only form that cases, reports and run directories
+see. The password stays in this process's memory, where `parse_url` finds it again.
+
+People paste passwords without percent-encoding them, so `urllib.parse` would put parts of a password into the host or
+the path. No error in this module quotes text that could be part of a password.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from urllib.parse import quote, unquote
+
+from rashomon.harness.errors import BadInput
+
+_SCHEMES = {"postgresql": "postgresql", "postgres": "postgresql", "mysql": "mysql", "mariadb": "mysql"}
+_SQLITE_SCHEMES = ("sqlite", "sqlite3")
+_FORMS = "postgresql://USER@HOST:PORT/DATABASE, mysql://USER@HOST:PORT/DATABASE or sqlite:///FILE"
+_ENCODE = "percent-encode any special characters in the password, such as %40 for @ and %26 for &"
+
+_PASSWORD_NAMES = ("password", "passwd", "pwd")
+_SECRET_NAMES = (*_PASSWORD_NAMES, "sslpassword")
+_PARAMETERS = {
+    "postgresql": (
+        "application_name", "channel_binding", "client_encoding", "connect_timeout", "dbname",
+        "fallback_application_name", "gssdelegation", "gssencmode", "gsslib", "host", "hostaddr", "keepalives",
+        "keepalives_count", "keepalives_idle", "keepalives_interval", "krbsrvname", "load_balance_hosts", "options",
+        "passfile", "port", "require_auth", "requirepeer", "service", "ssl", "ssl_max_protocol_version",
+        "ssl_min_protocol_version", "sslcert", "sslcertmode", "sslcompression", "sslcrl", "sslcrldir", "sslkey",
+        "sslmode", "sslnegotiation", "sslpassword", "sslrootcert", "sslsni", "target_session_attrs", "tcp_user_timeout",
+        "user",
+    ),
+    "mysql": (
+        "charset", "connect_timeout", "host", "port", "ssl", "ssl_ca", "ssl_cert", "ssl_key", "ssl_mode", "unix_socket",
+        "user",
+    ),
+}  # fmt: skip
+_SYNONYMS = {"postgresql": {}, "mysql": {"sslmode": "ssl_mode", "socket": "unix_socket", "usessl": "ssl"}}
+
+_VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)\})")
+_URL = re.compile(r"(?:jdbc:)?([a-z][a-z0-9]*)(?:\+\w+)?://(.*)", re.IGNORECASE | re.DOTALL)
+_FREE_TEXT_PARAMETER = re.compile(rf"[?&](?:{'|'.join(_SECRET_NAMES)}|user|options|application_name)=", re.IGNORECASE)
+"""The start of a query parameter whose value may contain `@`."""
+_HOST = re.compile(r"(\[[0-9A-Fa-f:.]+(?:%[\w.-]+)?\]|[\w.%~-]*)(?::([0-9]{0,5}))?")
+_CREDENTIALS = re.compile(r"(\b[a-z][\w+]*:/+[^\s/:\[]*:)(?!(?:\d|PORT)[^\s@]*\s)[^\n]*@", re.IGNORECASE)
+"""A URL up to the end of its password, which may contain spaces. A port is not mistaken for a password."""
+_SECRET_PARAMETER = re.compile(rf"([?&; ](?:{'|'.join(_SECRET_NAMES)})=)\S+", re.IGNORECASE)
+_SERVER_SCHEME = re.compile(rf"\b(?:{'|'.join(_SCHEMES)})(?:\+\w+)?://", re.IGNORECASE)
+_PASSWORD_IN_FILE = re.compile(rf"{_SERVER_SCHEME.pattern}[^\s/:]*:((?:(?!://)\S)*@)", re.IGNORECASE)
+
+_secrets_by_url: dict[str, Mapping[str, str]] = {}
+"""The secrets that `normalize` has removed, keyed by the URL that it returned."""
+
+
+@dataclass(frozen=True)
+class DatabaseUrl:
+    """The parts of a database URL, percent-decoded. A part that the URL omits is empty."""
+
+    scheme: str
+    """`postgresql`, `mysql` or `sqlite`."""
+    database: str = ""
+    """The name of the database, or the path of a SQLite file."""
+    user: str = ""
+    servers: tuple[tuple[str, str], ...] = ()
+    """The host and port of each server. A host that starts with `/` is the location of a Unix socket."""
+    parameters: Mapping[str, str] = field(default_factory=dict)
+    secrets: Mapping[str, str] = field(default_factory=dict, repr=False)
+    """The `password`, and the `sslpassword` of a key file, if they are given."""
+
+    def __str__(self) -> str:
+        """Return the URL without its secrets."""
+        query = "&".join(f"{name}={quote(value, safe='/,:')}" for name, value in self.parameters.items())
+        user = f"{quote(self.user, safe='')}@" if self.user else ""
+        servers = ",".join(
+            (f"[{host}]" if ":" in host and "/" not in host else quote(host, safe="")) + (port and f":{port}")
+            for host, port in self.servers
+        )
+        path = self.database and f"/{quote(self.database)}"
+        return f"{self.scheme}://{user}{servers}{path}{query and '?'}{query}"
+
+
+def is_database_url(name: str) -> bool:
+    """Return whether a system's name is meant as a database URL or as a variable that holds a URL, even if it is malformed."""
+    if _URL.match(name.strip()) or _VARIABLE.fullmatch(name):
+        return True
+    return not name.endswith((".yaml", ".yml")) and bool(re.search(r":/|:.*@|password\s*=|^sqlite:.*\.", name))
+
+
+def normalize(name: str, directory: Path) -> str:
+    """Return the URL that `name` stands for, without its secrets, and remember the secrets for `parse_url`.
+
+    The path of a SQLite file is resolved against `directory`, or against the current directory if it comes from an
+    environment variable. Raises `BadInput` if the URL is invalid.
+    """
+    url = _parse_name(name, directory)
+    if url.secrets:
+        _secrets_by_url[str(url)] = url.secrets
+    return str(url)
+
+
+def parse_url(name: str) -> DatabaseUrl:
+    """Parse a URL, or the URL in the environment variable `$NAME`. Raises `BadInput` if it is invalid.
+
+    A URL without secrets gets those that `normalize` removed from it, or else those of the same URL in any environment
+    variable. A stored run can therefore be replayed wherever its campaign could run.
+    """
+    url = _parse_name(name, Path())
+    return url if url.secrets else replace(url, secrets=_secrets_by_url.get(str(url)) or _secrets_in_environment(url))
+
+
+def short_url(name: str) -> str:
+    """Return a URL for display: without secrets, parameters, or the directory of a SQLite file."""
+    try:
+        url = _parse(name, Path())
+    except BadInput:
+        return "an invalid database URL"
+    return str(replace(url, parameters={}, database=Path(url.database).name))
+
+
+def hide_passwords(text: str) -> str:
+    """Replace the password of every URL in a message with `***`."""
+    return _CREDENTIALS.sub(r"\1***@", _SECRET_PARAMETER.sub(r"\1***", text))
+
+
+def password_spans(text: str) -> list[range]:
+    """Return the positions of each password that a database URL in a file's text appears to contain."""
+    return [range(*match.span(1)) for match in _PASSWORD_IN_FILE.finditer(text)]
+
+
+def mentions_database_url(text: str) -> bool:
+    return bool(_SERVER_SCHEME.search(text))
+
+
+def _secrets_in_environment(url: DatabaseUrl) -> Mapping[str, str]:
+    for value in filter(_URL.match, os.environ.values()):
+        with suppress(BadInput):
+            if (other := _parse(value, Path())).secrets and other == replace(url, secrets=other.secrets):
+                return other.secrets
+    return {}
+
+
+def _parse_name(name: str, directory: Path) -> DatabaseUrl:
+    if not (match := _VARIABLE.fullmatch(name)):
+        return _parse(name, directory)
+    variable = match[1] or match[2]
+    if not os.environ.get(variable):
+        raise BadInput(f"the environment variable {variable} is not set: set it to a database URL, such as {_FORMS}")
+    try:
+        return _parse(os.environ[variable], Path())
+    except BadInput as error:
+        raise BadInput(f"the environment variable {variable}: {error}") from None
+
+
+def _parse(text: str, directory: Path) -> DatabaseUrl:
+    if not (match := _URL.fullmatch(text.strip())):
+        raise BadInput(f"the system is not a valid database URL: write {_FORMS}")
+    scheme, rest = match[1].lower(), match[2]
+    if not rest.replace(" ", "").isprintable() or "%00" in rest:
+        raise BadInput("the database URL contains a line break or another invisible character: remove it")
+    if scheme in _SQLITE_SCHEMES:
+        return _parse_sqlite(rest, directory)
+    if scheme not in _SCHEMES:
+        raise BadInput(f"{scheme}:// is not a supported kind of database URL: write {_FORMS}")
+    return _parse_server(_SCHEMES[scheme], rest)
+
+
+def _parse_sqlite(rest: str, directory: Path) -> DatabaseUrl:
+    path, _, query = rest.removeprefix("/").partition("?")
+    if not rest.startswith("/") or path in ("", ":memory:"):
+        raise BadInput(
+            "a SQLite URL must name a file that all clients can open: write sqlite:///FILE for a relative path, or "
+            "sqlite:////DIRECTORY/FILE for an absolute path"
+        )
+    if query:
+        raise BadInput("a SQLite URL cannot have parameters: remove everything from the `?` on")
+    return DatabaseUrl("sqlite", os.path.realpath(directory / os.path.expanduser(_decode(path))))  # noqa: PTH111
+
+
+def _parse_server(scheme: str, rest: str) -> DatabaseUrl:
+    """Parse `user:password@host:port/database?query`. The credentials end at the last `@` that is not in a parameter."""
+    free_text = _FREE_TEXT_PARAMETER.search(rest)
+    at = rest.rfind("@", 0, free_text.start() if free_text else len(rest))
+    user, _, password = rest[: max(at, 0)].partition(":")
+    location, _, query = rest[at + 1 :].partition("?")
+    servers, _, database = location.partition("/")
+    parsed_servers = tuple(map(_parse_host, servers.split(","))) if servers else ()
+    if re.search(r"[;&]\w+=|=.*[;&]", location) or re.search(r"[/?]", user):
+        raise BadInput(f"the database URL is malformed: write {scheme}://USER@HOST:PORT/DATABASE?NAME=VALUE")
+    if scheme == "mysql" and len(parsed_servers) > 1:
+        raise BadInput("a MySQL URL can name only one server: remove the other servers")
+    parameters = _parse_query(scheme, query)
+    secrets = {"password": _decode(password)} | {
+        name: parameters.pop(name) for name in _SECRET_NAMES if name in parameters
+    }
+    secrets = {name: value for name, value in secrets.items() if value}
+    return DatabaseUrl(
+        scheme, _decode(database), parameters.pop("user", _decode(user)), parsed_servers, parameters, secrets
+    )
+
+
+def _parse_host(text: str) -> tuple[str, str]:
+    match = _HOST.fullmatch(text)
+    if not match or not 0 < int(match[2] or 1) < 65536:
+        raise BadInput(
+            "the database URL has no valid HOST:PORT, such as db:5432 or [::1]:5432: check that `@` follows the password, "
+            f"and {_ENCODE}"
+        )
+    host = match[1].strip("[]") if match[1].startswith("[") else _decode(match[1])
+    return host, match[2] or ""
+
+
+def _parse_query(scheme: str, query: str) -> dict[str, str]:
+    parameters: dict[str, str] = {}
+    for item in filter(None, query.split("&")):
+        given, has_value, value = item.partition("=")
+        name = given.lower().replace("-", "_")
+        name = "password" if name in _PASSWORD_NAMES else _SYNONYMS[scheme].get(name, name)
+        if not has_value or name not in ("password", *_PARAMETERS[scheme]):
+            if "password" in query.lower() or not parameters.keys().isdisjoint(_SECRET_NAMES):
+                raise BadInput(f"the database URL has a parameter that is not supported: remove it, or {_ENCODE}")
+            known = "those of libpq, such as sslmode" if scheme == "postgresql" else ", ".join(_PARAMETERS[scheme])
+            raise BadInput(f"the database URL has the unsupported parameter {given!r}: the parameters are {known}")
+        parameters[name] = _decode(value)
+    return parameters
+
+
+def _decode(text: str) -> str:
+    """Decode percent escapes. Text that is not validly percent-encoded, such as `50%off`, is returned unchanged."""
+    if re.search(r"%(?![0-9A-Fa-f]{2})", text):
+        return text
+    try:
+        return unquote(text, errors="strict")
+    except UnicodeDecodeError:
+        return text

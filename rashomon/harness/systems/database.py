@@ -1,0 +1,224 @@
+"""A database that is already running, and is named by its URL instead of a system description.
+
+It is an external system with one replica and a built-in client for transactions. All data goes into a table with a
+random name, which exists only while the cluster is up (see `table_keeper.py`). Clients receive the login over their
+Unix socket, so the password is in no command line and no file.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import secrets
+import sys
+from collections.abc import Mapping, Sequence
+from functools import cached_property
+from typing import Annotated, Any, ClassVar, Literal, NamedTuple
+
+from pydantic import BeforeValidator, create_model
+
+from rashomon.harness.database_url import DatabaseUrl, parse_url, short_url
+from rashomon.harness.errors import BadInput, RashomonError, RunFailed
+from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.history.values import show
+from rashomon.harness.systems.builtin_replicas import python_path
+from rashomon.harness.systems.database_driver import DatabaseEndpoint, DatabaseFailure, load_driver
+from rashomon.harness.systems.description import Description
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, SQL_LEVELS, BadDescription, ExternalSystem
+from rashomon.harness.systems.software import DRIVERS, Software, require_software
+from rashomon.harness.systems.system import SystemOptions
+from rashomon.harness.systems.table_keeper import TableKeeper
+from rashomon.harness.workloads import WORKLOADS
+
+_log = logging.getLogger(__name__)
+
+
+class _DatabaseKind(NamedTuple):
+    client: str
+    default_setting: str
+    """The isolation level that the database uses unless it is configured otherwise."""
+    settings: tuple[str, ...] = SQL_LEVELS
+    levels: Mapping[str, str] = {}
+    """The level in the literature for each setting whose meaning depends on the database."""
+    drivers: tuple[Software, ...] = ()
+    password_sources: str = ""
+    host_variables: tuple[str, ...] = ()
+    """The environment variables that name the server if the URL does not."""
+
+
+_KINDS = {
+    "postgresql": _DatabaseKind(
+        "postgresql_url.py:PostgreSQLByUrl",
+        "read committed",
+        levels={"repeatable read": "snapshot-isolation"},
+        drivers=(DRIVERS["psycopg"],),
+        password_sources="the environment variable PGPASSWORD, or ~/.pgpass",
+        host_variables=("PGHOST", "PGHOSTADDR", "PGPORT", "PGSERVICE"),
+    ),
+    "mysql": _DatabaseKind(
+        "mysql_url.py:MySQLByUrl",
+        "repeatable read",
+        levels={"repeatable read": "read-committed"},
+        drivers=(DRIVERS["pymysql"],),
+        password_sources="the environment variable MYSQL_PWD, or ~/.my.cnf",
+        host_variables=("MYSQL_HOST", "MYSQL_TCP_PORT", "MYSQL_UNIX_PORT"),
+    ),
+    "sqlite": _DatabaseKind("sqlite_url.py:SQLiteByUrl", "serializable", settings=("serializable",)),
+}
+
+
+class DatabaseSystem(ExternalSystem):
+    """The base class of databases that are named by URL. `load_database` creates a subclass for each URL."""
+
+    url: ClassVar[DatabaseUrl]
+    kind: ClassVar[_DatabaseKind]
+
+    methods = frozenset(("connect", TRANSACTION, "close"))
+    client_class = None
+    replicas = 1
+    is_attached = True
+    begin_run_erases = True
+    can_be_watched = False
+    needs_client_check = False
+    membership_requirements = ""
+
+    _table = ""
+    _keeper: TableKeeper | None = None
+
+    @property
+    def title_for_people(self) -> str:
+        return short_url(str(self.url))
+
+    @property
+    def client_name(self) -> str:
+        return f"the client for {self.title_for_people}"
+
+    @property
+    def isolation_settings(self) -> Sequence[str]:
+        return self.kind.settings
+
+    def isolation_level_reason(self, options: Mapping[str, Any]) -> str:
+        reason = f"the system's option `isolation` is {show(options.get('isolation'))}"
+        level = self.kind.levels.get(options.get("isolation", ""))
+        return f"{reason}, which guarantees {level} in this database" if level else reason
+
+    def required_software(self) -> Sequence[Software]:
+        return self.kind.drivers
+
+    def problem_of_workload(self, workload: str) -> str | None:
+        if WORKLOADS[workload].has_transactions():
+            return None
+        *others, last = sorted(name for name in WORKLOADS.paths if WORKLOADS[name].has_transactions())
+        return f"a database URL works only with the transaction workloads {', '.join(others)} and {last}, not with {workload}"
+
+    @property
+    def problem_of_faults(self) -> str | None:
+        if self.url.scheme == "sqlite":
+            return "SQLite is a file without a server or a network, so no fault can affect it: remove the faults"
+        hosts = [host for host, _ in self.url.servers] + [self.url.parameters.get("host", "")]
+        if "unix_socket" in self.url.parameters or any(host.startswith("/") for host in hosts):
+            return "faults cannot affect a Unix socket: put HOST:PORT into the database URL, or remove the faults"
+        return None
+
+    def detached_cluster(self, kind: str | None, replicas: int | None) -> tuple[str, int]:
+        raise BadInput(f"{self.title_for_people} is already running: test it with `rashomon isolation` or a campaign")
+
+    # Logging in
+
+    @cached_property
+    def _endpoint(self) -> DatabaseEndpoint:
+        require_software((self.title_for_people, driver) for driver in self.kind.drivers)
+        try:
+            return load_driver(self.url.scheme).log_in(self.url)
+        except DatabaseFailure as failure:
+            error = self._login_error(failure)
+        raise error  # outside the handler, so that a traceback does not show the driver's frames with the password
+
+    def _login_error(self, failure: DatabaseFailure) -> RashomonError:
+        variables = [f"{name}={os.environ[name]}" for name in self.kind.host_variables if os.environ.get(name)]
+        is_complete = bool(self.url.servers) and all(all(server) for server in self.url.servers)
+        server = f"{self.url} ({', '.join(variables)})" if variables and not is_complete else str(self.url)
+        if not failure.is_rejection:
+            return RunFailed(f"cannot connect to {server}: {failure}")
+        if not self.kind.password_sources:
+            return BadInput(f"cannot open {server}: {failure}")
+        if "password" not in self.url.secrets:
+            sources = self.kind.password_sources
+            advice = (
+                f"the URL has no password, and stored runs never keep it: supply the correct password with {sources}"
+            )
+        else:
+            advice = (
+                "check the user, the password and the database in the URL, where a literal % must be written as %25"
+            )
+        return BadInput(f"cannot log in to {server}: {failure}; {advice}")
+
+    @property
+    def addresses(self) -> Sequence[str]:
+        return [self._endpoint.address]
+
+    @property
+    def client_options(self) -> Mapping[str, Any]:
+        return {"login": self._endpoint.login, "table": self._table, "has_links": bool(self._endpoint.address)}
+
+    @property
+    def client_variables(self) -> Mapping[str, str]:
+        return {"PYTHONPATH": python_path()}
+
+    # The table
+
+    def check_access(self) -> None:
+        try:
+            self.acquire_resources()
+        finally:
+            self.release_resources()
+
+    def acquire_resources(self) -> None:
+        login = self._endpoint.login
+        self._table = f"rashomon_{secrets.token_hex(8)}"
+        self._keeper = TableKeeper(python_path())
+        try:
+            self._keeper.create(self.url.scheme, login, self._table, self._leftover_warning)
+            _log.info("created the table %s in %s", self._table, self.url)
+            return
+        except DatabaseFailure as failure:
+            reason, is_rejection = str(failure), failure.is_rejection
+        problem = f"cannot create a table in {self.url}: {reason}"
+        if is_rejection:
+            raise BadInput(f"{problem}; Rashomon needs the right to create, use and drop a table there")
+        raise RunFailed(problem)
+
+    @property
+    def _leftover_warning(self) -> str:
+        return f"the table {self._table} remains in {self.url}; remove it with `DROP TABLE {self._table}`. Dropping it failed"
+
+    def release_resources(self) -> None:
+        keeper, self._keeper = self._keeper, None
+        if keeper is not None and (reason := keeper.drop()):
+            warning = f"{self._leftover_warning}: {reason}"
+            _log.info("%s", warning)  # for harness.log
+            print(f"rashomon: {warning}", file=sys.stderr)  # whatever else goes wrong, the user has to see this
+
+
+def load_database(name: str) -> type[DatabaseSystem]:
+    """Return a `System` subclass for a database URL, without connecting. Raises `BadDescription` if the URL is invalid."""
+    try:
+        url = parse_url(name)
+    except BadInput as error:
+        raise BadDescription(str(error)) from None
+    kind = _KINDS[url.scheme]
+    # The value becomes part of a statement, so only the known settings are accepted.
+    setting: Any = Annotated[Literal[kind.settings], BeforeValidator(_spell_setting)]
+    members = {
+        "url": url,
+        "kind": kind,
+        "path": BUILTIN_SYSTEMS_DIRECTORY.resolve() / kind.client.partition(":")[0],
+        "description": Description(client=kind.client, addresses=["n1"], levels={**kind.levels}, ready_seconds=15),
+        "Options": create_model("Options", __base__=SystemOptions, isolation=(setting, kind.default_setting)),
+    }
+    return type(url.scheme, (DatabaseSystem,), members)
+
+
+def _spell_setting(setting: Any) -> Any:
+    """Accept `REPEATABLE READ`, `repeatable-read` and `repeatable_read`."""
+    return setting.lower().replace("-", " ").replace("_", " ") if isinstance(setting, str) else setting

@@ -1,0 +1,96 @@
+"""Connects to a PostgreSQL server that is named by URL. See `rashomon.harness.systems.database_driver`."""
+
+from __future__ import annotations
+
+import math
+import os
+import re
+import socket
+from typing import Any
+
+import psycopg
+
+from rashomon.faults.proxy.address import join_address
+from rashomon.harness.database_url import DatabaseUrl
+from rashomon.harness.systems.database_driver import (
+    CONNECT_SECONDS,
+    STATEMENT_SECONDS,
+    DatabaseEndpoint,
+    DatabaseFailure,
+    Login,
+)
+from rashomon.systems.postgresql_client import PostgreSQL
+
+
+class PostgreSQLByUrl(PostgreSQL):
+    def connect(self, host: str, timeout: float) -> None:
+        self.timeout, self.table = timeout, self.options["table"]
+        self.options = {**self.options, "local_reads": False}
+        login = {**self.options["login"], "connect_timeout": max(2, math.ceil(timeout))}
+        if self.options["has_links"]:  # `host` keeps the server's name, against which its certificate is verified
+            login["hostaddr"], login["port"] = socket.getaddrinfo(host, login["port"], socket.AF_INET)[0][4][:2]
+        try:
+            self.primary = self.nearest = _connect(login)
+        except psycopg.OperationalError as error:
+            raise ConnectionError(_reason(error)) from None
+
+    def role(self) -> Any:
+        """Check that the server responds. A single server has no role."""
+        with self.limit(self.primary):
+            self.primary.execute("SELECT 1")
+
+
+def log_in(url: DatabaseUrl) -> DatabaseEndpoint:
+    hosts, ports = (",".join(server[part] for server in url.servers) for part in (0, 1))
+    given = {"host": hosts, "port": ports, "user": url.user, "dbname": url.database, **url.parameters, **url.secrets}
+    login: Login = {name: value for name, value in given.items() if value.strip(",")}
+    if ssl := login.pop("ssl", None):  # JDBC's spelling
+        login.setdefault("sslmode", "disable" if ssl in ("false", "disable") else "require")
+    login |= url.secrets
+    login.setdefault("connect_timeout", os.environ.get("PGCONNECT_TIMEOUT") or CONNECT_SECONDS)
+    login.setdefault("fallback_application_name", "rashomon")
+    try:
+        with _connect(login) as connection:
+            info = connection.info
+            login |= {"host": info.host, "hostaddr": info.hostaddr, "port": info.port, "password": info.password}
+            login |= {"user": info.user, "dbname": info.dbname}
+            return DatabaseEndpoint(join_address(info.hostaddr, info.port) if info.hostaddr else "", login)
+    except psycopg.Error as error:
+        attempt = error.pgconn
+        was_asked = attempt is not None and (attempt.needs_password or attempt.used_password)
+        raise DatabaseFailure(_reason(error), is_rejection=was_asked) from None
+
+
+def create_table(login: Login, table: str) -> None:
+    _execute(login, f"CREATE TABLE {table} (key text PRIMARY KEY, value jsonb)")
+
+
+def drop_table(login: Login, table: str) -> None:
+    _execute(login, f"DROP TABLE IF EXISTS {table}")
+
+
+def _execute(login: Login, statement: str) -> None:
+    try:
+        connection = _connect(login)
+    except psycopg.Error as error:
+        raise DatabaseFailure(_reason(error), is_rejection=False) from None
+    try:
+        # `SET LOCAL` also keeps the setting from other users of a connection pooler.
+        with connection, connection.transaction():
+            connection.execute(f"SET LOCAL statement_timeout = {STATEMENT_SECONDS * 1000}")
+            connection.execute(statement)
+    except psycopg.Error as error:
+        raise DatabaseFailure(_reason(error), is_rejection=error.sqlstate is not None) from None
+
+
+def _connect(login: Login) -> psycopg.Connection:
+    # Prepared statements do not work through every connection pooler.
+    return psycopg.connect(autocommit=True, prepare_threshold=None, **login)
+
+
+def _reason(error: psycopg.Error) -> str:
+    """Return the error on one line. libpq's addresses are left out, since they may be those of the test network."""
+    if primary := error.diag.message_primary:
+        return primary
+    attempts = re.findall(r"(?m)^.* failed: (?:FATAL: +)?(.*)$", str(error))
+    return "; ".join(dict.fromkeys(attempts)) or " ".join(str(error).split())

@@ -1,0 +1,217 @@
+"""Database URLs are understood as people paste them, and no message or case contains their password."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from urllib.parse import quote
+
+import pytest
+from click.testing import CliRunner
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from inline_snapshot import snapshot
+
+from rashomon.harness import database_url
+from rashomon.harness.campaign.load import load_campaign
+from rashomon.harness.cli.main import main
+from rashomon.harness.database_url import hide_passwords, normalize, parse_url
+from rashomon.harness.errors import BadInput
+from rashomon.harness.runs.replay import check_replayable
+
+
+@pytest.fixture(autouse=True)
+def no_remembered_passwords(monkeypatch):
+    monkeypatch.setattr(database_url, "_secrets_by_url", {})
+
+
+@pytest.mark.parametrize(
+    ("given", "stored", "password"),
+    [
+        ("postgres://app:pw@db:5432/shop", "postgresql://app@db:5432/shop", "pw"),
+        (" postgresql+psycopg://app:p%40w@db/shop\n", "postgresql://app@db/shop", "p@w"),
+        ("postgresql://app:a@b/c:d#e?f%g@db/shop?sslmode=require", "postgresql://app@db/shop?sslmode=require", "a@b/c:d#e?f%g"),
+        ("postgresql://app:12?c=d@db/shop", "postgresql://app@db/shop", "12?c=d"),
+        ("jdbc:postgresql://db:5432/shop?user=me@home&password=a@b#c", "postgresql://me%40home@db:5432/shop", "a@b#c"),
+        ("postgresql://me@azure:pw@[::1]:5432,db2/shop", "postgresql://me%40azure@[::1]:5432,db2/shop", "pw"),
+        ("postgresql://%2Frun%2Fpostgresql/shop", "postgresql://%2Frun%2Fpostgresql/shop", None),
+        ("postgresql:///shop?host=/run/postgresql&sslpassword=key", "postgresql:///shop?host=/run/postgresql", None),
+        ("postgresql://", "postgresql://", None),
+        ("mariadb+pymysql://root:@db/shop?ssl-mode=REQUIRED", "mysql://root@db/shop?ssl_mode=REQUIRED", None),
+        ("mysql://db/shop?passwd=pw&socket=/run/my.sock", "mysql://db/shop?unix_socket=/run/my.sock", "pw"),
+        ("sqlite:///my data.db", "sqlite:////campaigns/my%20data.db", None),
+        ("sqlite+pysqlite:////data/50%.db", "sqlite:////data/50%25.db", None),
+    ],
+)  # fmt: skip
+def test_a_url_is_stored_without_its_password(given, stored, password):
+    assert normalize(given, Path("/campaigns")) == stored
+    assert normalize(stored, Path("/elsewhere")) == stored
+    assert parse_url(stored).secrets.get("password") == password
+    assert password is None or password not in repr(parse_url(stored))
+
+
+@settings(max_examples=100, deadline=None)
+@given(st.text("@/:#?%&=,[] 1zé", min_size=1, max_size=12))
+def test_special_characters_in_a_password_work_with_and_without_encoding(password):
+    for spelling in (quote(password, safe=""), *([] if "%11" in password else [password])):
+        url = parse_url(f"postgresql://app:{spelling}@db:5432/shop?sslmode=require")
+        assert (str(url), url.secrets["password"]) == ("postgresql://app@db:5432/shop?sslmode=require", password)
+
+
+def campaign(tmp_path, text):
+    (tmp_path / "c.yaml").write_text(text)
+    return load_campaign(tmp_path / "c.yaml")
+
+
+def test_a_campaign_takes_the_url_from_the_environment(tmp_path, monkeypatch):
+    monkeypatch.setenv("SHOP_URL", "mysql://app:SECRET@db/shop")
+    (case,) = campaign(tmp_path, "systems: {$SHOP_URL: {isolation: READ-COMMITTED}}")
+    assert (case.system.name, case.replicas, case.workload.name) == ("mysql://app@db/shop", 1, "list-append")
+    assert case.system.options == {"isolation": "read committed"}
+    assert "SECRET" not in case.as_yaml()
+    database_url._secrets_by_url.clear()  # as in a later process that replays the run
+    assert parse_url(case.system.name).secrets == {"password": "SECRET"}
+    assert parse_url("mysql://app@other/shop").secrets == {}
+
+
+URL = "postgresql://app:SECRET@db/shop"
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        (
+            f"systems: {URL}\nworkloads: register",
+            snapshot(
+                "c.yaml:1: a database URL works only with the transaction workloads bank, list-append and rw-register, not with register"
+            ),
+        ),
+        (
+            f"systems: {URL}\nfaults: kill",
+            snapshot(
+                "c.yaml:2: kill: the replicas of postgresql://app@db/shop were not started by Rashomon, so it will not stop them: use a fault on the clients' links, or a system description with `run`"
+            ),
+        ),
+        (
+            f"systems: {URL}\ncluster: simulated",
+            snapshot("c.yaml:1: postgresql://app@db/shop cannot run on a simulated cluster: use `cluster: local`"),
+        ),
+        (
+            f"systems: {{{URL}: {{isolation: 'serializable; DROP TABLE x'}}}}",
+            snapshot(
+                "c.yaml:1: system 'postgresql://app@db/shop', isolation 'serializable; drop table x': input should be 'read uncommitted', 'read committed', 'repeatable read' or 'serializable'"
+            ),
+        ),
+        (
+            "systems: sqlite:///x.db\nfaults: {latency: {links: clients}}",
+            snapshot(
+                "c.yaml:2: SQLite is a file without a server or a network, so no fault can affect it: remove the faults"
+            ),
+        ),
+        (
+            "systems: postgresql:///shop?host=/run\nfaults: {latency: {links: clients}}",
+            snapshot(
+                "c.yaml:2: faults cannot affect a Unix socket: put HOST:PORT into the database URL, or remove the faults"
+            ),
+        ),
+        (
+            "systems: 'sqlite:///:memory:'",
+            snapshot(
+                "c.yaml:1: a SQLite URL must name a file that all clients can open: write sqlite:///FILE for a relative path, or sqlite:////DIRECTORY/FILE for an absolute path"
+            ),
+        ),
+        (
+            "systems: $NO_SUCH_URL",
+            snapshot(
+                "c.yaml:1: the environment variable NO_SUCH_URL is not set: set it to a database URL, such as postgresql://USER@HOST:PORT/DATABASE, mysql://USER@HOST:PORT/DATABASE or sqlite:///FILE"
+            ),
+        ),
+        (
+            "systems: mongodb://app:SECRET@db/shop",
+            snapshot(
+                "c.yaml:1: mongodb:// is not a supported kind of database URL: write postgresql://USER@HOST:PORT/DATABASE, mysql://USER@HOST:PORT/DATABASE or sqlite:///FILE"
+            ),
+        ),
+        (
+            "systems: postgresql://app:SECRET/shop",
+            snapshot(
+                "c.yaml:1: the database URL has no valid HOST:PORT, such as db:5432 or [::1]:5432: check that `@` follows the password, and percent-encode any special characters in the password, such as %40 for @ and %26 for &"
+            ),
+        ),
+        (
+            "systems: postgresql://db/shop?password=a&SECRET=b",
+            snapshot(
+                "c.yaml:1: the database URL has a parameter that is not supported: remove it, or percent-encode any special characters in the password, such as %40 for @ and %26 for &"
+            ),
+        ),
+        (
+            "systems: postgresql://db/shop?schema=public",
+            snapshot(
+                "c.yaml:1: the database URL has the unsupported parameter 'schema': the parameters are those of libpq, such as sslmode"
+            ),
+        ),
+        (
+            "systems: app:SECRET@db/shop",
+            snapshot(
+                "c.yaml:1: the system is not a valid database URL: write postgresql://USER@HOST:PORT/DATABASE, mysql://USER@HOST:PORT/DATABASE or sqlite:///FILE"
+            ),
+        ),
+        (
+            "systems: [postgresql://app:12,SECRET@db/shop]",
+            snapshot(
+                "c.yaml:1: not valid YAML: put the database URL in quotes, since characters such as , ? [ { have a meaning in YAML"
+            ),
+        ),
+    ],
+)
+def test_a_mistake_gets_one_sentence(tmp_path, text, message):
+    with pytest.raises(BadInput) as error:
+        campaign(tmp_path, text)
+    assert str(error.value).removeprefix(f"{tmp_path}/") == message
+    assert "SECRET" not in str(error.value)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "systems: [postgresql://app:a{*SECRET@db/shop]",
+        "systems: [postgresql://app:a@b,SECRET@db/shop]",
+        "systems: postgresql://app:a #SECRET@db/shop",
+        "systems: postgresql:/app:SECRET@db/shop",
+        "systems: host=db password=SECRET",
+        f"systems:\n  {URL}: {{}}\n  {URL}: {{}}",
+        f"systems: {{postgresql: {URL}}}",
+        f"systems: {{{URL}: {{password: SECRET}}}}",
+        f"systems: {{{URL}: {{bugs: [x]}}}}",
+        f"system: {URL}",
+        f"{URL}: x",
+        *(f"systems: raft\n{key}: {URL}" for key in ("workloads", "faults", "seeds", "name", "machine", "expect")),
+        f"systems: raft\ncluster: postgresql://app:{'SECRET' * 12}@db/shop",
+    ],
+)
+def test_no_error_quotes_the_password(tmp_path, text):
+    with pytest.raises(BadInput) as error:
+        campaign(tmp_path, text)
+    assert "SECRET" not in str(error.value)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command", ["", "run", "explore", "replay", "up", "check-client", "check", "isolation x"])
+def test_a_url_in_the_wrong_place_is_not_echoed(command, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    result = CliRunner().invoke(main, [*command.split(), URL])
+    assert result.exit_code == 3
+    assert "SECRET" not in result.output
+
+
+def test_addresses_are_not_mistaken_for_passwords():
+    text = "cannot reach http://db:8000/kv, mysql://app@[::1]:3306/shop or mysql://app@db:3306?ssl=true: write to me@example.org"
+    assert hide_passwords(text) == text
+
+
+def test_a_run_from_someone_else_does_not_choose_the_database(tmp_path):
+    (case,) = campaign(tmp_path, "systems: sqlite:///theirs.db")
+    case.save(tmp_path / "run.yaml")
+    with pytest.raises(BadInput, match="--trust"):
+        check_replayable(tmp_path, trust=False)
+    check_replayable(tmp_path, trust=True)
+    assert not (tmp_path / "theirs.db").exists()
