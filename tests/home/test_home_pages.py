@@ -143,3 +143,8 @@ def test_a_taken_port_gets_one_sentence(tmp_path):
         result = CliRunner().invoke(main, ["serve", str(tmp_path), "--port", str(taken.getsockname()[1])])
     assert result.exit_code == 4
     assert "is already in use" in result.output and len(result.output.splitlines()) == 1
+
+
+def test_the_report_of_a_run_that_could_not_be_executed_says_failed(stored):
+    run = stored.run(verdict="unknown", error="n2 did not start")
+    assert 'class="badge failed large"' in get(stored.root, f"/nightly/{run.name}/").text

@@ -99,9 +99,7 @@ class _Site:
         if scripts() not in page or not page.rstrip().endswith("</html>"):
             if entry is not None and entry.status == "running":
                 message = f"{entry.headline}. Its report appears here when it has ended."
-                response = self._page("home_message.html", overview, entry=entry, title=entry.case, message=message)
-                response.headers["Refresh"] = "2"
-                return response
+                return self._page("home_message.html", overview, entry=entry, title=entry.case, message=message)
             try:
                 page = report_page(read_run_directory(directory))[0]
             except Exception as error:  # the files may contain anything
@@ -144,7 +142,10 @@ class _Site:
 
     def _page(self, template: str, overview: Overview, entry: ResultEntry | None, title: str, message: str) -> Response:
         values = {"entry": entry, "campaign": entry.campaign if entry else "", "title": title, "message": message}
-        return _html(render_page(template, overview, LocalClock(time.time()), **values))
+        response = _html(render_page(template, overview, LocalClock(time.time()), **values))
+        if entry is not None and entry.status == "running":
+            response.headers["Refresh"] = "2"
+        return response
 
 
 def _read_page(file: Path) -> str:
