@@ -58,13 +58,18 @@ def _parse_seed(text: str) -> int | str:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", _MARKER)
-    if (
-        config.option.rashomon_seed == _RANDOM
-    ):  # pytest-xdist sends the options to its workers, so they use this seed too
-        config.option.rashomon_seed = int.from_bytes(os.urandom(3))
+    if config.option.rashomon_seed == _RANDOM:
+        from_controller = getattr(config, "workerinput", {})
+        config.option.rashomon_seed = from_controller.get("rashomon_seed", int.from_bytes(os.urandom(3)))
     finder = _PlainImports()
     sys.meta_path.insert(0, finder)
     config.add_cleanup(lambda: sys.meta_path.remove(finder) if finder in sys.meta_path else None)
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_configure_node(node: Any) -> None:
+    """Send the seed to a worker of pytest-xdist, which would otherwise choose its own random seed."""
+    node.workerinput["rashomon_seed"] = node.config.option.rashomon_seed
 
 
 class _PlainImports:

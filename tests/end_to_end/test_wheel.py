@@ -7,12 +7,16 @@ import os
 import shutil
 import subprocess
 import sys
+import tempfile
 import zipfile
 from pathlib import Path
 
 import pytest
 
+from rashomon.harness.clusters.networks.wire_process import why_no_namespaces
+from rashomon.harness.runs import checked_clients
 from tests.support import ROOT
+from tests.support.manual import example
 
 pytestmark = [pytest.mark.long, pytest.mark.one_setup]
 
@@ -78,6 +82,7 @@ def test_the_only_top_level_package_is_rashomon(wheel: Path) -> None:
     names = zipfile.ZipFile(wheel).namelist()
     assert {name.split("/")[0] for name in names if ".dist-info/" not in name} == {"rashomon"}
     assert {"rashomon/py.typed", "rashomon/node/__main__.py", "rashomon/campaigns/quickstart.yaml"} <= set(names)
+    assert "rashomon/harness/runs/client_check.yaml" in names
 
 
 def test_a_copy_without_links_gives_the_same_wheel(wheel: Path, tmp_path: Path) -> None:
@@ -101,3 +106,39 @@ def test_a_builtin_campaign_runs_by_its_name_next_to_packages_called_like_our_di
     assert results["error"] is None
     assert results["operations"]["ok"] > 0
     assert "somebody else" in run(site, tmp_path, "-c", "import node; print(node.OWNER, node.__file__)").stdout
+
+
+OURS = """
+systems: store.yaml
+replicas: 2
+duration_seconds: 4
+minimum_operations: 10
+clients: {rate_per_second: 30, concurrency: 4}
+workloads: {register: {read: 10, write: 4}}
+faults: {partition: {shape: isolate, target: n2, at_seconds: [1], for_seconds: 2}}
+"""
+
+
+@pytest.mark.parametrize("site", ["wheel"], indirect=True)
+def test_the_plugin_and_the_api_fail_on_a_broken_service_and_pass_on_the_fixed_one(
+    site: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if reason := why_no_namespaces():
+        pytest.skip(reason)
+    program, description = (example("tutorial/test-your-service.md", title) for title in ("store.py", "store.yaml"))
+    (tmp_path / "store.py").write_text(program)
+    (tmp_path / "store.yaml").write_text(description.replace("python3", sys.executable))
+    (tmp_path / "ours.yaml").write_text(OURS)
+    (tmp_path / "test_faults.py").write_text(example("how-to/use-with-pytest.md", "test_faults.py"))
+    (tmp_path / "run_ours.py").write_text(
+        example("how-to/use-with-pytest.md", "run_ours.py").replace(', only="raft"', "")
+    )
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    checked_clients.mark_passed(str(tmp_path / "store.yaml"))  # the tutorial's test performs this long check
+
+    broken = run(site, tmp_path, "-m", "pytest", "-W", "error", "--rashomon-no-skip")
+    assert broken.returncode == 1 and "violation (expected: valid)" in broken.stdout, broken.stdout + broken.stderr
+    (tmp_path / "store.py").write_text(program.replace('os.environ.get("READ_FROM")', '"primary"'))
+    fixed = run(site, tmp_path, "run_ours.py")
+    assert fixed.stdout.startswith("valid [] ") and fixed.stderr == "", fixed.stdout + fixed.stderr
+    assert Path(fixed.stdout.split(maxsplit=2)[2].strip()).is_file()

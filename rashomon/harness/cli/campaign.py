@@ -9,7 +9,6 @@ from pathlib import Path
 from rich.console import Console
 from rich.markup import escape
 
-from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.cli.case import exit_code, print_network, run_case
 from rashomon.harness.cli.story import has_few_scenarios
 from rashomon.harness.cli.terminal import console, plain_table, verdict_cell
@@ -20,10 +19,9 @@ from rashomon.harness.errors import (
 )
 from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.explore.simulate_ahead import SimulateAhead
-from rashomon.harness.report import ensure_index, write_index, write_junit
 from rashomon.harness.run_result import FaultCounts, RunResult
-from rashomon.harness.runs.directories import campaign_directory, check_results_writable
-from rashomon.harness.runs.simulated import simulate_here
+from rashomon.harness.runs.campaign import CampaignRunner
+from rashomon.harness.runs.simulated import Simulate, simulate_here
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
@@ -38,9 +36,8 @@ def run_campaign(
 ) -> int:
     """Run the cases of a campaign in order, and return the exit code. A failed case does not stop the campaign.
 
-    If a case sets `until_violation`, its remaining seeds are skipped once one seed has produced the violation that the
-    case looks for. Simulated cases run on `executor` if it is given. `stories` says whether to print the whole story of
-    each scenario. By default, the stories are printed if there are few scenarios.
+    Simulated cases run on `executor` if it is given. `stories` says whether to print the whole story of each scenario. By
+    default, the stories are printed if there are few scenarios.
     """
     out = console()
     simulate = simulate_here if executor is None else SimulateAhead(executor, cases)
@@ -51,47 +48,18 @@ def run_campaign(
         code, failed_clients = check_new_clients(out, cases, results, interrupt)
         if code:
             return code
-    check_results_writable(results)
-    ensure_index(campaign_directory(results, cases[0].campaign))
-    print_network(out, cases)
     whole_stories = has_few_scenarios(cases) if stories is None else stories
-    finished: list[RunResult] = []
-    directories: list[Path] = []
-    code = EXIT_AS_EXPECTED
-    waiting = list(cases)
-    while waiting:
-        case = waiting.pop(0)
-        number = len(cases) - len(waiting)
-        outcome, directory = run_case(
-            out, f"{case.campaign} {number}/{len(cases)}", case, results, interrupt, simulate, whole_story=whole_stories
-        )
-        seeds = [other for other in cases if case.differs_only_by_seed(other)] if case.until_violation else []
-        if len(seeds) > 1 and isinstance(outcome, RunResult) and not interrupt.is_set():
-            tried = f"{seeds.index(case) + 1} of {len(seeds)} seeds tried"
-            if outcome.verdict == "violation" and Expectation.from_spec(case).is_decided_by(outcome.anomalies):
-                proved = _proof_seconds(outcome)
-                out.print(f"    {tried}" + (f"; the proof was complete after {proved:.1f} s" if proved else ""))
-                waiting = [other for other in waiting if other not in seeds]
-            elif case != seeds[-1]:
-                out.print(f"    {tried}; trying the next seed")
-                continue
-        directories.append(directory)
-        if isinstance(outcome, RashomonError):
-            code = max(code, outcome.exit_code)
-        else:
-            finished.append(outcome)
-        if interrupt.is_set():
-            out.print(
-                f"[yellow]Interrupted[/]: this case ended early, and {len(waiting)} of {len(cases)} cases were not started."
-            )
-            break
-    if finished:
-        _print_table(out, finished)
+    runner = _PrintedRunner(out, cases, results, interrupt, simulate, whole_stories)
+    runner.run()
+    if runner.finished:
+        _print_table(out, runner.finished)
     if stories is None and not whole_stories:
         out.print("To see every step of a scenario, select it with --only, or add --story.", style="dim")
-    code = code or exit_code(finished, interrupt.is_set())
+    code = max((error.exit_code for error in runner.errors), default=0) or exit_code(
+        runner.finished, interrupt.is_set()
+    )
     if failed_clients:
-        doubtful = [result for result in finished if result.verdict == "valid"]
+        doubtful = [result for result in runner.finished if result.verdict == "valid"]
         proves_nothing = any(short_name(result.system.name) in failed_clients for result in doubtful)
         out.print(
             f"[yellow]Check the client[/] of {escape(', '.join(failed_clients))} first: it failed `rashomon check-client`"
@@ -99,8 +67,45 @@ def run_campaign(
         )
         if proves_nothing and code == EXIT_AS_EXPECTED:
             code = EXIT_UNKNOWN
-    _write_overview(out, directories, results)
+    _write_overview(out, runner)
     return code
+
+
+class _PrintedRunner(CampaignRunner):
+    """Runs the cases of a campaign, and prints their progress and verdicts."""
+
+    def __init__(
+        self,
+        out: Console,
+        cases: Sequence[RunSpec],
+        results: Path,
+        interrupt: threading.Event,
+        simulate: Simulate,
+        whole_stories: bool,
+    ) -> None:
+        super().__init__(cases, results, interrupt)
+        self._out, self._simulate, self._whole_stories = out, simulate, whole_stories
+
+    def run_case(self, case: RunSpec, number: int) -> tuple[RunResult | RashomonError, Path]:
+        title = f"{case.campaign} {number}/{len(self.cases)}"
+        return run_case(
+            self._out, title, case, self.results, self.interrupt, self._simulate, whole_story=self._whole_stories
+        )
+
+    def show_start(self) -> None:
+        print_network(self._out, self.cases)
+
+    def show_seeds(self, tried: int, total: int, decisive: RunResult | None) -> None:
+        if decisive is None:
+            remark = "; trying the next seed"
+        else:
+            proved = _proof_seconds(decisive)
+            remark = f"; the proof was complete after {proved:.1f} s" if proved else ""
+        self._out.print(f"    {tried} of {total} seeds tried{remark}")
+
+    def show_interruption(self, not_started: int) -> None:
+        remaining = f"{not_started} of {len(self.cases)} cases were not started"
+        self._out.print(f"[yellow]Interrupted[/]: this case ended early, and {remaining}.")
 
 
 def _proof_seconds(result: RunResult) -> float:
@@ -142,13 +147,11 @@ def _format_verified_faults(faults: FaultCounts | None) -> str:
     return f"{faults.verified} of {faults.injected}{ineffective}"
 
 
-def _write_overview(out: Console, directories: Sequence[Path], results: Path) -> None:
+def _write_overview(out: Console, runner: CampaignRunner) -> None:
     """Write the campaign's index page, which lists all its runs, and add the runs that just finished to its JUnit file."""
-    campaign = directories[0].parent
     try:
-        write_junit(campaign, runs=directories)
-        index = write_index(campaign)
+        index = runner.write_overview()
         out.print(f"\nAll runs of this campaign: {index}", markup=False, soft_wrap=True)
     except Exception as error:  # the verdicts do not depend on the index page
         out.print(f"\nThe list of all runs could not be written: {type(error).__name__}: {error}", markup=False)
-    out.print(f"In a browser: rashomon serve {results}", markup=False, soft_wrap=True)
+    out.print(f"In a browser: rashomon serve {runner.results}", markup=False, soft_wrap=True)
