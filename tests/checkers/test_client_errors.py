@@ -829,7 +829,7 @@ def test_valid_proves_nothing_if_the_client_has_failed_its_check(
         "faults": {},
         "operations": {"ok": 30, "fail": 0, "info": 0},
     }
-    monkeypatch.setattr(campaign_command, "run_case", lambda *_: (parse_results(directory, result), directory))
+    monkeypatch.setattr(campaign_command, "run_case", lambda *_, **__: (parse_results(directory, result), directory))
     monkeypatch.setattr(check_client, "check_new_clients", lambda *_: (0, failed))
     (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
     (tmp_path / "campaign.yaml").write_text("systems: mine.yaml\n")

@@ -126,6 +126,7 @@ def test_the_plugin_and_the_api_fail_on_a_broken_service_and_pass_on_the_fixed_o
     if reason := why_no_namespaces():
         pytest.skip(reason)
     program, description = (example("tutorial/test-your-service.md", title) for title in ("store.py", "store.yaml"))
+    program = program.replace("backlog.put(key)", "pass")  # without replication, n2's local reads are always stale
     (tmp_path / "store.py").write_text(program)
     (tmp_path / "store.yaml").write_text(description.replace("python3", sys.executable))
     (tmp_path / "ours.yaml").write_text(OURS)

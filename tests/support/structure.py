@@ -146,6 +146,7 @@ def import_graph() -> dict[str, set[str]]:
                 graph[module] |= {name if name in paths else node.module for name in names}
             elif isinstance(node, ast.Import):
                 graph[module] |= {alias.name for alias in node.names if alias.name in paths}
+    graph["rashomon"] = set()  # the package exports its names lazily, and modules import it only to find its directory
     return graph
 
 

@@ -70,7 +70,7 @@ class Recorder:
         self._events: list[Event] = []
         self._origin: float | None = None
         self._latest = -math.inf
-        self._processes = _Processes()
+        self._processes = _ProcessAssigner()
         self._misuse: str | None = None
         """The first error in the use of the recorder. It is kept because the test's own threads may swallow exceptions."""
 
@@ -280,7 +280,7 @@ def _describe(reason: object) -> str:
     return str(reason)
 
 
-class _Processes:
+class _ProcessAssigner:
     """Assigns a process to each operation, so that a process never has more than one operation that may take effect."""
 
     def __init__(self) -> None:
