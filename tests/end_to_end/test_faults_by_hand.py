@@ -19,12 +19,14 @@ from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
 from docs.tools.examples import Step, activated_environment, execute, steps_of
+from rashomon.faults.cluster import Link
 from rashomon.harness.cli.main import main
 from rashomon.harness.clusters import controller_client, detached_faults, detached_kinds
-from rashomon.harness.clusters.hosts.containers import API_PORT, TOXIPROXY
+from rashomon.harness.clusters.hosts.containers import API_PORT
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.engine import Engine
 from rashomon.harness.clusters.kinds import make_cluster
+from rashomon.harness.clusters.networks.network import ping
 from rashomon.harness.clusters.networks.wire_process import why_no_namespaces
 from rashomon.harness.clusters.process_ids import find_marked, is_alive
 from rashomon.harness.clusters.records import ClusterRecord, records
@@ -172,7 +174,8 @@ def test_the_walk_in_containers_and_the_end_of_their_faults(monkeypatch: pytest.
         wait_for(lambda: not is_alive(controller.controller), 100)
         assert states() == ["up"] * 5
         assert not controller.path.exists()
-        assert requests.get(rashomon("status --address n3").strip() + "/ping", timeout=30).ok
+        address = rashomon("status --address n3").strip().removeprefix("http://")
+        wait_for(lambda: ping(BuiltinReplicas("raft"), Link("client", "n3"), address, 5).outcome == "ok", 60)
 
     monkeypatch.chdir(ROOT)
     try:
@@ -186,11 +189,13 @@ def test_the_walk_in_containers_and_the_end_of_their_faults(monkeypatch: pytest.
         assert_healed(controller)
 
         controller = break_containers()
-        with Engine() as engine:
-            for operation in ("kill", "start"):
-                engine.call(operation, engine.containers()[TOXIPROXY])
+        with Engine() as engine:  # the first half of `docker compose up --force-recreate n3`
+            engine.call("kill", n3 := engine.containers()["n3"])
+            wait_for(lambda: not engine.container(n3.id).running)
+            engine.remove_with_data(n3)
         wait_for(lambda: not is_alive(controller.controller), 100)
-        assert states() == ["up"] * 5
+        compose.up(PROJECT, ["n3"], {})
+        assert_healed(controller)
 
         controller = break_containers()
         with make_cluster("docker", 3, BuiltinReplicas("raft")):

@@ -46,7 +46,9 @@ def remove_cluster(record: ClusterRecord) -> None:
 def _clean_up_run(record: ClusterRecord, pid: int) -> str:
     """Clean up after the run of the killed process `pid`."""
     if record.controller is not None:
-        return _clear_faults_by_hand(record, f"the controller of `rashomon fault`, which was killed (process {pid})")
+        return _clear_faults_by_hand(
+            record, f"a controller of `rashomon fault` that exited unexpectedly (process {pid})"
+        )
     clean = _repair_containers if record.traits.needs_docker else _stop_processes
     return clean(record, f"a run that was killed (process {pid})")
 

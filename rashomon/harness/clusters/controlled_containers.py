@@ -7,14 +7,15 @@ from __future__ import annotations
 
 import json
 import os
+import time
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.clusters.cluster import RealCluster, replica_names
 from rashomon.harness.clusters.controlled import ControlledCluster
-from rashomon.harness.clusters.hosts.containers import TOXIPROXY, Containers
+from rashomon.harness.clusters.hosts.containers import TOXIPROXY, Containers, running_replicas
 from rashomon.harness.clusters.hosts.docker.engine import Container, Engine
 from rashomon.harness.clusters.networks.proxies_in_container import ProxiesInContainer
 from rashomon.harness.clusters.process_ids import identify
@@ -23,6 +24,7 @@ from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 
 _PROVISION_FILE = "/data/provision.json"
+_CLEAR_ATTEMPTS = 5
 _READY_SECONDS = 60.0
 """How long to wait for containers that have just been started."""
 
@@ -32,12 +34,7 @@ class RunningContainers(Containers):
 
     def open(self) -> None:
         self._engine = Engine()
-        containers = self._engine.containers()
-        missing = [part for part in self._parts if part not in containers]
-        if missing or containers[TOXIPROXY].state != "up":
-            part = missing[0] if missing else TOXIPROXY
-            raise ClusterError(f"the container {part} is not running: start it with `docker compose up -d`")
-        self._containers = {part: containers[part] for part in self._parts}
+        self._containers = self._engine.containers()
 
 
 class ControlledContainers(ControlledCluster):
@@ -75,24 +72,28 @@ def control_containers() -> Iterator[ControlledCluster]:
     with lock, Engine() as engine:
         containers, provision = engine.containers(), _read_provision(engine)
         system = BuiltinReplicas(provision["protocol"], provision["options"], provision["machine"], provision["bugs"])
-        cluster, network = _make_cluster(system, len(provision["replicas"]))
-        facts = {CONTROLLER: identify(os.getpid()), "containers": _identify(containers)}
+        host = RunningContainers(replica_names(len(provision["replicas"])))
+        if missing := [part for part in host.replicas if part not in containers]:
+            raise ClusterError(f"{missing[0]} has no container: start it with `docker compose up -d`")
+        if not _has_proxy(containers):
+            raise ClusterError(f"the container {TOXIPROXY} is not running: start it with `docker compose up -d`")
+        network = ProxiesInContainer(host)
+        cluster = RealCluster(host, network, system, len(host.replicas), kind="docker")
+        facts = {CONTROLLER: identify(os.getpid()), "containers": _identify(containers), "replicas": host.replicas}
         record = ClusterRecord.begin("docker", **facts)
-        try:
-            record.data.mkdir()
-            with cluster.attached() as places:
-                system.continue_run(places, provision)
-                running = [place for place in places if cluster.state(place.replica) == "up"]
-                wait_until(lambda: all(map(system.is_ready, running)), _READY_SECONDS, 0.2)
-                network.close_api()
-                controlled = ControlledContainers(cluster, record, network, engine)
-                yield controlled
-                is_lost = controlled.is_lost()
-            if is_lost:
-                with suppress(ClusterError):
-                    clear_faults(facts)
-        finally:
-            record.remove()
+        record.data.mkdir()
+        # After an error the record stays, so that the next command clears any remaining faults.
+        with cluster.attached() as places:
+            system.continue_run(places, provision)
+            running = [place for place in places if cluster.state(place.replica) == "up"]
+            wait_until(lambda: all(map(system.is_ready, running)), _READY_SECONDS, 0.2)
+            network.close_api()
+            controlled = ControlledContainers(cluster, record, network, engine)
+            yield controlled
+            is_lost = controlled.is_lost()
+        if is_lost:
+            _clear_faults_patiently(facts)
+        record.remove()
 
 
 def clear_faults(facts: Mapping[str, Any]) -> str:
@@ -106,22 +107,36 @@ def clear_faults(facts: Mapping[str, Any]) -> str:
         for container in remaining:
             if container.paused:
                 engine.call("unpause", container)
-    if not remaining or TOXIPROXY not in containers or not containers[TOXIPROXY].running:
+            elif not container.running and _identify(containers) == facts["containers"]:
+                engine.call("start", container)
+    if not remaining or not _has_proxy(containers):
         return "the cluster is no longer running"
-    cluster, _ = _make_cluster(BuiltinReplicas("multi-paxos"), len(containers) - 1)
-    with cluster.attached():  # this clears all links
-        for replica in cluster.replicas:
-            if _identify(containers) == facts["containers"]:
-                cluster.restart(replica)
-            with suppress(ClusterError, NetworkError):  # a replica that is down has no clock skew
-                cluster.set_clock(replica, 0, 1)
+    # The links of a replica whose container is being replaced must be cleared too.
+    host = RunningContainers(facts["replicas"])
+    with closing(host), closing(ProxiesInContainer(host)) as network:
+        host.open()
+        try:
+            network.connect()
+        except NetworkError as error:
+            raise ClusterError(f"the network faults could not be removed: {error}") from error
+    for place, _, _ in running_replicas():
+        with suppress(ClusterError):  # a replica that is down or has just started has no clock skew
+            BuiltinReplicas("multi-paxos").set_clock(place, 0, 1)
     return "healed its faults"
 
 
-def _make_cluster(system: BuiltinReplicas, replicas: int) -> tuple[RealCluster, ProxiesInContainer]:
-    host = RunningContainers(replica_names(replicas))
-    network = ProxiesInContainer(host)
-    return RealCluster(host, network, system, replicas, kind="docker"), network
+def _clear_faults_patiently(facts: Mapping[str, Any]) -> None:
+    """Call `clear_faults`, and repeat the call if it fails because `docker compose` is still changing the containers."""
+    for _ in range(_CLEAR_ATTEMPTS - 1):
+        with suppress(ClusterError):
+            clear_faults(facts)
+            return
+        time.sleep(1.0)
+    clear_faults(facts)
+
+
+def _has_proxy(containers: Mapping[str, Container]) -> bool:
+    return TOXIPROXY in containers and containers[TOXIPROXY].state == "up"
 
 
 def _identify(containers: Mapping[str, Container]) -> dict[str, str]:
