@@ -179,7 +179,7 @@ def test_the_walk_in_containers_and_the_end_of_their_faults(monkeypatch: pytest.
 
     monkeypatch.chdir(ROOT)
     try:
-        walk_through_readme(ROOT, " ".join([*compose._command(), "--project-name", PROJECT, "up", "-d"]))
+        walk_through_readme(ROOT, " ".join([*compose.compose_command(), "--project-name", PROJECT, "up", "-d"]))
         with pytest.raises(requests.ConnectionError):  # the API is closed between commands
             requests.get(f"http://127.0.0.1:{API_PORT}/version", timeout=30)
 
