@@ -227,7 +227,9 @@ def _describe_fault(
 ) -> list[StoryEvent]:
     if not is_traced and fault.targets and fault.fault in HEALING_STEPS and fault.fault in REPLICA_PHRASES:
         kind = fault.fault if key == "inject" else HEALING_STEPS[fault.fault]
-        lines = [Narrator(None, detailed=False).replica_event(time_ns, replica, kind) for replica in fault.targets]
+        # A real process has died or restarted before the nemesis has finished, so the effects would precede their cause.
+        began_ns = fault.begun_at if key == "inject" else fault.healing_at or time_ns
+        lines = [Narrator(None, detailed=False).replica_event(began_ns, replica, kind) for replica in fault.targets]
         return [StoryEvent(line, process_state=_PROCESS_STATES[kind]) for line in lines]
     phrase = narrator.fault_begins if key == "inject" else narrator.fault_ends
     return [StoryEvent(phrase(time_ns, fault.fault, fault.description))]
