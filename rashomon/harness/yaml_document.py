@@ -207,8 +207,9 @@ def read_document(path: Path, number_keys: Sequence[str] = (), max_items: int | 
                 f"{path}: is larger than {MAX_FILE_BYTES // 2**20} MB, the limit for a YAML file: is it the right file?"
             )
         return Document(path, re.sub(r"\r\n?", "\n", data.decode("utf-8")), number_keys, max_items)
-    except FileNotFoundError as error:
-        raise BadInput(f"{path}: there is no such file") from error
+    except FileNotFoundError:
+        # The path may be a database URL that was given instead of a campaign.
+        raise BadInput(f"{hide_passwords(str(path))}: there is no such file") from None
     except IsADirectoryError as error:
         raise BadInput(f"{path}: is a directory, not a YAML file") from error
     except UnicodeDecodeError as error:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import traceback
 from pathlib import Path
 from urllib.parse import quote
 
@@ -11,6 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from inline_snapshot import snapshot
 
+import rashomon
 from rashomon.harness import database_url
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.cli.main import main
@@ -201,6 +203,12 @@ def test_a_url_in_the_wrong_place_is_not_echoed(command, tmp_path, monkeypatch):
     result = CliRunner().invoke(main, [*command.split(), URL])
     assert result.exit_code == 3
     assert "SECRET" not in result.output
+
+
+def test_a_url_that_a_python_program_passes_as_a_campaign_is_not_echoed():
+    with pytest.raises(BadInput) as error:
+        rashomon.run(URL)
+    assert "SECRET" not in "".join(traceback.format_exception(error.value))
 
 
 def test_addresses_are_not_mistaken_for_passwords():
