@@ -23,9 +23,15 @@ from docs.tools.markdown import (
 
 SECTIONS = {
     "Running campaigns": ("run", "CampaignResults", "RunResult", "CampaignCase"),
+    "Controlling a cluster": (
+        "cluster", "Cluster", "ClusterClient", "Reply", "ClusterFault", "BackgroundWorkload", "ClusterResult",
+    ),
     "Recording histories": ("Recorder", "RecordedOperation"),
     "Checking histories": ("check", "CheckResult", "Finding", "Limits", "HistoryOperation"),
-    "Exceptions": ("UnexpectedVerdict", "RashomonError", "BadInput", "RunFailed", "MissingAbility"),
+    "Exceptions": (
+        "UnexpectedVerdict", "OperationFailed", "RashomonError", "BadInput", "RunFailed", "MissingAbility", "FaultFailed",
+        "NoLeader",
+    ),
     "Models and checkers": ("Model", "Checker", "CheckerOptions", "CheckOptions"),
     "Protocols": (
         "Protocol", "Io", "Request", "Outcome", "Status", "ProtocolOptions", "ProtocolTraits", "ProtocolVariant", "Invariants",

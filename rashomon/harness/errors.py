@@ -41,3 +41,7 @@ class UnexpectedVerdict(AssertionError):
     """Raised by `assert_valid` and `assert_as_expected`. The message shows the finding and the operations that prove it,
     or says why the verdict is `unknown`. The pytest plugin prints the message without a traceback.
     """
+
+
+class OperationFailed(AssertionError):
+    """Raised if a test needs an operation on a `Cluster` to succeed, and the operation failed or has an unknown outcome."""

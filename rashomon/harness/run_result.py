@@ -195,7 +195,9 @@ class RunResult:
     notes: list[str] = field(default_factory=list)
     """Remarks by the harness about the run, such as that it ended early or that the report could not be written."""
     replay: str = ""
-    """The shell command that repeats the run."""
+    """The shell command that repeats the run. For an interactive run, the command repeats only the check."""
+    interactive: bool = False
+    """Whether a Python program chose the operations and faults through `rashomon.cluster`."""
     proxy: str | None = None
     """The name and version of the proxy server that carried the links, such as `Toxiproxy 2.12.0`. None if there was none."""
     versions: dict[str, str] = field(default_factory=dict)

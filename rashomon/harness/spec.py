@@ -685,7 +685,7 @@ class CodeFile(Spec):
 class RunSpec(ExtensibleSpec):
     """The complete specification of a run, with everything that is needed to repeat it. It is stored as `run.yaml`."""
 
-    added = ("parts", "patient_final_reads", "expected_anomalies", "tolerated_anomalies", "require")
+    added = ("parts", "patient_final_reads", "expected_anomalies", "tolerated_anomalies", "require", "interactive")
 
     campaign: str = Field(description="The name of the campaign that the run belongs to.")
     case: str = Field(
@@ -784,6 +784,11 @@ class RunSpec(ExtensibleSpec):
         default=None,
         description="An explicit list of operations and faults, each with its time, that replaces the randomly generated ones. "
         "The options `--duration` and `--replicas` do not affect a scenario.",
+    )
+    interactive: bool = Field(
+        default=False,
+        description="Whether a Python program chose the operations and faults through `rashomon.cluster`. Such a run "
+        "ignores `duration_seconds`, and cannot be replayed.",
     )
     code: dict[str, CodeFile] = Field(
         default_factory=dict,

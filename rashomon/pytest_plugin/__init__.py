@@ -13,7 +13,7 @@ from __future__ import annotations
 import os
 import sys
 from argparse import ArgumentTypeError
-from collections.abc import Generator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -22,6 +22,7 @@ import pytest
 
 if TYPE_CHECKING:
     from rashomon.harness.api.campaigns import CampaignCase
+    from rashomon.harness.api.cluster import Cluster
 
 _RANDOM = "random"
 _MARKER = (
@@ -110,6 +111,16 @@ def rashomon_case(request: pytest.FixtureRequest) -> CampaignCase:
         )
     case: CampaignCase = request.param
     return case
+
+
+@pytest.fixture
+def rashomon_cluster(request: pytest.FixtureRequest) -> Iterator[Callable[..., Cluster]]:
+    """A function with the parameters of `rashomon.cluster` that returns a running cluster. It stops after the test."""
+    from rashomon.pytest_plugin.clusters import ClusterFactory
+
+    factory = ClusterFactory(request.node, results_directory(request.config))
+    yield factory
+    factory.close()
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -129,7 +129,7 @@ def load_cases(campaign: Campaign, base: Path, overrides: Overrides, only: str |
         if isinstance(campaign, Mapping):
             directory = base
             with importable(directory):
-                cases = _parse(campaign, base, overrides)
+                cases = parse_mapping(campaign, base, overrides)
         else:
             path = base / campaign
             is_name = not path.is_file() and re.fullmatch(r"[\w-]+", fspath(campaign))
@@ -145,14 +145,17 @@ def _builtin_campaign(name: str) -> Path:
     return builtin_campaigns().get(name) or find_campaign(Path(name))
 
 
-def _parse(campaign: Mapping[str, Any], base: Path, overrides: Overrides) -> list[RunSpec]:
+def parse_mapping(
+    campaign: Mapping[str, Any], base: Path, overrides: Overrides, origin: str = "the campaign"
+) -> list[RunSpec]:
+    """Return the cases of a campaign that was written in Python. Error messages refer to it as `origin`."""
     path = base / "campaign"
     try:
         return parse_campaign(_plain(campaign), path, overrides)
     except DocumentError as error:
         if error.path != path:  # the error is in a system description
             raise
-        raise BadInput(f"in the campaign: {error.problem}") from None
+        raise BadInput(f"in {origin}: {error.problem}") from None
 
 
 def _plain(value: Any) -> Any:
@@ -176,15 +179,25 @@ def run_cases(cases: Sequence[RunSpec], directory: Path, results: Path) -> Campa
     with public_errors(), importable(directory), only_to_files():
         results = results.absolute()
         require_abilities(cases)
-        clients = _GuardedClientCheck(results, interrupt).check_new(cases)
+        client_bugs = check_clients(cases, results)
         runner = _StoppingRunner(cases, results, interrupt)
-        if clients.blocking is None:
-            runner.run()
+        runner.run()
+    if interrupt.is_set():
+        raise KeyboardInterrupt
+    return CampaignResults(runner.finished, client_bugs)
+
+
+def check_clients(cases: Sequence[RunSpec], results: Path) -> dict[str, str]:
+    """Check the clients that are new or have changed, and return their bugs by system. Raises an error if a client
+    cannot be used at all.
+    """
+    interrupt = threading.Event()
+    clients = _GuardedClientCheck(results, interrupt).check_new(cases)
     if interrupt.is_set():
         raise KeyboardInterrupt
     if clients.blocking is not None:
         raise _client_error(clients.blocking)
-    return CampaignResults(runner.finished, clients.bug_by_system)
+    return clients.bug_by_system
 
 
 class _GuardedClientCheck(ClientCheck):
@@ -201,7 +214,7 @@ class _StoppingRunner(CampaignRunner):
             outcome, directory = super().run_case(case, number)
         if isinstance(outcome, RashomonError) and not self.interrupt.is_set():
             self.directories.append(directory)
-            raise _public_type(outcome.exit_code)(f"{case.case}: {outcome}\n  recorded files: {directory}") from outcome
+            raise run_error(case, outcome, directory) from outcome
         return outcome, directory
 
     def run(self) -> None:
@@ -216,6 +229,11 @@ class _StoppingRunner(CampaignRunner):
                 self.write_overview()
         except Exception:  # the verdicts do not depend on the index page
             _log.exception("the list of all runs could not be written")
+
+
+def run_error(case: RunSpec, error: RashomonError, directory: Path) -> RashomonError:
+    """Return the exception to raise for a run that could not be carried out."""
+    return _public_type(error.exit_code)(f"{case.case}: {error}\n  recorded files: {directory}")
 
 
 def _client_error(verdict: ClientVerdict) -> RashomonError:

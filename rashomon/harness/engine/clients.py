@@ -65,12 +65,15 @@ class Clients:
             delays_retries,
         )
         self.activity = self._context.activity
-        self._clients: list[ClientProcess] = []
+        self._clients = self._initial_clients(scenario, order)
+
+    def _initial_clients(self, scenario: ScenarioSpec | None, order: StepOrder | None) -> list[ClientProcess]:
+        """Create the clients that `start` starts."""
         if scenario is not None:
-            self._clients += scenario_clients(scenario, self._context, order)
-        else:
-            pace = Pace(seed, spec.concurrency, spec.rate_per_second, spec.bursts_at)
-            self._clients += [WorkloadClient(self._context, process, pace) for process in range(spec.concurrency)]
+            return [*scenario_clients(scenario, self._context, order)]
+        spec = self._spec
+        pace = Pace(self._context.seed, spec.concurrency, spec.rate_per_second, spec.bursts_at)
+        return [WorkloadClient(self._context, process, pace) for process in range(spec.concurrency)]
 
     def start(self) -> None:
         for client in self._clients:
@@ -87,7 +90,11 @@ class Clients:
         A late client cannot corrupt the history, because a closed history accepts no more events.
         """
         self._tasks.stop()
-        return self._tasks.join(self._spec.timeout_seconds * 2 + 2.0)
+        return self._tasks.join(self._stop_seconds)
+
+    @property
+    def _stop_seconds(self) -> float:
+        return self._spec.timeout_seconds * 2 + 2.0
 
     @property
     def present_replicas(self) -> Sequence[str]:

@@ -123,8 +123,10 @@ class LiveCluster:
         statuses = dict(zip(self.replicas, in_parallel(status, self.replicas), strict=True))
         return current_leader(statuses, self.isolated(), self._cluster.leader_role)
 
-    def wait_for_leader(self, timeout_seconds: float = 30.0) -> str:
-        """Wait until `leader` returns a replica, and return that replica. Raises `NoLeader` after the timeout."""
+    def wait_for_leader(self, timeout_seconds: float = 30.0, other_than: str | None = None) -> str:
+        """Wait until `leader` returns a replica that is not `other_than`, and return that replica. Raises `NoLeader`
+        after the timeout.
+        """
         if self._cluster.leader_role is None:
             raise BadInput(f"{self._context.system} has no leader to wait for")
         leader: str | None = None
@@ -132,11 +134,13 @@ class LiveCluster:
         def has_leader() -> bool:
             nonlocal leader
             leader = self.leader()
-            return leader is not None
+            return leader not in (None, other_than)
 
         wait_until(has_leader, timeout_seconds, _POLL_SECONDS)
         if leader is None:
             raise NoLeader(f"no replica that can reach a majority became the leader within {timeout_seconds:g} s")
+        if leader == other_than:
+            raise NoLeader(f"{leader} is still the leader after {timeout_seconds:g} s")
         return leader
 
     # Faults

@@ -16,7 +16,7 @@ import logging
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
-from typing import Protocol
+from typing import ClassVar, Protocol
 
 from rashomon.faults.fault import RunContext
 from rashomon.harness.checkers.liveness import PROGRESS, SILENT, STALLED, observation
@@ -71,6 +71,8 @@ class Phases:
     replicas.
     """
 
+    clients_class: ClassVar[type[Clients]] = Clients
+
     def __init__(
         self,
         spec: RunSpec,
@@ -119,7 +121,7 @@ class Phases:
         """The time of the healing and the pings sent since then, if a real cluster did not recover in time. Otherwise
         None.
         """
-        self.clients = Clients(
+        self.clients = self.clients_class(
             workload,
             spec.clients,
             cluster.replicas,
@@ -351,8 +353,11 @@ class Phases:
         """
         return bool(self._runtime.interrupted or self._history.error or self._runtime.error or self._is_enough())
 
+    def _active_faults(self) -> list[str]:
+        return self.nemesis.active()
+
     def _tick(self, seconds_left: float) -> bool:
-        if faults := self.nemesis.active():
+        if faults := self._active_faults():
             self.clients.activity.faults_began(self._history.now())
         if self._progress is not None:
             try:

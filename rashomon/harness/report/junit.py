@@ -73,7 +73,8 @@ def _case(suite: ElementTree.Element, run: Summary) -> str | None:
     if run.failover_seconds is not None:
         ElementTree.SubElement(properties, "property", name="failover_seconds", value=f"{run.failover_seconds:.3f}")
     kind = _problem(run)
-    details = valid_xml("\n".join([*_explanation(run), f"To repeat it: {run.replay}"]))
+    repeat = f"To repeat {'the check' if run.interactive else 'it'}: {run.replay}"
+    details = valid_xml("\n".join([*_explanation(run), repeat]))
     if kind is None:
         ElementTree.SubElement(case, "system-out").text = details
     else:

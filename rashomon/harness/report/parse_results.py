@@ -75,6 +75,7 @@ def parse_results(directory: Path, stored: Mapping[str, Any], spec: Mapping[str,
         audit=_texts(stored.get("audit")),
         notes=_texts(stored.get("notes")),
         replay=_text(stored.get("replay")),
+        interactive=stored.get("interactive") is True,
         proxy=_optional_text(stored.get("proxy")),
         versions={name: _text(version) for name, version in as_dictionary(stored.get("versions")).items()},
     )

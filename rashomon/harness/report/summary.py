@@ -77,6 +77,8 @@ class Summary:
     """Whether the run had anomalies that the required isolation level allows."""
     anomalies: Sequence[str] = ()
     """The names of the anomalies that were found, as used in `expect`."""
+    interactive: bool = False
+    """Whether a Python program controlled the run, so that `replay` repeats only the check."""
     workload_name: str = ""
     system_name: str = ""
     """The system with its seeded bugs, but without its options."""
@@ -167,6 +169,7 @@ def summarize(result: RunResult, operations: Iterable[DisplayedOperation] = ()) 
         findings=result.findings,
         findings_total=result.findings_total,
         replay=_text(result.replay, f"rashomon replay {directory}"),
+        interactive=result.interactive,
         expected_anomalies=as_sentences(result.expected_anomalies),
         mismatch=_text(result.mismatch),
         silent=silent_sentence(result),

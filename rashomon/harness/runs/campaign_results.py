@@ -72,6 +72,8 @@ def _problem(run: RunResult, client_bug: str | None) -> str | None:
         return "unknown, which never passes a test"
     if not run.operations.ok and (run.verdict == "valid" or not run.operations.unsuccessful):
         return "no operation succeeded, so nothing was tested"
+    if run.verdict == "valid" and run.interrupted:
+        return "valid, but the run was stopped early, so it may have missed a lost write"
     if run.verdict == "valid" and client_bug:
         return "valid, but the client has a bug, so this proves nothing"
     return None
@@ -86,7 +88,8 @@ def _details(run: RunResult, client_bug: str | None) -> Iterator[str]:
         yield f"the client failed its check: {client_bug}"
         yield f"check it again: rashomon check-client {shlex.quote(run.system.name)}"
     yield f"report: {run.report}" if run.report.exists() else f"recorded files: {run.directory}"
-    yield f"repeat: {run.replay}"
+    if not run.interactive:
+        yield f"repeat: {run.replay}"
 
 
 def _first_finding(run: RunResult) -> Iterator[str]:

@@ -31,6 +31,7 @@ from rashomon.harness.engine.phases import Phases, ProgressDisplay, show_phase
 from rashomon.harness.engine.runtime import ThreadRuntime
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.history.events import HARNESS, HistoryWriter
+from rashomon.harness.history.faults import find_injections
 from rashomon.harness.invariants.recorded_actions import check_recorded_actions
 from rashomon.harness.report.log_summary import describe_stall_from_logs
 from rashomon.harness.runs.client_probes import probe_clients
@@ -51,6 +52,8 @@ _STOP_SECONDS = 5.0
 CreateCluster = Callable[[str, int, System], RealCluster]
 Observe = Callable[[RealCluster], Task[None]]
 """A function that creates a task to observe a real cluster, from the start of the clients to the end of the final reads."""
+MakePhases = Callable[..., Phases]
+"""The class `Phases`, or a function with the same parameters that creates an instance of a subclass."""
 
 
 def create_cluster(kind: str, replicas: int, system: System) -> RealCluster:
@@ -69,6 +72,7 @@ class RealRun:
         interrupt: threading.Event,
         create: CreateCluster,
         observe: Observe | None,
+        make_phases: MakePhases = Phases,
     ) -> None:
         self.spec = record.spec
         self.directory = record.directory
@@ -77,6 +81,7 @@ class RealRun:
         self._record = record
         self._create = create
         self._observe = observe
+        self._make_phases = make_phases
         self._stalled_since: int | None = None
         self._is_traced = False
 
@@ -131,7 +136,7 @@ class RealRun:
             # violation therefore ends only the work phase early, and the later phases run in full.
             return watch.found.is_set() and not (spec.expected_anomalies and phases.seconds["work"] is not None)
 
-        phases = Phases(
+        phases = self._make_phases(
             spec,
             workload,
             cluster,
@@ -229,6 +234,8 @@ class RealRun:
         streams, scenario = self.spec.nemesis.streams, self.spec.scenario
         faults = {choice.fault for stream in streams for choice in stream.choices}
         faults |= {fault.fault for fault in (scenario.faults if scenario else ())}
+        if self.spec.interactive:
+            faults |= {injection.fault for injection in find_injections(history.recorded())}
         wipes = any(fault_traits(name).loses_data for name in faults)
         if wipes and not PROTOCOLS[self.spec.system.name].changes_members:
             self._record.note("the invariants were not checked, because a fault that loses data can violate them")

@@ -35,7 +35,7 @@ from pydantic import ValidationError
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.checkers.checker import Checker, CheckOptions
-from rashomon.harness.engine.phases import ProgressDisplay, show_phase
+from rashomon.harness.engine.phases import Phases, ProgressDisplay, show_phase
 from rashomon.harness.errors import BadInput, RashomonError, RunFailed
 from rashomon.harness.files import locked
 from rashomon.harness.history.events import HistoryWriter
@@ -43,7 +43,7 @@ from rashomon.harness.history.validate import validate
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import make_run_directory, save_system
 from rashomon.harness.runs.harness_log import logging_to
-from rashomon.harness.runs.real import CreateCluster, Observe, RealRun, create_cluster
+from rashomon.harness.runs.real import CreateCluster, MakePhases, Observe, RealRun, create_cluster
 from rashomon.harness.runs.results import RunRecord, write_results
 from rashomon.harness.runs.simulated import Simulate, SimulatedRun, simulate_here
 from rashomon.harness.spec import RunSpec
@@ -75,6 +75,7 @@ def run(
     create: CreateCluster = create_cluster,
     simulate: Simulate = simulate_here,
     observe: Observe | None = None,
+    make_phases: MakePhases = Phases,
 ) -> RunResult:
     """Execute a run and return its result, which is also saved as `results.json`.
 
@@ -95,7 +96,7 @@ def run(
             raise RunFailed(
                 f"cannot write in {directory} ({error.strerror}): free some space, or choose another directory"
             ) from error
-        execution = _Run(spec, directory, progress, interrupt, create, simulate, observe)
+        execution = _Run(spec, directory, progress, interrupt, create, simulate, observe, make_phases)
         with logging_to(directory / "harness.log"):
             _execute_in_thread(execution, interrupt)
     if execution.failure is not None:
@@ -126,6 +127,7 @@ class _Run:
         create: CreateCluster,
         simulate: Simulate,
         observe: Observe | None,
+        make_phases: MakePhases,
     ) -> None:
         self.spec = spec
         self.directory = directory
@@ -137,6 +139,7 @@ class _Run:
         self._create = create
         self._simulate = simulate
         self._observe = observe
+        self._make_phases = make_phases
         self._record = RunRecord(spec, directory, datetime.now(UTC))
         self._history: HistoryWriter | None = None
 
@@ -153,7 +156,9 @@ class _Run:
                 simulated.execute()
             else:
                 self._history = HistoryWriter(self.directory / "history.jsonl")
-                real = RealRun(self._record, self.progress, self.interrupt, self._create, self._observe)
+                real = RealRun(
+                    self._record, self.progress, self.interrupt, self._create, self._observe, self._make_phases
+                )
                 real.execute(workload, self._history)
         if self._history is not None:
             self._history.close()

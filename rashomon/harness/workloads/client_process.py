@@ -457,7 +457,7 @@ class WorkloadClient(ClientProcess):
 
     def run(self) -> Task[None]:
         now = self.context.now
-        client, turn, began = self.process, -1, now()
+        client, turn, began = client_of(self.process, self.context.spec.concurrency), -1, now()
         self.selector.is_sticky = lambda: self._pace.burst(client, now() - began) is not None
         while True:
             next_turn = self._pace.next_turn(client, turn, now() - began)
