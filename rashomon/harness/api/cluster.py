@@ -68,9 +68,11 @@ def cluster(
     for argument, value in {"options": options, "clients": clients}.items():
         if not isinstance(value, Mapping | None):
             raise BadInput(f"{argument}={value!r:.80}: give a dict")
+    if cluster not in (real := [kind for kind, traits in CLUSTER_KINDS.items() if not traits.has_virtual_time]):
+        raise BadInput(
+            f"cluster={cluster!r}: give {' or '.join(map(repr, real))}; in the simulator, use `rashomon.run` with a scenario"
+        )
     overrides = make_overrides(seed, cluster, None, replicas)
-    if CLUSTER_KINDS[cluster or "local"].has_virtual_time:
-        raise BadInput(f"cluster={cluster!r}: only real replicas can be controlled: use `rashomon.run` with a scenario")
     keys = {"workloads": workload and [workload], "checks": checks, "require": require}
     campaign = {
         "name": _CAMPAIGN,

@@ -48,6 +48,11 @@ def read_spec(directory: Path) -> RunSpec:
     explicitly.
     """
     spec, format, missing = read_spec_of_any_format(directory)
+    if spec.interactive:
+        raise BadInput(
+            f"{directory}: a Python program chose the operations and faults of this run through `rashomon.cluster`, so "
+            "the run cannot be repeated from its files: run that program again"
+        )
     if format != FORMAT and spec.scenario is None:
         raise BadInput(
             f"{directory / 'run.yaml'}: the run has format {format}, and this version would generate different operations from "
