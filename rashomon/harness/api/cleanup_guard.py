@@ -1,7 +1,5 @@
 """A guard process that cleans up if a Python program dies while it has a cluster, for example after SIGKILL.
 
-    python -m rashomon.harness.api.cleanup_guard PID
-
 On the command line, the next `rashomon` command removes the containers and files of a killed run. A test that is killed
 by its timeout may be the last thing that a CI job does, so this guard performs the same cleanup at once. Its standard
 input is a pipe from the program, which closes when the program exits.
@@ -15,6 +13,7 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 _SETTLE_SECONDS = 1.0
 """The time for the Docker engine to finish requests of the dead program, such as the creation of a container."""
@@ -23,14 +22,14 @@ _SETTLE_SECONDS = 1.0
 @contextmanager
 def cleanup_guard() -> Iterator[None]:
     """Within the block, keep a process that cleans up if this process dies."""
-    from rashomon.harness.systems.builtin_replicas import python_path  # the guard itself has to start quickly
-
+    # PYTHONPATH would be simpler, but it would break docker-compose 1, which is a Python program with its own packages.
+    import_path = [str(Path(path).absolute()) for path in sys.path]
+    program = f"import sys; sys.path[:] = {import_path!r}; import {__name__} as guard; guard.main({os.getpid()})"
     with subprocess.Popen(
-        [sys.executable, "-P", "-m", __name__, str(os.getpid())],
+        [sys.executable, "-c", program],
         stdin=subprocess.PIPE,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
-        env={**os.environ, "PYTHONPATH": python_path()},
         start_new_session=True,  # a signal from the terminal that stops the program must not stop the guard
     ) as guard:
         try:
@@ -39,18 +38,15 @@ def cleanup_guard() -> Iterator[None]:
             guard.kill()
 
 
-def main() -> None:
+def main(pid: int) -> None:
+    """Wait until the program with this pid has exited, and clean up. The imports are delayed to keep the guard cheap."""
     while os.read(0, 4096):
         pass
     from rashomon.harness.clusters.cleanup import clean_up
     from rashomon.harness.clusters.hosts.docker.compose import CALLER
     from rashomon.harness.clusters.process_ids import find_marked, kill
 
-    for process in find_marked(f"{CALLER}={sys.argv[1]}"):  # Compose would continue to start containers
+    for process in find_marked(f"{CALLER}={pid}"):  # Compose would continue to start containers
         kill(process)
     time.sleep(_SETTLE_SECONDS)
     clean_up()
-
-
-if __name__ == "__main__":
-    main()

@@ -29,7 +29,6 @@ from rashomon.harness.errors import MissingAbility, RunFailed
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.system import System
 from rashomon.harness.yaml_document import explain
 
@@ -49,15 +48,11 @@ def require_abilities(cases: Sequence[RunSpec]) -> None:
     systems = [make_system(case.system.name) for case in real]
     if any(case.cluster_kind.needs_docker for case in real):
         _require_docker(own_containers=True)
-    elif any(map(_uses_compose, systems)):
+    elif any(system.needs_docker for system in systems):
         _require_docker(own_containers=False)
     for case, system in zip(real, systems, strict=True):
         if case.cluster_kind.runs_on_this_machine:
             _require_namespaces(case, system)
-
-
-def _uses_compose(system: System) -> bool:
-    return isinstance(system, ExternalSystem) and bool(system.description.compose)
 
 
 def _require_docker(own_containers: bool) -> None:
@@ -95,7 +90,7 @@ def _probe_docker_socket() -> None:
 def _require_namespaces(case: RunSpec, system: System) -> None:
     from rashomon.harness.clusters.networks import wire_process  # unavailable on Windows, which can only simulate
 
-    if system.network_namespaces == "unused" or _uses_compose(system):
+    if system.network_namespaces == "unused" or system.needs_docker:
         return
     if (reason := wire_process.why_no_namespaces()) is None:
         return

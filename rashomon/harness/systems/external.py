@@ -462,6 +462,7 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     members["replicas"] = len(description.replicas or description.addresses) or None
     members["changes_members"] = bool(description.run) and {"members", "join", "leave"} <= (methods or frozenset())
     members["records_syncs"] = members["can_be_watched"] = bool(description.run)
+    members["needs_docker"] = bool(description.compose)
     if description.addresses:
         members |= {"is_attached": True, "begin_run_erases": True}
     return type(path.stem, (ExternalSystem,), {**members, "leader_role": description.leader_role})

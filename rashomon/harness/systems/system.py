@@ -225,6 +225,8 @@ class System(ABC):
     """Whether a client with a `client_interface` must pass `rashomon check-client` before its first campaign."""
     can_be_watched: ClassVar[bool] = True
     """Whether the replicas' logs and files are on this machine, so that log lines and file changes can trigger faults."""
+    needs_docker: ClassVar[bool] = False
+    """Whether the replicas are containers even in a local cluster, like the services of a compose file."""
     network_namespaces: ClassVar[Literal["unused", "optional", "required"]] = "unused"
     """Whether each replica of a local cluster gets its own network namespace. With `optional`, proxies are the fallback."""
     membership_requirements: ClassVar[str] = ""
