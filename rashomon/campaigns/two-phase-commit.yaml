@@ -59,11 +59,12 @@ cases:
         - {at_seconds: 9.5, process: 2, replica: n2, f: read, key: x, outcome: ok, results: [null]}
         - {at_seconds: 16, process: 3, replica: n3, f: read, key: x, outcome: ok, results: [null]}
       point:
-        statement: "Two-phase commit blocked: the leader crashed after the other replicas had voted yes"
+        statement: "Two-phase commit blocked: replicas that voted yes had to wait for their crashed leader"
         events:
-          - {message: vote, sender: n2, says: n2 votes yes. It may now neither commit nor abort on its own}
+          - {message: prepare, sender: n1, says: The leader n1 asks the other replicas to vote on a write}
           - {inject: 2, says: The leader n1 crashes before it has decided}
-          - {message: ask, sender: n2, says: "n2 asks for the decision, which only n1 can make"}
+          - {message: ask, sender: n2,
+             says: "n2 has voted yes, so it may neither commit nor abort on its own. It can only ask n1"}
           - {complete: 2, outcome: fail, says: "A read at n2 fails, because n2 does not know whether the write took effect"}
           - {message: decide, sender: n1, says: "The leader restarts, and aborts the write"}
           - {complete: 4, results: [null], says: Only now can n2 serve a read}

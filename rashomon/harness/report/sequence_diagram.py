@@ -32,7 +32,7 @@ _STYLES_BY_FATE = {"lost": "lost", "receiver down": "lost", "late": "odd", "dupl
 
 
 @dataclass(frozen=True)
-class Lane:
+class DiagramLane:
     """The lane of a replica or of the clients. `x` is its center."""
 
     name: str
@@ -96,7 +96,7 @@ class DiagramRow:
 class Diagram:
     """The layout of a sequence diagram. Rows are numbered from 1."""
 
-    lanes: list[Lane]
+    lanes: list[DiagramLane]
     groups: list[LaneGroup]
     rows: list[DiagramRow]
     segments: list[LaneSegment]
@@ -126,7 +126,7 @@ class _DiagramBuilder:
             last_ns = (row.events[-1] if row.fold == "omitted" else row.first).time_ns
             rows.append(self._row(row))
             numbered.append((len(rows), row))
-        lanes = [Lane("clients" if name == CLIENT else name, x) for name, x in self.x.items()]
+        lanes = [DiagramLane("clients" if name == CLIENT else name, x) for name, x in self.x.items()]
         end = len(rows) + 1
         segments = [segment for name in self.x for segment in self._segments(name, numbered, end)]
         return Diagram(lanes, list(self._groups()), rows, segments, _faulty_rows(numbered, end))

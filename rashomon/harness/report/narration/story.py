@@ -109,12 +109,12 @@ def read_story(run: RunDirectory) -> Story | None:
     is_simulated = run.results.cluster in CLUSTER_KINDS and CLUSTER_KINDS[run.results.cluster].has_virtual_time
     path = run.path / (TRACE_FILE if is_simulated else SENT_MESSAGES_FILE)
     if scenario is not None:
-        return _Reader(run, scenario, read_step_file(path), is_simulated).whole_story()
+        return _StoryReader(run, scenario, read_step_file(path), is_simulated).whole_story()
     ends = [finding.prefix_end for finding in run.results.findings if finding.prefix_end is not None]
     recorded = read_step_file(path, min(ends), LAST_STEPS) if ends else None
     if recorded is None or not recorded.steps:
         return None
-    return _Reader(run, None, recorded, is_simulated).story_before(recorded.steps[0]["time"], min(ends))
+    return _StoryReader(run, None, recorded, is_simulated).story_before(recorded.steps[0]["time"], min(ends))
 
 
 def _scenario_of(run: RunDirectory) -> ScenarioSpec | None:
@@ -124,7 +124,7 @@ def _scenario_of(run: RunDirectory) -> ScenarioSpec | None:
         return None
 
 
-class _Reader:
+class _StoryReader:
     """Assembles a story from the files of a run."""
 
     def __init__(
