@@ -91,7 +91,7 @@ class RealRun:
         system = make_system(protocol.name, protocol.options, spec.machine, protocol.bugs)
         system.parts = spec.part_by_replica if spec.parts else {}
         checks_invariants = spec.cluster_kind.runs_on_this_machine and "invariants" in checker_names(spec)
-        if checks_invariants:
+        if checks_invariants or (spec.cluster_kind.runs_on_this_machine and spec.scenario is not None):
             system.enable_action_log()
         self._is_traced = spec.loses_power and system.enable_sync_tracing()
         allow_open_files(_max_open_files(spec.replicas, spec.clients.concurrency))
