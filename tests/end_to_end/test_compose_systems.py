@@ -138,6 +138,9 @@ def test_a_cluster_stays_up_to_try_things_out(trial: Trial) -> None:
         assert trial.run("exec", "n1", "sh", "-c", read_note) == (7, "n1 of n1 n2 n3\n")
         assert trial.run("exec", "n3", "getent", "hosts", "first")[0] == 0
         assert "elected leader" in trial.run("logs", "n2")[1]
+        for command in ("fault kill --target leader", "heal", "fault pause --target n3"):
+            code, output = trial.run(*command.split())
+            assert code == 0 and "verified: 1 of 1 replicas" in output, output
     finally:
         trial.run("down")
     trial.assert_nothing_left({})
