@@ -127,8 +127,8 @@ def rashomon_cluster(request: pytest.FixtureRequest) -> Iterator[Callable[..., C
 def pytest_runtest_call(item: pytest.Item) -> None:
     """Fail a test whose campaign could not be loaded, before the test's own code runs."""
     case = getattr(item, "funcargs", {}).get("rashomon_case")
-    if isinstance(case, Exception):
-        raise case
+    if (error := getattr(case, "load_error", None)) is not None:
+        raise error
 
 
 @pytest.hookimpl(wrapper=True, trylast=True)

@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from os import PathLike, fspath
 from pathlib import Path
+from typing import NoReturn
 
 import pytest
 
@@ -17,11 +18,20 @@ from rashomon.node.registry import unknown_name
 _OPTIONS = ("seed", "cluster", "duration_seconds", "replicas", "only")
 
 
+class InvalidCampaign(CampaignCase):
+    """Takes the place of the cases of a campaign that could not be loaded."""
+
+    def __init__(self, error: Exception) -> None:
+        self.name, self.seeds, self.load_error = "invalid campaign", (), error
+
+    def run(self) -> NoReturn:
+        raise self.load_error
+
+
 def parametrize(metafunc: pytest.Metafunc, marks: Sequence[pytest.Mark], results: Path) -> None:
     """Parametrize `rashomon_case` with the cases of all markers.
 
-    A campaign that cannot be loaded becomes a single test, whose parameter is the exception. That test fails, and the
-    other tests still run.
+    A campaign that cannot be loaded becomes a single test that fails, so that the other tests still run.
     """
     parameters = []
     hides_seed = metafunc.config.option.rashomon_seed is not None  # so that --lf works with a different seed
@@ -30,7 +40,7 @@ def parametrize(metafunc: pytest.Metafunc, marks: Sequence[pytest.Mark], results
             for case in _load(metafunc, mark, results):
                 parameters.append(pytest.param(case, id=_test_id(without_seed(case.name) if hides_seed else case.name)))
         except Exception as error:
-            parameters.append(pytest.param(error, id="invalid-campaign"))
+            parameters.append(pytest.param(InvalidCampaign(error), id="invalid-campaign"))
     metafunc.parametrize("rashomon_case", parameters, indirect=True)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shlex
 import signal
 import subprocess
 import sys
@@ -12,6 +13,7 @@ from xml.etree import ElementTree
 
 import pytest
 
+from tests.support import ROOT
 from tests.support.trial import Trial, ended
 from tests.support.waiting import wait_for
 
@@ -40,6 +42,14 @@ def test_broken(rashomon_case):
 @pytest.mark.campaign({"systems": "raft", "cluster": "docker"})
 def test_docker(rashomon_case):
     rashomon_case.run().assert_as_expected()
+
+@pytest.fixture
+def results(rashomon_case):
+    return rashomon_case.run()
+
+@pytest.mark.campaign("missing.yaml")
+def test_through_fixture(results):
+    pass
 
 def test_without_marker(rashomon_case):
     pass
@@ -87,6 +97,7 @@ def test_each_case_is_a_test_whose_failure_shows_only_the_evidence(trial):
         "test_broken[invalid-campaign0]": "failure",
         "test_broken[invalid-campaign1]": "failure",
         "test_docker[raft-register-none-seed1]": "skipped",
+        "test_through_fixture[invalid-campaign]": "error",
         "test_without_marker": "error",
     }, output
     first, finding, *evidence, report, repeat = outcomes[LOST][1].splitlines()
@@ -97,6 +108,7 @@ def test_each_case_is_a_test_whose_failure_shows_only_the_evidence(trial):
     assert "Captured" not in output and "assert_as_expected" not in output
     assert "did you mean 'seed'" in outcomes["test_broken[invalid-campaign0]"][1]
     assert outcomes["test_broken[invalid-campaign1]"][1].startswith(f"{trial.folder}/broken.yaml:2: unknown system")
+    assert outcomes["test_through_fixture[invalid-campaign]"][1].endswith("missing.yaml: there is no such file")
     assert "the Docker engine does not respond" in outcomes["test_docker[raft-register-none-seed1]"][1]
     assert list(run_pytest(trial, "--lf", "-x")[1]) == [LOST]
 
@@ -151,3 +163,26 @@ def test_an_interrupted_test_leaves_nothing_behind(trial, number):
         assert trial.running() == [] and trial.outcome()["interrupted"]
     trial.assert_nothing_left({})
     assert len(list(trial.results.glob("ours/*/history.jsonl"))) == 1, "the second case must not start"
+
+
+def test_the_guard_of_a_dead_test_runs_compose_in_the_environment_of_the_test(trial):
+    program = """
+import os
+from rashomon.harness.api.cleanup_guard import cleanup_guard
+from rashomon.harness.clusters.records import ClusterRecord
+
+with cleanup_guard():
+    ClusterRecord.begin("docker", project="ours", was_up=False, added=[], parts=[])
+    os._exit(0)
+"""
+    compose, calls = trial.folder / "docker-compose", trial.folder / "calls"
+    compose.write_text(f'#!/bin/sh\necho "[$PYTHONPATH] $*" > {shlex.quote(str(calls))}\n')
+    compose.chmod(0o755)
+    environment = {
+        "PATH": str(trial.folder),
+        "TMPDIR": str(trial.state),
+        "DOCKER_HOST": f"unix://{trial.folder}/no.sock",
+    }
+    subprocess.run([sys.executable, "-c", program], cwd=ROOT, env=environment, check=True)
+    wait_for(lambda: not trial.records(), 60)
+    assert re.match(r"\[\] --project-name ours .* down ", calls.read_text())
