@@ -67,7 +67,10 @@ def test_pages_exist_that_programs_name() -> None:
 def options_of(command: str) -> set[str]:
     module, _, attribute = COMMANDS[command][0].partition(":")
     found: Command = getattr(import_module(f"rashomon.harness.cli.{module}"), attribute)
-    options = {"--help", *(option for parameter in found.params for option in parameter.opts)}
+    options = {
+        "--help",
+        *(option for parameter in found.params for option in (*parameter.opts, *parameter.secondary_opts)),
+    }
     if command == "fault":
         options |= {f"--{key}".replace("_", "-") for name in FAULTS.paths for key in FAULTS[name].Options.model_fields}
     return options
