@@ -44,6 +44,7 @@ nav:
       - how-to/browse-results.md
       - how-to/debug-a-failed-run.md
       - how-to/measure-failover.md
+      - how-to/use-in-ci.md
       - how-to/use-docker.md
       - how-to/use-with-pytest.md
       - how-to/test-a-service.md

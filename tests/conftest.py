@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import os
 import signal
 import sys
 from collections.abc import Generator
@@ -22,6 +23,7 @@ def pytest_configure(config: pytest.Config) -> None:
     process and to its children, which would inherit those settings.
     """
     config.option.rashomon_no_skip = True
+    os.environ.pop("GITHUB_STEP_SUMMARY", None)  # the commands under test must not write to the real job page
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
     if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:

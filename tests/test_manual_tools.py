@@ -11,7 +11,8 @@ from pydantic import BaseModel, Field
 
 from docs.tools import reference
 from docs.tools.examples import Step, activated_environment, execute, matches, steps_of
-from docs.tools.markdown import from_docstring, options_table, table
+from docs.tools.markdown import from_docstring, options_table
+from rashomon.harness.report.markdown import markdown_table
 
 
 @pytest.mark.slow
@@ -46,7 +47,7 @@ def test_an_option_without_a_description_is_an_error() -> None:
 
 
 def test_a_bar_does_not_end_a_table_cell() -> None:
-    assert table(["a"], [["`int | None`, n1 | n2"]]).splitlines()[-1].count("|") == 2
+    assert markdown_table(["a"], [["`int | None`, n1 | n2"]]).splitlines()[-1].count("|") == 2
 
 
 def test_a_docstring_becomes_markdown() -> None:

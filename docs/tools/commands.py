@@ -7,14 +7,15 @@ from collections.abc import Iterator
 
 import click
 
-from docs.tools.markdown import code_block, escape, sentence, table
+from docs.tools.markdown import code_block, escape, sentence
 from rashomon.harness.cli.main import COMMAND_GROUPS, COMMANDS, main
+from rashomon.harness.report.markdown import markdown_table
 
 
 def command_overview() -> str:
     """Format a table of the commands for each group of `rashomon --help`."""
     return "\n\n".join(
-        table((title, ""), [(f"[`{name}`](#rashomon-{name})", COMMANDS[name][1]) for name in names])
+        markdown_table((title, ""), [(f"[`{name}`](#rashomon-{name})", COMMANDS[name][1]) for name in names])
         for title, names in COMMAND_GROUPS.items()
     )
 
@@ -39,7 +40,7 @@ def _section(command: click.Command, context: click.Context) -> Iterator[str]:
         yield code_block(paragraph.splitlines()[1:]) if paragraph.startswith("\b") else escape(paragraph)
     records = [option.get_help_record(context) for option in command.params if isinstance(option, click.Option)]
     if rows := [(f"`{record[0]}`", _option_help(record[1])) for record in records if record]:
-        yield table(("Option", "Description"), rows)
+        yield markdown_table(("Option", "Description"), rows)
 
 
 def _option_help(text: str) -> str:

@@ -24,11 +24,11 @@ from rashomon.harness.explore.selftest.table import (
     SelftestRow,
     SelftestSummary,
     as_json_text,
-    markdown_table,
     read,
     summarize,
 )
 from rashomon.harness.files import write_atomically
+from rashomon.harness.report.markdown import markdown_table
 from rashomon.harness.studies.cost import FUNCTIONS, Variant, formula, measure_cost, variants_of
 from rashomon.node.protocols import PROTOCOLS
 

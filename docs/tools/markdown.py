@@ -10,31 +10,17 @@ import re
 import textwrap
 import types
 import typing
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 from pydantic_core import to_jsonable_python
 
+from rashomon.harness.report.markdown import markdown_table
+
 _TYPE_NAMES = {bool: "boolean", int: "integer", float: "number", str: "string", type(None): "null"}
 _BOUNDS = {"ge": "≥", "gt": ">", "le": "≤", "lt": "<"}
-
-
-def table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    """Format a table. Line breaks in a cell become spaces."""
-    lines = [columns, ["---"] * len(columns), *rows]
-    return "\n".join(f"| {' | '.join(_cell(cell) for cell in line)} |" for line in lines)
-
-
-def _cell(text: str) -> str:
-    # Python-Markdown would show the backslash of an escaped bar inside a code span, and GitHub requires that backslash.
-    text = re.sub(r"`([^`]*)`", lambda span: _code_with_bars(span[1]) if "|" in span[1] else span[0], text)
-    return " ".join(text.split()).replace("|", "&#124;")
-
-
-def _code_with_bars(code: str) -> str:
-    return f"<code>{code.replace('<', '&lt;')}</code>"
 
 
 def escape(text: str) -> str:
@@ -129,7 +115,7 @@ def options_table(
             raise ValueError(f"{model.__module__}.{model.__qualname__}.{name} needs a Field(description=...)")
         kind = type_name(field.annotation) + _bounds(field)
         rows.append((f"`{field.alias or name}`", kind, _default(field), sentence(description)))
-    return table((heading, "Type", "Default", "Description"), rows) if rows else ""
+    return markdown_table((heading, "Type", "Default", "Description"), rows) if rows else ""
 
 
 def type_name(annotation: Any) -> str:
@@ -197,4 +183,4 @@ def fields_table(kind: type, without: Collection[str] = ()) -> str:
         if not docstring:
             raise ValueError(f"{kind.__module__}.{kind.__qualname__}.{name} needs a docstring")
         rows.append((f"`{name}`", sentence(docstring)))
-    return table(("Field", "Description"), rows)
+    return markdown_table(("Field", "Description"), rows)

@@ -7,9 +7,10 @@ import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
-from docs.tools.markdown import from_docstring, options_table, sentence, table
+from docs.tools.markdown import from_docstring, options_table, sentence
 from rashomon.harness.checkers.isolation.models import describe_models
 from rashomon.harness.explore.selftest.cases import tolerated_faults
+from rashomon.harness.report.markdown import markdown_table
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, load_external_system
 from rashomon.node.bugs import all_bugs
 from rashomon.node.registry import Registry
@@ -18,7 +19,7 @@ from rashomon.node.registry import Registry
 def overview(registry: Registry, heading: str, summary_attribute: str) -> str:
     """Format a table that links to the section of each built-in part."""
     rows = [(f"[`{name}`](#{name})", sentence(getattr(registry[name], summary_attribute))) for name in registry.paths]
-    return table((heading, "Summary"), rows)
+    return markdown_table((heading, "Summary"), rows)
 
 
 def sections(registry: Registry, facts: Callable[[Any], Iterable[str]] = lambda kind: ()) -> str:
@@ -44,7 +45,9 @@ def sections(registry: Registry, facts: Callable[[Any], Iterable[str]] = lambda 
 
 
 def words_table(heading: str, meanings: Mapping[str, str]) -> str:
-    return table((heading, "Meaning"), [(f"`{word}`", sentence(meaning)) for word, meaning in meanings.items()])
+    return markdown_table(
+        (heading, "Meaning"), [(f"`{word}`", sentence(meaning)) for word, meaning in meanings.items()]
+    )
 
 
 def isolation_levels() -> str:

@@ -18,8 +18,8 @@ from docs.tools.markdown import (
     from_docstring,
     options_table,
     sentence,
-    table,
 )
+from rashomon.harness.report.markdown import markdown_table
 
 SECTIONS = {
     "Running campaigns": ("run", "CampaignResults", "RunResult", "CampaignCase"),
@@ -69,7 +69,7 @@ def _describe(value: Any) -> Iterator[str]:
     if issubclass(value, BaseModel):
         yield options_table(value)
     elif rows := [(f"`{_declaration(statement)}`", sentence(text)) for _, statement, text in attributes(value)]:
-        yield table(("Attribute", "Description"), rows)
+        yield markdown_table(("Attribute", "Description"), rows)
     for member in kind.body:
         if isinstance(member, ast.FunctionDef) and _is_documented_method(member):
             yield f"#### `{kind.name}.{member.name}`"

@@ -119,7 +119,7 @@ def test_json_is_the_whole_output_and_has_the_coverage(tmp_path: Path) -> None:
     campaign = campaign_in(tmp_path, FLAWED.replace("[majority-off-by-one]", "[]").replace("violation", "valid"))
     result = rashomon("explore", campaign, "--runs", 3, "--jobs", 1, "--json", "--results", tmp_path / "results")
     assert result.exit_code == 0, result.output
-    (case,) = json.loads(result.output)["cases"]
+    (case,) = json.loads(result.stdout)["cases"]
     assert (case["case"], case["runs"], case["first_seed"]) == (snapshot("multi-paxos, register, storm"), 3, 1)
     coverage = case["coverage"]
     assert coverage["sizes"] == {"3 replicas": {"runs": 3}}

@@ -17,8 +17,9 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real import subject as subject_module
 from rashomon.harness.explore.real.plan import SHAPES
 from rashomon.harness.explore.real.reduce import smaller_versions
-from rashomon.harness.explore.real.saved import campaign_path, find_state, fingerprint, save_state
-from rashomon.harness.explore.real.search import REPETITIONS, RunOutcome, Search, SearchState
+from rashomon.harness.explore.real.resume import find_resumption, new_state
+from rashomon.harness.explore.real.saved import campaign_path, save_state
+from rashomon.harness.explore.real.search import REPETITIONS, RunOutcome, Search
 from rashomon.harness.explore.real.subject import load_entry, subjects_of
 from rashomon.harness.explore.real.trigger_events import file_pattern, line_pattern
 from rashomon.harness.runs.triggers import contains
@@ -57,7 +58,7 @@ def search_of(path: Path, seed=1, **campaign):
         path.with_name("plan.yaml").write_text(json.dumps({"systems": path.name, **campaign}))
         path = path.with_name("plan.yaml")
     subjects = subjects_of(path)
-    return Search(subjects, SearchState(fingerprint=fingerprint(subjects), seed=seed))
+    return Search(subjects, new_state(subjects, seed))
 
 
 def play(search, system, runs):
@@ -288,12 +289,13 @@ def test_the_next_call_goes_on_unless_a_file_has_changed(tmp_path):
     directory.mkdir(parents=True)
     save_state(directory, search.state)
     again = search_of(path)
-    _, again.state = find_state(tmp_path / "results", "mine", again.state.fingerprint)
+    again.state = find_resumption(subjects_of(path), tmp_path / "results").state
     assert play(again, system, 9) == whole[7:]
     (tmp_path / "serve.sh").write_text("sleep 600")
-    assert find_state(tmp_path / "results", "mine", search_of(path).state.fingerprint) is None
+    assert find_resumption(subjects_of(path), tmp_path / "results").directory is None
+    (tmp_path / "serve.sh").write_text("sleep 60")
     (directory / "explore-real.json").write_text("{")
-    assert find_state(tmp_path / "results", "mine", again.state.fingerprint) is None
+    assert find_resumption(subjects_of(path), tmp_path / "results").directory is None
 
 
 def test_all_smaller_versions_are_campaigns(tmp_path):

@@ -270,9 +270,9 @@ def test_the_result_is_read_back_as_it_was_written(tmp_path: Path) -> None:
 
 def test_the_result_as_markdown() -> None:
     page = as_markdown(summary_of(ROWS))
-    assert snapshot("| raft a\\|b | found | linearizable: stale read (+ 1) | 12 | 0.5 | kill, partition |") in wording(
-        page
-    )
+    assert snapshot(
+        "| raft a&#124;b | found | linearizable: stale read (+ 1) | 12 | 0.5 | kill, partition |"
+    ) in wording(page)
     assert snapshot("4 operations, 1 fault, 2 messages |") in wording(page)
     assert snapshot("| raft c | not found |  | 1,000 | 80.0 |  |  |") in wording(page)
     assert snapshot(

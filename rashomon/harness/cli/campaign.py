@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from rich.console import Console
 from rich.markup import escape
 
 from rashomon.harness.cli.case import exit_code, print_network, run_case
+from rashomon.harness.cli.ci_output import publish, publish_blocked, result_of, run_fields, summarize_runs
+from rashomon.harness.cli.json_output import JsonFields
 from rashomon.harness.cli.story import has_few_scenarios
 from rashomon.harness.cli.terminal import console, plain_table, verdict_cell
 from rashomon.harness.errors import (
@@ -21,6 +23,7 @@ from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.explore.simulate_ahead import SimulateAhead
 from rashomon.harness.run_result import FaultCounts, RunResult
 from rashomon.harness.runs.campaign import CampaignRunner
+from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.runs.simulated import Simulate, simulate_here
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec import RunSpec
@@ -33,13 +36,17 @@ def run_campaign(
     interrupt: threading.Event,
     executor: RemoteExecutor | None = None,
     stories: bool | None = None,
+    fields: JsonFields | None = None,
+    rerun: Callable[[RunResult], str] | None = None,
 ) -> int:
     """Run the cases of a campaign in order, and return the exit code. A failed case does not stop the campaign.
 
     Simulated cases run on `executor` if it is given. `stories` says whether to print the whole story of each scenario. By
-    default, the stories are printed if there are few scenarios.
+    default, the stories are printed if there are few scenarios. The fields of `--json` are added to `fields`. `rerun` returns
+    the command that the Markdown summary shows for running a case again.
     """
-    out = console()
+    out, fields, campaign = console(), {} if fields is None else fields, cases[0].campaign
+    title, directory = f"rashomon run {campaign}", campaign_directory(results, campaign)
     simulate = simulate_here if executor is None else SimulateAhead(executor, cases)
     failed_clients: list[str] = []
     if any(make_system(name).client_interface is not None for name in {case.system.name for case in cases}):
@@ -47,10 +54,19 @@ def run_campaign(
 
         code, failed_clients = check_new_clients(out, cases, results, interrupt)
         if code:
+            fields.update(run_fields([]), campaign=campaign, failed_clients=failed_clients)
+            publish_blocked(title, code, directory, fields)
             return code
     whole_stories = has_few_scenarios(cases) if stories is None else stories
     runner = _PrintedRunner(out, cases, results, interrupt, simulate, whole_stories)
-    runner.run()
+    try:
+        runner.run()
+    finally:
+        runs = [runner.result_by_directory[path] for path in runner.directories]
+        fields.update(
+            run_fields(runs), campaign=campaign, failed_clients=failed_clients, interrupted=interrupt.is_set()
+        )
+    summary = summarize_runs(title, runs, rerun)
     if runner.finished:
         _print_table(out, runner.finished)
     if stories is None and not whole_stories:
@@ -61,13 +77,16 @@ def run_campaign(
     if failed_clients:
         doubtful = [result for result in runner.finished if result.verdict == "valid"]
         proves_nothing = any(short_name(result.system.name) in failed_clients for result in doubtful)
-        out.print(
-            f"[yellow]Check the client[/] of {escape(', '.join(failed_clients))} first: it failed `rashomon check-client`"
+        advice = (
+            f" of {', '.join(failed_clients)} first: it failed `rashomon check-client`"
             f"{', so `valid` proves nothing' if proves_nothing else ''}."
         )
+        out.print(f"[yellow]Check the client[/]{escape(advice)}")
+        summary.notes.append(f"Check the client{advice}")
         if proves_nothing and code == EXIT_AS_EXPECTED:
             code = EXIT_UNKNOWN
     _write_overview(out, runner)
+    publish(summary, code, directory, fields)
     return code
 
 
@@ -85,12 +104,16 @@ class _PrintedRunner(CampaignRunner):
     ) -> None:
         super().__init__(cases, results, interrupt)
         self._out, self._simulate, self._whole_stories = out, simulate, whole_stories
+        self.result_by_directory: dict[Path, RunResult] = {}
+        """The result of every run, including the runs that failed."""
 
     def run_case(self, case: RunSpec, number: int) -> tuple[RunResult | RashomonError, Path]:
         title = f"{case.campaign} {number}/{len(self.cases)}"
-        return run_case(
+        outcome, directory = run_case(
             self._out, title, case, self.results, self.interrupt, self._simulate, whole_story=self._whole_stories
         )
+        self.result_by_directory[directory] = result_of(case, outcome, directory)
+        return outcome, directory
 
     def show_start(self) -> None:
         print_network(self._out, self.cases)

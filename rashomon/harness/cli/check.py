@@ -25,6 +25,7 @@ from rashomon.harness.checkers.finding_text import describe_operation, first_lin
 from rashomon.harness.checkers.models.revisions import Revisions
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.cli.check_report import open_for_report, validate_report_path, write_check_report
+from rashomon.harness.cli.json_output import json_text
 from rashomon.harness.cli.options import SECONDS, interruptible
 from rashomon.harness.cli.terminal import VERDICT_STYLE, LiveDisplay, console, print_finding, print_indented
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, EXIT_VIOLATION, BadInput
@@ -167,7 +168,7 @@ def check_command(
         if warning := result.statistics.get("warning"):
             click.echo(f"rashomon: warning: {visible(warning)}", err=True)
     if as_json:
-        click.echo(_json_text([result.as_json() for result in results]))
+        click.echo(json_text([result.as_json() for result in results]))
     else:
         out = console()
         for result in results:
@@ -183,15 +184,6 @@ def _unknown_if_nothing_was_checked(result: CheckResult) -> CheckResult:
     return (
         replace(result, verdict="unknown") if result.verdict == "valid" and result.statistics.get("ok") == 0 else result
     )
-
-
-def _json_text(value: Any) -> str:
-    """Return JSON that is safe to print and that every parser accepts. `NaN` and `Infinity` become strings."""
-    try:
-        text = json.dumps(value, indent=2, ensure_ascii=False, allow_nan=False)
-    except ValueError:
-        text = json.dumps(json.loads(json.dumps(value), parse_constant=str), indent=2, ensure_ascii=False)
-    return visible(text)  # `visible` produces escapes that are valid in JSON
 
 
 @click.command("convert")

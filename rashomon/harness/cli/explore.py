@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import json
 import platform
 import sys
 import sysconfig
 import threading
 from collections.abc import Sequence
-from concurrent.futures import Executor
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
 
 import click
 from rich.console import Console, Group, JustifyMethod, RenderableType
@@ -24,12 +21,14 @@ from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import Overrides, load_campaign, names_external_system
 from rashomon.harness.checkers.finding_lines import describe_kind, split_finding
 from rashomon.harness.checkers.finding_text import first_line
+from rashomon.harness.cli.ci_output import publish
+from rashomon.harness.cli.explore_summary import describe_regression_seeds, summarize_exploration
+from rashomon.harness.cli.json_output import JsonFields, json_option, json_output
 from rashomon.harness.cli.options import (
     MINUTES_UP_TO_A_WEEK,
     campaign_or_system_argument,
     executor_and_jobs,
     executor_option,
-    first_seed_option,
     interruptible,
     jobs_option,
     only_option,
@@ -42,6 +41,7 @@ from rashomon.harness.explore.coverage import Coverage
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, Exploration, ExplorationBudget
 from rashomon.harness.explore.generate_run import describe_contradictions, generate_run
 from rashomon.harness.explore.option_values import describe_unrandomized_options
+from rashomon.harness.explore.resume import find_starts
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
 from rashomon.harness.explore.selftest.cases import promised_keys
 from rashomon.harness.explore.summary import as_json, exit_code, write
@@ -64,18 +64,20 @@ _DELIVERIES = ("sent", "lost", "late", "duplicated")
 @click.command("explore")
 @campaign_or_system_argument
 @click.option("--runs", "--times", "runs", type=click.IntRange(1, 100_000_000), metavar="N",
-              help="Stop after N runs of each case.")  # fmt: skip
+              help="Stop after N runs of each case, not counting seeds that failed before.")  # fmt: skip
 @click.option("--minutes", type=MINUTES_UP_TO_A_WEEK, metavar="M",
               help="Stop after M minutes in total. Default: 1 for simulated clusters, 10 for real replicas, and no limit "
               "if --runs is given.")  # fmt: skip
 @jobs_option
 @executor_option
-@first_seed_option
+@click.option("--seed", type=click.IntRange(min=0), metavar="N",
+              help="Ignore earlier explorations, and start with this seed. Later simulated runs use N+1, N+2, "
+              "and so on.")  # fmt: skip
 @only_option
 @click.option("--keep-going", is_flag=True,
               help="Keep exploring a simulated case after its first finding. By default, the case stops there.")  # fmt: skip
 @results_option
-@click.option("--json", "print_json", is_flag=True, help="Print only the summary, as JSON.")
+@json_option
 @click.option("--dry-run", is_flag=True, help="Print the settings of each case's first run, without running anything.")
 def explore_command(
     campaign: Path,
@@ -100,7 +102,10 @@ def explore_command(
 
     An external system is explored on real replicas, with every workload that its client supports. Some faults are
     triggered by log lines and file changes that earlier runs revealed. Each finding is reproduced, reduced, and saved
-    as a campaign. The next invocation resumes the search, unless you pass --seed.
+    as a campaign.
+
+    Unless you pass --seed, the seeds that failed in earlier explorations with the same --results run first. The search
+    then resumes with new seeds, or starts again if the campaign or the system's files have changed.
 
     Examples:
 
@@ -116,27 +121,35 @@ def explore_command(
     Exit codes: 0 as expected, 1 an unexpected violation (or an expected one was not found), 2 unknown, 3 bad input, 4 a
     run failed, 130 interrupted.
     """
-    if names_external_system(campaign):
-        if jobs is not None or executor != "processes":
-            raise BadInput("runs on real replicas execute one at a time on this machine: remove --jobs and --executor")
-        from rashomon.harness.cli.explore_real import MINUTES, explore_real  # not on Windows
+    with json_output("explore", print_json) as fields:
+        if names_external_system(campaign):
+            if jobs is not None or executor != "processes":
+                raise BadInput(
+                    "runs on real replicas execute one at a time on this machine: remove --jobs and --executor"
+                )
+            from rashomon.harness.cli.explore_real import MINUTES, explore_real  # not on Windows
 
-        budget = ExplorationBudget(runs, MINUTES if runs is None and minutes is None else minutes)
-        sys.exit(explore_real(campaign, only, budget, seed, results, print_json=print_json, dry_run=dry_run))
-    cases = select_cases(load_simulated_cases(campaign), only)
-    if dry_run:
-        for case in cases:
-            click.echo(f"--- # {case.case}")
-            click.echo(generate_run(case, case.seed if seed is None else seed).as_yaml(), nl=False)
-        return
-    budget = ExplorationBudget(runs, 1.0 if runs is None and minutes is None else minutes, keep_going)
-    with interruptible() as interrupt, executor_and_jobs(executor, jobs) as (workers, parallel_jobs):
-        summary, code = explore_campaign(
-            cases, budget, results, interrupt, jobs=parallel_jobs, executor=workers, first_seed=seed, quiet=print_json
-        )
-    if print_json:
-        click.echo(json.dumps(summary, indent=2, ensure_ascii=False))
-    sys.exit(code)
+            budget = ExplorationBudget(runs, MINUTES if runs is None and minutes is None else minutes)
+            sys.exit(explore_real(campaign, only, budget, seed, results, fields, dry_run=dry_run))
+        cases = select_cases(load_simulated_cases(campaign), only)
+        if dry_run:
+            print_planned([generate_run(case, case.seed if seed is None else seed) for case in cases], cases, fields)
+            return
+        budget = ExplorationBudget(runs, 1.0 if runs is None and minutes is None else minutes, keep_going)
+        with interruptible() as interrupt, executor_and_jobs(executor, jobs) as (workers, parallel_jobs):
+            starts, notes = find_starts(cases, results) if seed is None else ([], [])
+            exploration = Exploration(
+                cases, budget, jobs=parallel_jobs, first_seed=seed, starts=starts, executor=workers
+            )
+            sys.exit(explore_campaign(exploration, campaign, notes, results, interrupt, fields))
+
+
+def print_planned(planned: Sequence[RunSpec], cases: Sequence[RunSpec], fields: JsonFields) -> None:
+    """Print the first run of each case, for `--dry-run`."""
+    fields["planned"] = [spec.model_dump(mode="json") for spec in planned]
+    for case, spec in zip(cases, planned, strict=True):
+        click.echo(f"--- # {case.case}")
+        click.echo(spec.as_yaml(), nl=False)
 
 
 def load_simulated_cases(campaign: Path) -> list[RunSpec]:
@@ -158,31 +171,22 @@ def load_simulated_cases(campaign: Path) -> list[RunSpec]:
 
 
 def explore_campaign(
-    cases: Sequence[RunSpec],
-    budget: ExplorationBudget,
+    exploration: Exploration,
+    source: Path,
+    notes: Sequence[str],
     results: Path,
     interrupt: threading.Event,
-    *,
-    jobs: int,
-    executor: Executor | None = None,
-    first_seed: int | None = None,
-    quiet: bool = False,
-) -> tuple[dict[str, Any], int]:
-    """Explore the cases of one campaign, printing and saving each new finding. Return the summary and the exit code."""
+    fields: JsonFields,
+) -> int:
+    """Explore the cases of the campaign file `source`, printing and saving each new finding. Return the exit code.
+
+    `notes` say where the cases start.
+    """
     started = datetime.now(UTC)
-    exploration = Exploration(cases, budget, jobs=jobs, first_seed=first_seed, executor=executor)
-    campaign = cases[0].campaign
+    campaign = exploration.cases[0].spec.campaign
     directory = make_results_directory(results, campaign, "explore")
-    out = console(quiet=quiet)
-    limits = []
-    if budget.runs is not None:
-        limits.append(f"{budget.runs:,} runs of each")
-    if budget.minutes is not None:
-        limits.append(f"{budget.minutes:g} min")
-    size = f"{counted(len(cases), 'case')}, {' or '.join(limits)}, {counted(jobs, 'process', 'processes')}"
-    out.print(f"[bold]explore {escape(campaign)}[/]  {size}")
-    if is_python_slow():
-        out.print(f"[yellow]{_SLOW_PYTHON}[/]", soft_wrap=True)
+    out = console()
+    _print_plan(out, exploration, notes)
 
     def on_found(case: CaseResult, seed: int, new: list[DistinctFinding]) -> None:
         save_run(case, seed, new, results, interrupt)
@@ -204,12 +208,30 @@ def explore_campaign(
             exploration.run(interrupt, on_found, on_progress)
         except RunFailed as error:  # save the summary before raising the error
             failure = error
-    summary = as_json(exploration, campaign, started)
-    saved = write(directory, summary)
-    print_summary(out, exploration, saved)
+        finally:
+            content = as_json(exploration, campaign, started)
+            fields.update(content, directory=str(directory), resume_notes=list(notes))
+    print_summary(out, exploration, write(directory, content))
+    summary = summarize_exploration(exploration, source, notes, failure)
+    publish(summary, failure.exit_code if failure else exit_code(exploration), directory, fields)
     if failure is not None:
         raise failure
-    return summary, exit_code(exploration)
+    return exit_code(exploration)
+
+
+def _print_plan(out: Console, exploration: Exploration, notes: Sequence[str]) -> None:
+    budget, cases = exploration.budget, exploration.cases
+    limits = []
+    if budget.runs is not None:
+        limits.append(f"{budget.runs:,} runs of each")
+    if budget.minutes is not None:
+        limits.append(f"{budget.minutes:g} min")
+    size = f"{counted(len(cases), 'case')}, {' or '.join(limits)}, {counted(exploration.jobs, 'process', 'processes')}"
+    out.print(f"[bold]explore {escape(cases[0].spec.campaign)}[/]  {size}")
+    for note in notes:
+        out.print(f"  {note}", markup=False, soft_wrap=True)
+    if is_python_slow():
+        out.print(f"[yellow]{_SLOW_PYTHON}[/]", soft_wrap=True)
 
 
 def is_python_slow() -> bool:
@@ -295,6 +317,8 @@ def print_summary(out: Console, exploration: Exploration, saved: Path) -> None:
     if exploration.interrupted:
         out.print("[yellow]Interrupted[/]: unfinished runs are not counted.")
     _print_verdicts(out, exploration.cases)
+    for sentence in describe_regression_seeds(exploration.cases):
+        out.print(sentence, markup=False, soft_wrap=True)
     coverage = _total(exploration.cases)
     _print_counts(out, "fault", *_faults(coverage))
     _print_counts(out, "operation", coverage.rows("operations"), _OUTCOMES)
@@ -309,7 +333,7 @@ def print_summary(out: Console, exploration: Exploration, saved: Path) -> None:
         if fixed_options := describe_unrandomized_options(name):
             out.print(fixed_options, markup=False, soft_wrap=not out.is_terminal)
     for case in exploration.cases:
-        seeds = range(case.first_seed, case.first_seed + min(case.runs, _MAX_RESAMPLED_RUNS))
+        seeds = range(case.first_seed, min(case.next_seed, case.first_seed + _MAX_RESAMPLED_RUNS))
         if contradictions := describe_contradictions(case.spec, seeds):
             out.print(contradictions, markup=False, soft_wrap=not out.is_terminal)
     out.print(f"Full statistics: {saved}", markup=False, soft_wrap=True)

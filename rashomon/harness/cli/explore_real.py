@@ -6,6 +6,8 @@ import shlex
 import threading
 import time
 from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import click
@@ -16,8 +18,11 @@ from rich.markup import escape
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.checkers.finding_text import first_line
+from rashomon.harness.checkers.result import Verdict, worst
 from rashomon.harness.cli.case import RunProgress
 from rashomon.harness.cli.check_client import check_new_clients
+from rashomon.harness.cli.ci_output import publish, publish_blocked, stored_proof, verdict_text
+from rashomon.harness.cli.json_output import JsonFields
 from rashomon.harness.cli.options import interruptible, select_cases
 from rashomon.harness.cli.terminal import VERDICT_STYLE, console, counted, print_indented
 from rashomon.harness.errors import (
@@ -30,18 +35,21 @@ from rashomon.harness.errors import (
     RashomonError,
 )
 from rashomon.harness.explore.exploration import ExplorationBudget
-from rashomon.harness.explore.real.saved import STATE, campaign_path, find_state, fingerprint, save_state
+from rashomon.harness.explore.real.resume import Resumption, find_resumption, new_state
+from rashomon.harness.explore.real.saved import STATE, campaign_path, save_state
 from rashomon.harness.explore.real.search import RealFinding, RunOutcome, Search, SearchState, Trial
 from rashomon.harness.explore.real.subject import Subject, load_entry, subjects_of
 from rashomon.harness.explore.real.trigger_events import TriggerEventCounter
 from rashomon.harness.files import locked
-from rashomon.harness.runs.directories import make_results_directory, make_run_directory
+from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
+from rashomon.harness.runs.directories import campaign_directory, make_results_directory, make_run_directory
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.sources import source_of
 
 MINUTES = 10.0
 _PLANNED_RUNS = 8  # the number of runs that --dry-run prints by default
 _MAX_CONSECUTIVE_FAILURES = 3
+_LOCK_SECONDS = 60.0
 
 
 def explore_real(
@@ -50,41 +58,98 @@ def explore_real(
     budget: ExplorationBudget,
     seed: int | None,
     results: Path,
+    fields: JsonFields,
     *,
-    print_json: bool,
     dry_run: bool,
 ) -> int:
     """Explore external systems, and return the exit code. `campaign` is a campaign file or a system description."""
-    out = console(quiet=print_json or dry_run)
+    out = console(quiet=dry_run)
     subjects = _subjects(out, campaign, only)
     first = subjects[0].cases[0]
-    state = SearchState(fingerprint=fingerprint(subjects), seed=first.seed if seed is None else seed)
+    title = f"rashomon explore {first.campaign}"
     if dry_run:
-        search = Search(subjects, state)
+        search = Search(subjects, new_state(subjects, first.seed if seed is None else seed))
+        fields["planned"] = []
         for number in range(budget.runs or _PLANNED_RUNS):
             entry = search.shape(number).entry
+            fields["planned"].append(entry)
             text = yaml.safe_dump(entry, explicit_start=number > 0, sort_keys=False, default_flow_style=None, width=120)
             click.echo(text, nl=False)
         return EXIT_AS_EXPECTED
     check_requirements([case for subject in subjects for case in subject.cases])
-    earlier = find_state(results, first.campaign, state.fingerprint) if seed is None else None
     with interruptible() as interrupt:
         code, failed_clients = check_new_clients(out, [subject.cases[0] for subject in subjects], results, interrupt)
         if code:
+            publish_blocked(title, code, campaign_directory(results, first.campaign), fields)
             return code
-        directory, state = earlier or (make_results_directory(results, first.campaign, "explore"), state)
-        state.expectations = [Expectation.from_spec(subject.cases[0]) for subject in subjects]
-        search = Search(subjects, state)
-        _print_plan(out, search, budget)
-        with locked(directory):
-            has_failed = _explore(out, search, budget, directory, results, interrupt)
-    _print_summary(out, search, directory, campaign)
+        with _open_search(subjects, seed, results) as (directory, resumption):
+            search, runs_before = Search(subjects, resumption.state, resumption.regressions), len(resumption.state.runs)
+            search.state.expectations = [Expectation.from_spec(subject.cases[0]) for subject in subjects]
+            notes = _describe_start(resumption)
+            _print_plan(out, search, budget, notes)
+            try:
+                has_failed = _explore(out, search, budget, directory, results, interrupt)
+            finally:
+                fields.update(_json_fields(search, directory, notes), interrupted=interrupt.is_set())
+    regressions = list(_describe_regressions(search, runs_before))
+    _print_summary(out, search, directory, campaign, regressions)
+    summary = _summarize(title, search, directory, campaign)
+    summary.notes += [*notes, *regressions]
     if failed_clients:
-        names = escape(", ".join(failed_clients))
-        out.print(f"[yellow]Check the client[/] of {names} first: it failed `rashomon check-client`.")
-    if print_json:
-        click.echo(state.model_dump_json(indent=2))
-    return EXIT_RUN_FAILED if has_failed else _exit_code(search, interrupt.is_set(), bool(failed_clients))
+        advice = f" of {', '.join(failed_clients)} first: it failed `rashomon check-client`."
+        out.print(f"[yellow]Check the client[/]{escape(advice)}")
+        summary.notes.append(f"Check the client{advice}")
+    if has_failed:
+        fields["error"] = f"{_MAX_CONSECUTIVE_FAILURES} runs in a row have failed: {search.state.runs[-1].reason}"
+        summary.sections.append(SummarySection("The search failed", fields["error"].splitlines()))
+    code = EXIT_RUN_FAILED if has_failed else _exit_code(search, interrupt.is_set(), bool(failed_clients))
+    publish(summary, code, directory, fields)
+    return code
+
+
+@contextmanager
+def _open_search(subjects: Sequence[Subject], seed: int | None, results: Path) -> Iterator[tuple[Path, Resumption]]:
+    """Choose the search to resume, or create a new search. Its directory stays locked within the block."""
+    campaign = subjects[0].cases[0].campaign
+    with ExitStack() as stack:
+        with locked(
+            campaign_directory(results, campaign), _LOCK_SECONDS
+        ):  # two invocations must not choose the same search
+            resumption = find_resumption(subjects, results) if seed is None else Resumption(new_state(subjects, seed))
+            directory = resumption.directory or make_results_directory(results, campaign, "explore")
+            stack.enter_context(locked(directory))
+        yield directory, resumption
+
+
+def _describe_start(resumption: Resumption) -> list[str]:
+    """Return sentences that say whether a search is resumed, and which runs come first."""
+    notes = list(resumption.notes)
+    if resumption.state.runs:
+        notes.append(f"resuming after {counted(len(resumption.state.runs), 'run')}; use --seed to start a new search")
+    elif notes and resumption.directory is None:
+        notes.append("starting a new search; the files of earlier searches are kept")
+    if seeds := dict.fromkeys(str(trial.entry["seeds"]) for trial in resumption.regressions):
+        notes.append(
+            f"first trying the {'seed' if len(seeds) == 1 else 'seeds'} that failed before: {', '.join(seeds)}"
+        )
+    return notes
+
+
+def _describe_regressions(search: Search, runs_before: int) -> Iterator[str]:
+    """Yield sentences about this invocation's repetitions of the runs that failed before."""
+    verdicts = Counter(run.verdict for run in search.state.runs[runs_before:] if run.purpose == "regression")
+    counts = [f"{count} {verdict}" for verdict, count in verdicts.most_common()]
+    counts += [f"{len(search.regressions)} not reached"] if search.regressions else []
+    if counts:
+        yield f"Seeds that failed before: {', '.join(counts)}. They are kept for later searches."
+    has_old_finding = any(
+        run.verdict == "violation" and run.purpose != "first try" for run in search.state.runs[:runs_before]
+    )
+    if has_old_finding and verdicts["valid"] and not verdicts["violation"]:
+        yield (
+            "The earlier findings still count, because none of the system's known files has changed. If you have fixed "
+            "the system elsewhere, use --seed to start a new search."
+        )
 
 
 def _subjects(out: Console, campaign: Path, only: str | None) -> list[Subject]:
@@ -110,11 +175,11 @@ def _explore(
     A run that is in progress at the time limit is allowed to finish.
     """
     state, began = search.state, time.monotonic()
-    runs_before, seconds_before, failures = len(state.runs), state.seconds, 0
+    new_runs, seconds_before, failures = 0, state.seconds, 0
     save_state(directory, state)
     while failures < _MAX_CONSECUTIVE_FAILURES and not interrupt.is_set():
         is_time_up = budget.minutes is not None and time.monotonic() - began >= budget.minutes * 60
-        if is_time_up or len(state.runs) - runs_before == budget.runs or (trial := search.next_trial()) is None:
+        if is_time_up or new_runs == budget.runs or (trial := search.next_trial()) is None:
             break
         print_indented(out, f"[bold]run {len(state.runs) + 1}[/]  {escape(_describe(trial))}", "  ")
         outcome = _run(out, trial, results, interrupt)
@@ -122,6 +187,7 @@ def _explore(
             out.print("[yellow]Interrupted[/]: the next invocation will repeat this run.")
             break
         failures = failures + 1 if outcome.verdict == "failed" else 0
+        new_runs += trial.purpose != "regression"
         finding = search.record(trial, outcome)
         state.seconds = round(seconds_before + time.monotonic() - began, 3)
         save_state(directory, state)
@@ -150,6 +216,8 @@ def _describe(trial: Trial) -> str:
     (case,) = load_entry(trial.entry)
     size = f"{counted(case.replicas, 'replica')}, {counted(case.clients.concurrency, 'client')}"
     size = f"({size}, {case.duration_seconds:g} s)"
+    if trial.purpose == "regression":
+        return f"{case.case}, which showed {trial.words} before {size}"
     if trial.purpose == "repetition":
         return f"finding {trial.number + 1} again, with seed {case.seed} {size}"
     if trial.purpose == "reduction":
@@ -157,14 +225,14 @@ def _describe(trial: Trial) -> str:
     return f"{case.case} {size}"
 
 
-def _print_plan(out: Console, search: Search, budget: ExplorationBudget) -> None:
+def _print_plan(out: Console, search: Search, budget: ExplorationBudget, notes: Sequence[str]) -> None:
     state = search.state
     limits = [counted(budget.runs, "run")] if budget.runs is not None else []
     limits += [f"{budget.minutes:g} min"] if budget.minutes is not None else []
     name = search.plans[0].subject.cases[0].campaign
     out.print(f"[bold]explore {escape(name)}[/]  real replicas, {' or '.join(limits)}, seed {state.seed}")
-    if state.runs:
-        out.print(f"  resuming after {counted(len(state.runs), 'run')}; use --seed to start a new search")
+    for note in notes:
+        out.print(f"  {note}", markup=False, soft_wrap=True)
     for plan in search.plans:
         subject = plan.subject
         within = ", limited to the campaign's faults" if "faults" in subject.entry else ""
@@ -189,14 +257,14 @@ def _print_outcome(
             f"anyway, name it in a campaign: `workloads: {trial.words}`",
             markup=False,
         )
-    if trial.purpose in ("shape", "moment") and outcome.verdict == "violation":
+    if trial.purpose in ("shape", "moment", "regression") and outcome.verdict == "violation":
         new = f"[bold red]finding {len(state.findings)}[/]: {escape(', '.join(outcome.anomalies))}"
         out.print(f"    {new if finding else 'same as an earlier finding'}")
     if outcome.verdict != "valid" and trial.purpose not in ("repetition", "reduction"):
         out.print(f"    run: {outcome.folder}", markup=False, soft_wrap=True)
 
 
-def _print_summary(out: Console, search: Search, directory: Path, campaign: Path) -> None:
+def _print_summary(out: Console, search: Search, directory: Path, campaign: Path, regressions: Sequence[str]) -> None:
     state = search.state
     for number, finding in enumerate(state.findings):
         best = finding.best
@@ -207,12 +275,9 @@ def _print_summary(out: Console, search: Search, directory: Path, campaign: Path
         parts += [f"reduced: {', '.join(finding.changes)}"] if finding.changes else []
         parts += [] if finding.is_reduced else ["the next invocation will continue to reduce it"]
         out.print(f"  {'; '.join(parts)}", markup=False)
-        out.print(f"  report: {Path(finding.folder) / 'report.html'}", markup=False, soft_wrap=True)
-        command = shlex.join(["rashomon", "run", str(campaign_path(directory, number))])
-        if any(source_of(name).is_python_class for name in load_entry(best.entry)[0].external_code_names()):
-            # The user's classes are in the directory of the original campaign.
-            command = f"PYTHONPATH={shlex.quote(str(campaign.parent))} {command}"
-        out.print(f"  repeat: {command}", markup=False, soft_wrap=True)
+        if (report := Path(finding.folder) / "report.html").exists():
+            out.print(f"  report: {report}", markup=False, soft_wrap=True)
+        out.print(f"  repeat: {_repeat_command(search, number, directory, campaign)}", markup=False, soft_wrap=True)
     verdicts = Counter(run.verdict for run in state.runs)
     found = counted(len(state.findings), "distinct finding") if state.findings else "No finding"
     counts = ", ".join(f"{count} {verdict}" for verdict, count in verdicts.most_common())
@@ -222,6 +287,8 @@ def _print_summary(out: Console, search: Search, directory: Path, campaign: Path
     for number, plan in enumerate(search.plans):
         if mismatch := Expectation.from_spec(plan.subject.cases[0]).mismatch(search.anomalies(number)):
             out.print(f"[bold red]Unexpected result[/] for {escape(plan.subject.name)}: {escape(mismatch)}.")
+    for sentence in regressions:
+        out.print(sentence, markup=False)
     for number in _undecided(search):
         out.print(
             f"[yellow]Too few runs of {escape(search.plans[number].subject.name)} were valid[/] to support a conclusion."
@@ -230,6 +297,55 @@ def _print_summary(out: Console, search: Search, directory: Path, campaign: Path
     kinds = counted(len(state.moments), "kind")
     out.print(f"The search found {kinds} of log lines and file changes, and used {tried} of them to trigger faults.")
     out.print(f"The next invocation resumes from {directory / STATE}", markup=False, soft_wrap=True)
+
+
+def _repeat_command(search: Search, number: int, directory: Path, campaign: Path) -> str:
+    """Return the command that runs the saved campaign of the finding with index `number`."""
+    command = shlex.join(["rashomon", "run", str(campaign_path(directory, number))])
+    (case,) = load_entry(search.state.findings[number].best.entry)
+    if any(source_of(name).is_python_class for name in case.external_code_names()):
+        # The user's classes are in the directory of the original campaign.
+        return f"PYTHONPATH={shlex.quote(str(campaign.parent))} {command}"
+    return command
+
+
+def _verdict(search: Search, subject: int) -> Verdict:
+    if any(finding.subject == subject for finding in search.state.findings):
+        return "violation"
+    return "unknown" if search.state.is_undecided(subject) else "valid"
+
+
+def _json_fields(search: Search, directory: Path, notes: Sequence[str]) -> JsonFields:
+    return {
+        **search.state.model_dump(mode="json"),
+        "campaign": search.plans[0].subject.cases[0].campaign,
+        "verdict": worst(_verdict(search, number) for number in range(len(search.plans))),
+        "directory": str(directory),
+        "resume_notes": list(notes),
+    }
+
+
+def _summarize(title: str, search: Search, directory: Path, campaign: Path) -> JobSummary:
+    """Return the Markdown summary, which has a row for each system and a section for each finding."""
+    state = search.state
+    summary = JobSummary(title, ("System", "Verdict", "Runs", "Valid runs", "Anomalies"))
+    for number, plan in enumerate(search.plans):
+        verdict, anomalies, expectation = _verdict(search, number), search.anomalies(number), state.expectations[number]
+        verdicts = [run.verdict for run in state.runs if run.subject == number]
+        is_met = expectation.is_met(verdict, anomalies)
+        figures = f"{len(verdicts):,}", f"{verdicts.count('valid'):,}"
+        cells = plan.subject.name, verdict_text(verdict, is_met, str(expectation)), *figures, ", ".join(anomalies)
+        summary.rows.append(SummaryRow(cells, is_met))
+    for number, finding in enumerate(state.findings):
+        lines = [
+            f"in {_describe(Trial('shape', finding.subject, finding.best.entry))}",
+            *stored_proof(finding.folder, finding.sentence),
+            f"reproduced in {len(finding.best.showed)} of {counted(finding.best.tried, 'run')}",
+            f"run again: {_repeat_command(search, number, directory, campaign)}",
+        ]
+        heading = f"Finding {number + 1}: {', '.join(finding.anomalies)}"
+        summary.sections.append(SummarySection(heading, lines, summary.rows[finding.subject].as_expected))
+    return summary
 
 
 def _undecided(search: Search) -> list[int]:

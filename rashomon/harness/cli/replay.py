@@ -7,6 +7,8 @@ from __future__ import annotations
 import sys
 import threading
 from collections import Counter
+from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +20,8 @@ from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.checkers.finding_lines import describe_kind, is_invariant
 from rashomon.harness.checkers.invariants import ReportedViolations
 from rashomon.harness.cli.case import exit_code, print_network, run_case
+from rashomon.harness.cli.ci_output import publish, result_of, run_fields, summarize_runs
+from rashomon.harness.cli.json_output import JsonFields, json_option, json_output
 from rashomon.harness.cli.options import cluster_option, interruptible, results_option, run_argument, trust_option
 from rashomon.harness.cli.terminal import console
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, EXIT_RUN_FAILED, EXIT_UNKNOWN, RashomonError
@@ -39,7 +43,10 @@ _LABEL_STYLE = {"same": "green", "differs": "red", "note": "yellow"}
               help="Repeat the run N times, and count the violations.")  # fmt: skip
 @trust_option
 @results_option
-def replay_command(run_directory: Path, cluster: Any, times: int | None, trust: bool, results: Path) -> None:
+@json_option
+def replay_command(
+    run_directory: Path, cluster: Any, times: int | None, trust: bool, results: Path, print_json: bool
+) -> None:
     """Repeat the run in the directory RUN, with the same fault schedule and the same operations for each client.
 
     A simulated run repeats byte for byte. If an earlier version of Rashomon recorded it, the replay counts as the same
@@ -57,63 +64,102 @@ def replay_command(run_directory: Path, cluster: Any, times: int | None, trust: 
     Exit codes: as for `rashomon run`, and 4 if the runs differ in something that the seed should determine. With
     --times: 0 if at least one run has a violation, 2 if none has.
     """
-    check_replayable(run_directory, trust)
-    with interruptible() as interrupt:
-        if times is None:
-            sys.exit(replay_run(run_directory, cluster, results, interrupt))
-        sys.exit(replay_several_times(run_directory, cluster, times, results, interrupt))
+    with json_output("replay", print_json) as fields:
+        check_replayable(run_directory, trust)
+        with interruptible() as interrupt:
+            if times is None:
+                sys.exit(replay_run(run_directory, cluster, results, interrupt, fields))
+            sys.exit(replay_several_times(run_directory, cluster, times, results, interrupt, fields))
 
 
-def replay_run(directory: Path, cluster: Any, results: Path, interrupt: threading.Event) -> int:
+def replay_run(
+    directory: Path, cluster: Any, results: Path, interrupt: threading.Event, fields: JsonFields | None = None
+) -> int:
     """Repeat a run, compare the replay with the original, and return the exit code."""
-    out = console()
+    out, fields = console(), {} if fields is None else fields
     spec = read_spec(directory)
     spec = adapt_to_cluster(spec, cluster or spec.cluster)
     print_network(out, [spec])
     outcome, repetition = run_case(out, "replay", spec, results, interrupt)
+    runs = [result_of(spec, outcome, repetition)]
+    fields.update(_replay_fields(directory, runs, interrupt))
+    summary = summarize_runs(f"rashomon replay {spec.campaign}", runs)
     if isinstance(outcome, RashomonError):
-        return outcome.exit_code
-    if interrupt.is_set():
+        code = outcome.exit_code
+    elif interrupt.is_set():
         out.print("[yellow]Interrupted[/]: the replay ended early, so it was not compared with the original run.")
-        return exit_code([outcome], interrupted=True)
-    comparison = compare_runs(directory, repetition)
-    for label, sentence in comparison.lines:
-        out.print(f"  [{_LABEL_STYLE[label]}]{label}[/]: {escape(sentence)}")
-    return exit_code([outcome]) if comparison.same else EXIT_RUN_FAILED
+        code = exit_code([outcome], interrupted=True)
+    else:
+        comparison = compare_runs(directory, repetition)
+        for label, sentence in comparison.lines:
+            out.print(f"  [{_LABEL_STYLE[label]}]{label}[/]: {escape(sentence)}")
+            fields["comparison"].append({"label": label, "sentence": sentence})
+            summary.notes.append(f"{label}: {sentence}")
+        fields["same"] = comparison.same
+        code = exit_code([outcome]) if comparison.same else EXIT_RUN_FAILED
+    publish(summary, code, repetition, fields)
+    return code
 
 
-def replay_several_times(directory: Path, cluster: Any, times: int, results: Path, interrupt: threading.Event) -> int:
+def replay_several_times(
+    directory: Path,
+    cluster: Any,
+    times: int,
+    results: Path,
+    interrupt: threading.Event,
+    fields: JsonFields | None = None,
+) -> int:
     """Repeat a run `times` times, and print how many ended in a violation. Returns the exit code."""
-    spec, out = read_spec(directory), console()
+    spec, out, fields = read_spec(directory), console(), {} if fields is None else fields
     cluster = cluster or spec.cluster
     if not CLUSTER_KINDS[cluster].is_deterministic:
         _print_limits(out, directory, spec)
     spec = adapt_to_cluster(spec, cluster)
     print_network(out, [spec])
-    violations = finished = 0
-    counts: Counter[str] = Counter()
-    while finished < times and not interrupt.is_set():
-        replay_directory = make_run_directory(results, spec)
-        try:
-            outcome = run(spec, replay_directory, NoProgress(), interrupt)
-        except RashomonError as error:
-            out.print(f"  {finished + 1:>3}  [red]failed[/]: {escape(str(error))}", soft_wrap=True)
-            return EXIT_RUN_FAILED
-        finished += 1
-        violations += outcome.verdict == "violation"
-        anomalies = _anomalies(outcome)
-        counts.update(anomalies)
-        summary = ", ".join(anomalies) or "nothing found"
-        out.print(
-            f"  {finished:>3}  {outcome.verdict:<10}{summary}  [dim]{escape(str(replay_directory))}[/]", soft_wrap=True
-        )
-    kinds = ", ".join(f"{name} {count}" for name, count in counts.most_common())
-    out.print(
-        f"[bold]{violations} of {finished}[/] runs on {cluster} replicas ended in a violation{kinds and ': '}{kinds}"
-    )
-    if interrupt.is_set():
-        return EXIT_INTERRUPTED
-    return EXIT_AS_EXPECTED if violations else EXIT_UNKNOWN
+    runs: list[RunResult] = []
+    try:
+        while len(runs) < times and not interrupt.is_set() and not (runs and runs[-1].error):
+            runs.append(_repeat(out, spec, len(runs) + 1, results, interrupt))
+    finally:
+        fields.update(_replay_fields(directory, runs, interrupt))
+    summary = summarize_runs(f"rashomon replay {spec.campaign}", runs)
+    if fields["error"]:
+        code = EXIT_RUN_FAILED
+    else:
+        counts = Counter(anomaly for result in runs for anomaly in _anomalies(result))
+        kinds = ", ".join(f"{name} {count}" for name, count in counts.most_common())
+        share = f"{fields['violations']} of {len(runs)}"
+        ending = f"runs on {cluster} replicas ended in a violation{kinds and ': '}{kinds}"
+        out.print(f"[bold]{share}[/] {escape(ending)}")
+        summary.notes.append(f"{share} {ending}")
+        code = EXIT_INTERRUPTED if interrupt.is_set() else EXIT_AS_EXPECTED if fields["violations"] else EXIT_UNKNOWN
+    if runs:
+        publish(summary, code, runs[-1].directory, fields, success="reproduced")
+    return code
+
+
+def _repeat(out: Console, spec: RunSpec, number: int, results: Path, interrupt: threading.Event) -> RunResult:
+    """Execute one of several repetitions, and print a line with its verdict."""
+    directory = make_run_directory(results, spec)
+    try:
+        outcome = run(spec, directory, NoProgress(), interrupt)
+    except RashomonError as error:
+        out.print(f"  {number:>3}  [red]failed[/]: {escape(str(error))}", soft_wrap=True)
+        return result_of(spec, error, directory)
+    found = escape(", ".join(_anomalies(outcome)) or "nothing found")
+    out.print(f"  {number:>3}  {outcome.verdict:<10}{found}  [dim]{escape(str(directory))}[/]", soft_wrap=True)
+    return replace(outcome, directory=directory)
+
+
+def _replay_fields(original: Path, runs: Sequence[RunResult], interrupt: threading.Event) -> JsonFields:
+    return {
+        **run_fields(runs),
+        "interrupted": interrupt.is_set(),
+        "original": str(original),
+        "violations": sum(result.verdict == "violation" for result in runs),
+        "same": None,
+        "comparison": [],
+    }
 
 
 def _anomalies(outcome: RunResult) -> list[str]:

@@ -5,14 +5,17 @@ from __future__ import annotations
 import shlex
 import sys
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Literal
 
 import click
 from rich.console import Console
 
+from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.campaign.requirements import check_requirements
+from rashomon.harness.cli.json_output import json_option, json_output
 from rashomon.harness.cli.options import (
     SECONDS,
     campaign_argument,
@@ -28,6 +31,7 @@ from rashomon.harness.cli.terminal import console, counted
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
 )
+from rashomon.harness.run_result import RunResult
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
@@ -45,6 +49,7 @@ from rashomon.harness.systems.by_name import make_system
 @results_option
 @click.option("--story/--no-story", default=None,
               help="Print every step of each scenario. Default: only if at most two scenarios run.")  # fmt: skip
+@json_option
 @click.option("--dry-run", is_flag=True, help="Print the cases with all defaults filled in, without running anything.")
 def run_command(
     campaign: Path,
@@ -56,6 +61,7 @@ def run_command(
     executor: str,
     results: Path,
     story: bool | None,
+    print_json: bool,
     dry_run: bool,
 ) -> None:
     """Run every case of CAMPAIGN: start a cluster, inject faults while clients send operations, and check the history.
@@ -78,20 +84,42 @@ def run_command(
     run failed, 130 interrupted.
     """
     overrides = Overrides(cluster=cluster, seed=seed, duration_seconds=duration, replicas=replicas)
-    cases = select_cases(load_campaign(campaign, overrides), only)
-    if dry_run:
-        for case in cases:
-            click.echo(f"--- # {case.case}")
-            click.echo(case.as_yaml(), nl=False)
-        return
-    from rashomon.harness.cli.campaign import run_campaign  # slow to import, and not needed by --dry-run
+    with json_output("run", print_json) as fields:
+        cases = select_cases(load_campaign(campaign, overrides), only)
+        if dry_run:
+            fields["planned"] = [case.model_dump(mode="json") for case in cases]
+            for case in cases:
+                click.echo(f"--- # {case.case}")
+                click.echo(case.as_yaml(), nl=False)
+            return
+        from rashomon.harness.cli.campaign import run_campaign  # slow to import, and not needed by --dry-run
 
-    check_requirements(cases)
-    with interruptible() as interrupt, executor_and_jobs(executor, None) as (workers, _):
-        code = run_campaign(cases, results, interrupt, workers, story)
-        if code == EXIT_AS_EXPECTED and any(map(_is_external, cases)) and all(case.expect == "valid" for case in cases):
-            _print_next_steps(console(), campaign, cases)
-        sys.exit(code)
+        check_requirements(cases)
+        with interruptible() as interrupt, executor_and_jobs(executor, None) as (workers, _):
+            rerun = partial(_rerun_command, campaign, overrides)
+            code = run_campaign(cases, results, interrupt, workers, story, fields, rerun)
+            if (
+                code == EXIT_AS_EXPECTED
+                and any(map(_is_external, cases))
+                and all(case.expect == "valid" for case in cases)
+            ):
+                _print_next_steps(console(), campaign, cases)
+            sys.exit(code)
+
+
+def _rerun_command(campaign: Path, overrides: Overrides, result: RunResult) -> str:
+    """Return the command that runs one case of the campaign again, in any checkout."""
+    from rashomon.harness.cli.ci_output import campaign_name  # slow to import
+
+    options = {
+        "--only": without_seed(result.case),
+        "--seed": result.seed,
+        "--cluster": overrides.cluster,
+        "--duration": overrides.duration_seconds,
+        "--replicas": overrides.replicas,
+    }
+    words = [word for option, value in options.items() if value is not None for word in (option, str(value))]
+    return shlex.join(["rashomon", "run", campaign_name(campaign), *words])
 
 
 def _is_external(case: RunSpec) -> bool:

@@ -7,6 +7,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import asdict
 from pathlib import Path
 
 import click
@@ -18,6 +19,8 @@ from rashomon.harness.campaign.case_names import SHRUNK
 from rashomon.harness.campaign.expectation import anomaly_name
 from rashomon.harness.checkers.finding_lines import describe_kind, is_invariant, split_finding
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
+from rashomon.harness.cli.ci_output import publish, run_fields
+from rashomon.harness.cli.json_output import JsonFields, json_option, json_output
 from rashomon.harness.cli.options import (
     SECONDS_UP_TO_A_DAY,
     executor_and_jobs,
@@ -34,9 +37,12 @@ from rashomon.harness.explore.shrink.budget import EXTRA_SECONDS, ShrinkBudget
 from rashomon.harness.explore.shrink.passes import RunSize
 from rashomon.harness.explore.shrink.shrink import ShrinkResult, out_of_time_error, shrink, shrink_in_parallel
 from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, check_run
+from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 from rashomon.harness.report.narration.details import narrate_details
 from rashomon.harness.report.narration.narrator import Line
 from rashomon.harness.report.run_directory import read_results
+from rashomon.harness.run_result import RunResult
+from rashomon.harness.runs.campaign_results import explain_run
 from rashomon.harness.runs.directories import check_results_writable, make_run_directory
 from rashomon.harness.runs.replay import check_replayable, read_spec
 from rashomon.harness.runs.run import NoProgress, run
@@ -66,6 +72,7 @@ To save time, shrinking first drops the operations of a long run that follow the
 @executor_option
 @trust_option
 @results_option
+@json_option
 def shrink_command(
     run_directory: Path,
     kind: str | None,
@@ -74,6 +81,7 @@ def shrink_command(
     executor: str,
     trust: bool,
     results: Path,
+    print_json: bool,
 ) -> None:
     """Reduce the simulated run in the directory RUN to a minimal run with the same kind of finding, and print its
     steps.
@@ -94,9 +102,10 @@ def shrink_command(
 
     Exit codes: 0 shrunk, 3 bad input, 4 shrinking failed or found no small enough run in time, 130 interrupted.
     """
-    check_replayable(run_directory, trust)
-    with interruptible() as interrupt, executor_and_jobs(executor, None) as (workers, jobs):
-        sys.exit(shrink_run(run_directory, kind, time_limit, replicas, results, interrupt, workers, jobs))
+    with json_output("shrink", print_json) as fields:
+        check_replayable(run_directory, trust)
+        with interruptible() as interrupt, executor_and_jobs(executor, None) as (workers, jobs):
+            sys.exit(shrink_run(run_directory, kind, time_limit, replicas, results, interrupt, workers, jobs, fields))
 
 
 def shrink_run(
@@ -108,6 +117,7 @@ def shrink_run(
     interrupt: threading.Event,
     executor: RemoteExecutor | None = None,
     searches: int = 1,
+    fields: JsonFields | None = None,
 ) -> int:
     """Shrink a stored simulated run, save and print the smallest run found, and return the exit code.
 
@@ -168,8 +178,35 @@ def shrink_run(
                 found_at_ns,
             )
     print_sizes(out, shrunk)
-    _print_explanation(out, shrunk, _save(shrunk, results))
-    return EXIT_INTERRUPTED if interrupt.is_set() else EXIT_AS_EXPECTED
+    result = _save(shrunk, results)
+    _print_explanation(out, shrunk, result.directory)
+    code = EXIT_INTERRUPTED if interrupt.is_set() else EXIT_AS_EXPECTED
+    _publish(shrunk, result, directory, code, {} if fields is None else fields)
+    return code
+
+
+def _publish(shrunk: ShrinkResult, result: RunResult, original: Path, code: int, fields: JsonFields) -> None:
+    """Fill in the fields of `--json`, and write the Markdown summary."""
+    steps = [str(line) for line in narrate_shrunk_run(shrunk)]
+    before, after, kind = asdict(shrunk.before), asdict(shrunk.after), shrunk.finding.kind
+    fields.update(
+        run_fields([result]),
+        original=str(original),
+        finding={"checker": kind.checker, "anomaly": kind.anomaly, "sentence": shrunk.finding.sentence},
+        before=before,
+        after=after,
+        attempts=shrunk.attempts,
+        minimal=shrunk.minimal,
+        steps=steps,
+    )
+    summary = JobSummary(f"rashomon shrink {result.campaign}", ("Size", "Before", "After"))
+    summary.rows = [SummaryRow((_size_title(name), f"{before[name]:g}", f"{after[name]:g}")) for name in _SIZES]
+    summary.sections = [SummarySection(f"{result.case}: {describe_kind(*kind)}", [*steps, "", *explain_run(result)])]
+    publish(summary, code, result.directory, fields, success="shrunk")
+
+
+def _size_title(name: str) -> str:
+    return "message faults" if name == "messages" else name
 
 
 def _findings_of_run(
@@ -229,8 +266,7 @@ def print_sizes(out: Console, shrunk: ShrinkResult) -> None:
     """Print the size of the run before and after shrinking, and whether a smaller run may exist."""
     for name in _SIZES:
         before, after = getattr(shrunk.before, name), getattr(shrunk.after, name)
-        title = "message faults" if name == "messages" else name
-        out.print(f"  {title:<16}{before:>8g} -> {after:g}", highlight=False)
+        out.print(f"  {_size_title(name):<16}{before:>8g} -> {after:g}", highlight=False)
     end = "nothing more can be removed" if shrunk.minimal else "ended early: a smaller run may exist"
     out.print(f"  [dim]{shrunk.attempts} runs tried; {end}[/]", highlight=False)
     if shrunk.from_similar_run:
@@ -249,8 +285,8 @@ def narrate_shrunk_run(shrunk: ShrinkResult) -> list[Line]:
     return narrate_details(simulated.trace or [], simulated.events, protocol, shrunk.finding.time_ns, explained)
 
 
-def _save(shrunk: ShrinkResult, results: Path) -> Path:
-    """Save the shrunk run like any other run, together with its step-by-step description. Return the run directory."""
+def _save(shrunk: ShrinkResult, results: Path) -> RunResult:
+    """Save the shrunk run like any other run, together with its step-by-step description."""
     name = shrunk.spec.case.removesuffix(SHRUNK)
     spec = shrunk.spec.model_copy(update={"case": name + SHRUNK})
     directory = make_run_directory(results, spec)
@@ -262,8 +298,8 @@ def _save(shrunk: ShrinkResult, results: Path) -> Path:
         *(f"  {detail}" for detail in finding.details),
     ]
     (directory / EXPLANATION_FILE).write_text("\n".join(lines) + "\n", "utf-8")
-    run(spec, directory, NoProgress(), threading.Event())  # the run is small, so complete it even after an interrupt
-    return directory
+    # The run is small, so complete it even after an interrupt.
+    return run(spec, directory, NoProgress(), threading.Event())
 
 
 def _print_explanation(out: Console, shrunk: ShrinkResult, directory: Path) -> None:

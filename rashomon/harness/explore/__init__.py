@@ -13,6 +13,8 @@ The modules:
     option_values       chooses random values for options
     simulate_and_check  simulates a run and returns its findings; `coverage` counts what happened in the run
     save, summary       save a run that has a finding as an ordinary run directory, and write `explore.json`
+    resume              finds the seeds that failed before, and the seed at which an exploration resumes
+    saved_searches      reads earlier searches, and recognizes them by the content of their files
     real/               searches for bugs in external systems, which cannot be simulated
     shrink/             reduces a run that has a finding to a minimal example
     selftest/           `rashomon selftest`: enables seeded bugs, and counts how many are found

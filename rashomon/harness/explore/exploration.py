@@ -1,16 +1,20 @@
 """Explores cases: executes simulated runs on all cores, collects their findings, and stops when the budget is used up.
 
-The cases take turns. The runs of a case have consecutive seeds, and their results are counted in seed order. A budget
-that is a number of runs therefore gives the same findings on any number of cores.
+The cases take turns. A case runs its regression seeds, which failed in earlier explorations, and then consecutive new
+seeds. The results are counted in that order. A budget that is a number of runs therefore gives the same findings on any
+number of cores.
 """
 
 from __future__ import annotations
 
+import itertools
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import FIRST_COMPLETED, BrokenExecutor, Executor, Future, wait
 from dataclasses import dataclass, field
+from typing import Literal, NamedTuple
 
 from pebble import ProcessExpired
 
@@ -47,11 +51,19 @@ class ExplorationBudget:
     """The limits at which an exploration stops. At least one of `runs` and `minutes` must be given."""
 
     runs: int | None = None
-    """The maximum number of runs per case."""
+    """The maximum number of runs per case, not counting regression seeds."""
     minutes: float | None = None
     """The time limit for all cases together, in minutes."""
     keep_going: bool = False
     """Whether to keep exploring a case after a run of it has produced a finding."""
+
+
+class CaseStart(NamedTuple):
+    """The seeds with which the exploration of a case begins. See the fields of `CaseResult`."""
+
+    first_seed: int
+    regression_seeds: tuple[int, ...] = ()
+    digests: Mapping[str, str] | None = None
 
 
 @dataclass
@@ -74,6 +86,11 @@ class CaseResult:
 
     spec: RunSpec
     first_seed: int
+    """The first new seed."""
+    regression_seeds: tuple[int, ...] = ()
+    """The seeds that failed in earlier explorations. They run first."""
+    digests: Mapping[str, str] | None = None
+    """The digests by which a later exploration recognizes this case, or None if it should not resume from here."""
     runs: int = 0
     runs_with_enough_operations: int = 0
     """The number of runs in which enough operations succeeded to support a verdict."""
@@ -92,6 +109,24 @@ class CaseResult:
     coverage: Coverage = field(default_factory=Coverage)
     anomalies: list[str] = field(default_factory=list)
     """The anomalies of all runs so far, named as in `expect`."""
+    regression_verdicts: dict[int, Verdict | Literal["failed"]] = field(default_factory=dict)
+    """The verdict of each regression seed that has run."""
+    last_new_seed: int | None = None
+    aborted_seed: int | None = None
+    """The seed whose run ended the whole exploration, because the user's protocol or invariants raised an exception."""
+
+    @property
+    def next_seed(self) -> int:
+        """The seed at which a later exploration resumes."""
+        return self.first_seed if self.last_new_seed is None else self.last_new_seed + 1
+
+    @property
+    def failing_seeds(self) -> list[int]:
+        """The seeds that a later exploration should try first. Only the first new seed of each finding is listed."""
+        seeds = [finding.seed for finding in self.findings.values()]
+        seeds += [] if self.aborted_seed is None else [self.aborted_seed]
+        seeds += [seed for seed, verdict in self.regression_verdicts.items() if verdict == "violation"]
+        return list(dict.fromkeys([*seeds, *(seed for seed, _ in self.failed)]))
 
     @property
     def verdict(self) -> Verdict:
@@ -144,6 +179,10 @@ class CaseResult:
     def add(self, seed: int, result: ExploredRun | BaseException) -> list[DistinctFinding]:
         """Record the result of a run, or the exception that ended it. Return the findings whose kind is new for this case."""
         self.runs += 1
+        if seed in self.regression_seeds:
+            self.regression_verdicts[seed] = self._verdict_of(result)
+        else:
+            self.last_new_seed = seed
         if isinstance(result, BaseException):
             self.failed_total += 1
             if len(self.failed) < MAX_SEEDS_LISTED:
@@ -162,6 +201,13 @@ class CaseResult:
             if len(self.undecided) < MAX_SEEDS_LISTED:
                 self.undecided.append((seed, result.undecided[0]))
         return []
+
+    def _verdict_of(self, result: ExploredRun | BaseException) -> Verdict | Literal["failed"]:
+        if isinstance(result, BaseException):
+            return "failed"
+        if result.findings:
+            return "violation"
+        return "unknown" if result.undecided or result.ok_operations < self.spec.minimum_operations else "valid"
 
     def _describe_failure(self, seed: int, error: BaseException) -> str:
         """Describe why a run failed. For a timeout, also list the randomized options, since they may be the cause."""
@@ -184,27 +230,32 @@ class CaseResult:
         return new
 
 
-@dataclass
 class _CaseQueue:
-    """Hands out the seeds of one case, and buffers results so that they are counted in seed order."""
+    """Hands out the seeds of one case, and buffers results so that they are counted in the same order."""
 
-    result: CaseResult
-    max_runs: int | None
-    started: int = 0
-    waiting: dict[int, ExploredRun | BaseException] = field(default_factory=dict)
-    """The results that are waiting for runs with lower seeds to finish, keyed by seed."""
-    done: bool = False
+    def __init__(self, result: CaseResult, max_runs: int | None) -> None:
+        self.result = result
+        self.waiting: dict[int, ExploredRun | BaseException] = {}
+        """The results that are waiting for earlier runs to finish, keyed by seed."""
+        self.done = False
+        new_seeds = (seed for seed in itertools.count(result.first_seed) if seed not in result.regression_seeds)
+        self._seeds = itertools.chain(result.regression_seeds, new_seeds)
+        self._max_runs = None if max_runs is None else max_runs + len(result.regression_seeds)
+        self._started = 0
+        self._uncounted: deque[int] = deque()
 
     def wants_run(self) -> bool:
-        full = self.max_runs is not None and self.started >= self.max_runs
+        full = self._max_runs is not None and self._started >= self._max_runs
         return not self.done and not full and len(self.waiting) < MAX_RESULTS_AHEAD
 
     def next_seed(self) -> int:
-        self.started += 1
-        return self.result.first_seed + self.started - 1
+        self._started += 1
+        self._uncounted.append(next(self._seeds))
+        return self._uncounted[-1]
 
     def results_in_order(self) -> Iterator[tuple[int, ExploredRun | BaseException]]:
-        while not self.done and (seed := self.result.first_seed + self.result.runs) in self.waiting:
+        while not self.done and self._uncounted and self._uncounted[0] in self.waiting:
+            seed = self._uncounted.popleft()
             yield seed, self.waiting.pop(seed)
 
 
@@ -222,6 +273,7 @@ class Exploration:
         *,
         jobs: int,
         first_seed: int | None = None,
+        starts: Sequence[CaseStart] = (),
         max_runs: Sequence[int | None] = (),
         run_function: RunFunction = explore_run,
         executor: Executor | None = None,
@@ -229,6 +281,7 @@ class Exploration:
         """Prepare the exploration. Call `run` to start it.
 
         first_seed    if given, replaces the seed of every case
+        starts        for each case, the seeds to begin with; if given, `first_seed` is ignored
         max_runs      for each case, a limit that replaces `budget.runs`, or None
         jobs          the number of processes to start, or the number of calls that `executor` runs in parallel
         """
@@ -236,7 +289,8 @@ class Exploration:
             raise BadInput("there is no case to explore: name at least one")
         self.budget = budget
         self.jobs = jobs
-        self.cases = [CaseResult(case, case.seed if first_seed is None else first_seed) for case in cases]
+        starts = starts or [CaseStart(case.seed if first_seed is None else first_seed) for case in cases]
+        self.cases = [CaseResult(case, *start) for case, start in zip(cases, starts, strict=True)]
         self.seconds = 0.0
         """The real time since the exploration started, in seconds."""
         self.interrupted = False
@@ -295,6 +349,7 @@ class Exploration:
                     if isinstance(error, WorkersLost):
                         raise RunFailed(str(error))
                     if isinstance(error, InvariantsBug | ProtocolBug):
+                        queue.result.aborted_seed = seed
                         raise RunFailed(f"seed {seed}: {error}")
                     deaths = deaths + 1 if isinstance(error, ProcessExpired) else 0
                     if deaths >= MAX_DEATHS_IN_A_ROW or isinstance(error, BrokenExecutor):

@@ -8,7 +8,9 @@ The file is one JSON object::
      "cases": [{"case", "expect", "verdict", "as_expected", "reason": one sentence,
                 "expected_anomalies", "tolerated_anomalies", "mismatch": as in results.json,
                 "first_seed", "runs", "proving": runs with enough operations, "violations": runs with a finding,
-                "virtual_seconds",
+                "virtual_seconds", "next_seed": where the next exploration resumes,
+                "regression_seeds": [{"seed": a seed that failed before, "verdict": its verdict now, or null}],
+                "failing_seeds": the seeds that failed now, "digests": see rashomon.harness.explore.saved_searches,
                 "findings": [{"checker", "anomaly", "sentence", "seed", "runs": runs with this finding,
                               "folder": directory of the saved run,
                               "problem": why the run could not be saved or reproduced, or null,
@@ -90,6 +92,12 @@ def _case_as_json(case: CaseResult) -> dict[str, Any]:
         "mismatch": case.mismatch,
         "reason": case.reason,
         "first_seed": case.first_seed,
+        "next_seed": case.next_seed,
+        "regression_seeds": [
+            {"seed": seed, "verdict": case.regression_verdicts.get(seed)} for seed in case.regression_seeds
+        ],
+        "failing_seeds": case.failing_seeds,
+        "digests": case.digests,
         "runs": case.runs,
         "proving": case.runs_with_enough_operations,
         "violations": case.violations,

@@ -34,6 +34,8 @@ class ExploredCase:
     anomalies: tuple[str, ...] = ()
     valid_seeds: tuple[int, int] = (0, 0)
     """The start and end of a range of seeds whose randomized runs were all valid."""
+    valid_regression_seeds: tuple[int, ...] = ()
+    """The seeds that failed in earlier explorations, and whose runs were valid in this one."""
 
 
 @dataclass(frozen=True)

@@ -61,6 +61,8 @@ def _simulated_case(case: Mapping[str, Any]) -> ExploredCase:
     first_seed, runs = as_integer(case.get("first_seed")) or 0, as_integer(case.get("runs")) or 0
     all_valid = verdict == "valid" and not (has_failed or case.get("undecided_total")) and case.get("proving") == runs
     names = (anomaly_name(plain_text(found.get("checker")), plain_text(found.get("anomaly"))) for found in findings)
+    retried = as_dictionaries(case.get("regression_seeds"))
+    passed = (as_integer(run.get("seed")) for run in retried if run.get("verdict") == "valid")
     return ExploredCase(
         case=plain_text(case.get("case")),
         status="failed" if has_failed and verdict != "violation" else verdict,
@@ -68,7 +70,8 @@ def _simulated_case(case: Mapping[str, Any]) -> ExploredCase:
         sentence=first_line(plain_text(case.get("mismatch") or case.get("reason") or "")),
         saved_runs=_directory_names(finding.get("folder") for finding in findings),
         anomalies=tuple(dict.fromkeys(names)),
-        valid_seeds=(first_seed, first_seed + runs) if all_valid else (0, 0),
+        valid_seeds=(first_seed, as_integer(case.get("next_seed")) or first_seed + runs) if all_valid else (0, 0),
+        valid_regression_seeds=tuple(seed for seed in passed if seed is not None),
     )
 
 

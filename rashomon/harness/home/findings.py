@@ -117,9 +117,10 @@ class FindingTracker:
     def _add_exploration(self, exploration: ResultEntry) -> None:
         """Clear the findings whose seeds the exploration has repeated. Its own findings are those of its saved runs."""
         for explored in exploration.cases:
-            if seeds := range(*explored.valid_seeds):
+            seeds = range(*explored.valid_seeds)
+            if seeds or explored.valid_regression_seeds:
                 case = _CaseKey(exploration.campaign, explored.case, exploration.cluster)
-                self._clear(case, exploration, _is_randomized_with(seeds))
+                self._clear(case, exploration, _is_randomized_with(seeds, explored.valid_regression_seeds))
 
     def _clear(self, case: _CaseKey, entry: ResultEntry, was_valid: Callable[[_Schedule], bool]) -> None:
         for finding in self._findings_by_case[case].values():
@@ -134,9 +135,11 @@ class FindingTracker:
         marks += _not_yet_marked(self.marks_by_path[run.path], marks)
 
 
-def _is_randomized_with(seeds: range) -> Callable[[_Schedule], bool]:
+def _is_randomized_with(seeds: range, more_seeds: tuple[int, ...]) -> Callable[[_Schedule], bool]:
     return lambda schedule: (
-        schedule.variant == "randomized" and schedule.seed.isdecimal() and int(schedule.seed) in seeds
+        schedule.variant == "randomized"
+        and schedule.seed.isdecimal()
+        and (int(schedule.seed) in seeds or int(schedule.seed) in more_seeds)
     )
 
 

@@ -58,7 +58,7 @@ class CampaignResults:
             return ["no case was run, so nothing was tested"]
         bugs = [self.client_bugs.get(run.system.name) for run in self.runs]
         return [
-            visible("\n  ".join([f"{run.case}: {problem}", *_details(run, bug)]))
+            visible("\n  ".join([f"{run.case}: {problem}", *explain_run(run, bug)]))
             for run, bug in zip(self.runs, bugs, strict=True)
             if (problem := _problem(run, bug))
         ]
@@ -79,7 +79,8 @@ def _problem(run: RunResult, client_bug: str | None) -> str | None:
     return None
 
 
-def _details(run: RunResult, client_bug: str | None) -> Iterator[str]:
+def explain_run(run: RunResult, client_bug: str | None = None) -> Iterator[str]:
+    """Yield the lines that show a run's first finding with its proof, its report, and the command that repeats it."""
     if run.verdict == "violation" and run.findings:
         yield from _first_finding(run)
     else:

@@ -1,7 +1,7 @@
 """Searches for bugs in external systems on real replicas. A run takes about 30 seconds, so each run is chosen
 carefully.
 
-    search = Search(subjects, SearchState(fingerprint=fingerprint(subjects), seed=1))
+    search = Search(subjects, new_state(subjects, seed=1))
     trial = search.next_trial()          # a single-case campaign, and the purpose of running it
     search.record(trial, outcome)
 
@@ -13,4 +13,6 @@ The modules:
     reduce           smaller versions of a run
     search           decides which run is next, and collects findings
     saved            the state that is kept between invocations, and the campaign file of each finding
+    resume           which saved search is resumed, and which earlier findings are tried first
+    stored_entries   rebuilds the runs of a saved search for the current checkout
 """

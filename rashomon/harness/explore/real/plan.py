@@ -31,6 +31,9 @@ _QUIET_SECONDS = 4  # before, between and after faults
 # bugs than any other pattern.
 _FIRST_SHAPE_EVERY = 4
 
+SEPARATE_KEYS = {"shared_keys": False, "processes_per_key": 1}
+"""The workload options that give each client its own key."""
+
 _PLAYBOOK = yaml.safe_load(Path(__file__).with_name("playbook.yaml").read_text("utf-8"))
 
 Faults = Mapping[str, Mapping[str, Any]]
@@ -171,8 +174,8 @@ class Plan:
         subject = self.subject
         randomized = {option: rng.choice(values) for option, values in subject.explore.options.items()}
         entry = {
-            "systems": _named(subject.cases[0].system.name, {**randomized, **subject.system_options}),
-            "workloads": _named(
+            "systems": named(subject.cases[0].system.name, {**randomized, **subject.system_options}),
+            "workloads": named(
                 workload, {**_workload_options(workload, rng), **rng.choice(subject.workloads[workload])}
             ),
             "replicas": rng.choice(subject.replicas),
@@ -189,11 +192,11 @@ def _workload_options(workload: str, rng: random.Random) -> dict[str, Any]:
     write.
     """
     if "shared_keys" in WORKLOADS[workload].Options.model_fields and rng.random() < 0.5:
-        return {"shared_keys": False, "processes_per_key": 1}
+        return dict(SEPARATE_KEYS)
     return {}
 
 
-def _named(name: str, options: Mapping[str, Any]) -> Any:
+def named(name: str, options: Mapping[str, Any]) -> Any:
     return {name: dict(options)} if options else name
 
 

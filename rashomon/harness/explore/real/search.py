@@ -3,6 +3,7 @@
 
 Each run has one of these purposes, in order of priority:
 
+- `regression`: repeats a run that failed in an earlier invocation, with the same seed.
 - `repetition`: repeats a new finding with another seed, to measure in how many of `REPETITIONS` runs it occurs.
 - `reduction`: tries a smaller version of a finding, in every second run. The version is kept if it reproduces the
   finding as often.
@@ -31,7 +32,7 @@ REPETITIONS = 4
 _MIN_SIGHTINGS = 2  # an event that was seen only once may contain a random name, and never occur again
 _MAX_SKIPPED = 100  # consecutive planned runs that may be skipped because their shape already has a finding
 
-Purpose = Literal["shape", "moment", "first try", "repetition", "reduction"]
+Purpose = Literal["shape", "moment", "first try", "repetition", "reduction", "regression"]
 
 
 @dataclass(frozen=True)
@@ -42,7 +43,9 @@ class Trial:
     subject: int
     entry: Entry
     words: str = ""
-    """The name of the fault pattern, the workload of a first try, or the change that a reduction makes."""
+    """The name of the fault pattern, the workload of a first try, the change that a reduction makes, or the anomalies
+    that a regression run showed before.
+    """
     number: int = 0
     """The index of the planned run, trigger event or finding that this trial belongs to, depending on `purpose`."""
     reaction: int = 0
@@ -133,6 +136,8 @@ class SearchState(BaseModel):
     format: Literal[1] = 1
     fingerprint: str
     """A hash of the campaign and the files of its systems. A search is resumed only if the hash is unchanged."""
+    digests: dict[str, str] = {}
+    """The hashes that `fingerprint` combines, by file name. Earlier versions did not store them."""
     seed: int
     seconds: float = 0.0
     draws: int = 0
@@ -159,14 +164,18 @@ class SearchState(BaseModel):
 class Search:
     """Chooses the next run on real replicas, and updates the `SearchState` with the outcome of each run."""
 
-    def __init__(self, subjects: Sequence[Subject], state: SearchState) -> None:
+    def __init__(self, subjects: Sequence[Subject], state: SearchState, regressions: Sequence[Trial] = ()) -> None:
         self.state = state
+        self.regressions = list(regressions)
+        """The runs that failed before, and that this invocation has not repeated yet."""
         self.plans = [Plan(subject, state.seed) for subject in subjects]
 
     def next_trial(self) -> Trial | None:
         """Return the next run to execute, or None if every fault pattern has a finding and nothing else remains to be
         tried.
         """
+        if self.regressions:
+            return self.regressions[0]
         findings = list(enumerate(self.state.findings))
         for number, finding in findings:
             if not finding.is_repeated:
@@ -176,7 +185,7 @@ class Search:
             for number, finding in findings
             if finding.smaller is not None
         )
-        purposes = [run.purpose for run in self.state.runs]
+        purposes = [run.purpose for run in self.state.runs if run.purpose != "regression"]
         searches = [purpose for purpose in purposes if purpose in ("shape", "moment")]
         sources = [self._shapes(), self._triggered_trials()]
         if searches[-1:] == ["shape"]:
@@ -192,6 +201,8 @@ class Search:
         state.runs.append(
             Run(subject=trial.subject, purpose=trial.purpose, case=load_entry(trial.entry)[0].case, **outcome_fields)
         )
+        if trial.purpose == "regression":
+            return self._count_regression(trial, outcome)
         if outcome.verdict == "failed" and trial.purpose in ("first try", "repetition", "reduction"):
             return None  # a failed run says nothing about the workload or finding, and is repeated
         if trial.purpose in ("repetition", "reduction"):
@@ -329,6 +340,19 @@ class Search:
         )
         self.state.findings.append(finding)
         return finding
+
+    def _count_regression(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
+        """Record the repetition of a run that failed before. Return the finding if it is new to this search."""
+        del self.regressions[:1]
+        if outcome.verdict != "violation":
+            return None
+        self.regressions = [other for other in self.regressions if other.number != trial.number]
+        for known in self.state.findings:
+            is_same_run = {**known.best.entry, "seeds": trial.entry["seeds"]} == trial.entry
+            if is_same_run and not set(outcome.anomalies).isdisjoint(known.anomalies):
+                known.folder, known.sentence = outcome.folder, outcome.reason  # the earlier directory may be gone
+                return None
+        return self._add_finding(trial, outcome)
 
     def _count_version(self, finding: RealFinding, trial: Trial, outcome: RunOutcome) -> None:
         version = finding.smaller or finding.best

@@ -32,6 +32,7 @@ from rashomon.harness.errors import (
 )
 from rashomon.harness.explore.selftest.cases import Case, CaseCategory
 from rashomon.harness.files import write_atomically
+from rashomon.harness.report.markdown import markdown_table
 
 FORMAT = 1
 
@@ -256,12 +257,6 @@ def as_markdown(summary: SelftestSummary) -> str:
     lines = ["# Selftest", "", f"{begin}: {summarize(summary.rows)} in {summary.seconds:.0f} s.{interrupted}", ""]
     for table in tables(summary.rows):
         lines += [f"## {table.title}", "", markdown_table(table.columns, [cells for _, cells in table.rows]), ""]
-    return "\n".join(lines)
-
-
-def markdown_table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    lines = ["| " + " | ".join(columns) + " |", "|" + "---|" * len(columns)]
-    lines += ["| " + " | ".join(cell.replace("|", "\\|") for cell in row) + " |" for row in rows]
     return "\n".join(lines)
 
 

@@ -1,0 +1,140 @@
+"""Describes runs for scripts and CI servers, as fields of `--json` and as parts of the Markdown summary."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+import click
+from rich.text import Text
+
+from rashomon.harness.campaign.load import builtin_campaigns
+from rashomon.harness.checkers.finding_text import first_line
+from rashomon.harness.checkers.result import worst
+from rashomon.harness.cli.json_output import JsonFields
+from rashomon.harness.cli.terminal import verdict_cell
+from rashomon.harness.errors import (
+    EXIT_AS_EXPECTED,
+    EXIT_BAD_INPUT,
+    EXIT_INTERRUPTED,
+    EXIT_RUN_FAILED,
+    EXIT_UNKNOWN,
+    EXIT_VIOLATION,
+    RashomonError,
+)
+from rashomon.harness.files import write_atomically
+from rashomon.harness.history.values import visible
+from rashomon.harness.report.job_summary import SUMMARY_FILE, JobSummary, SummaryRow, SummarySection, append_to_job_page
+from rashomon.harness.report.run_directory import read_results
+from rashomon.harness.report.summary import summarize
+from rashomon.harness.run_result import RunResult
+from rashomon.harness.runs.campaign_results import explain_run
+from rashomon.harness.spec import RunSpec
+
+CLIENT_CHECK_BLOCKED = "nothing was run, because the check of the client did not pass"
+_OUTCOME_BY_CODE = {
+    EXIT_AS_EXPECTED: "✅ as expected",
+    EXIT_VIOLATION: "❌ not as expected",
+    EXIT_UNKNOWN: "⚠️ unknown",
+    EXIT_BAD_INPUT: "❌ bad input",
+    EXIT_RUN_FAILED: "❌ failed",
+    EXIT_INTERRUPTED: "⚠️ interrupted",
+}
+
+
+def result_of(case: RunSpec, outcome: RunResult | RashomonError, directory: Path) -> RunResult:
+    """Return the result of a run. For a run that failed, this is whatever it has stored, together with the error."""
+    if isinstance(outcome, RunResult):
+        return outcome
+    stored = read_results(directory, [], case.model_dump(mode="json"))
+    return replace(stored, error=str(outcome), as_expected=False, reason=stored.reason or str(outcome))
+
+
+def run_fields(runs: Sequence[RunResult]) -> JsonFields:
+    """Return the fields that `run`, `replay` and `shrink` have in common."""
+    return {
+        "verdict": worst(run.verdict for run in runs) if runs else "unknown",
+        "error": next((run.error for run in runs if run.error), None),
+        "runs": [
+            {
+                **run.as_json(),
+                "directory": str(run.directory),
+                "report": str(run.report) if run.report.exists() else None,
+            }
+            for run in runs
+        ],
+    }
+
+
+def stored_proof(directory: str | None, sentence: str) -> list[str]:
+    """Return the lines that explain the finding of a stored run. Without the run's results, return those of `sentence`."""
+    if directory is not None and (result := read_results(Path(directory), [])).findings:
+        return list(explain_run(result))
+    return sentence.splitlines()
+
+
+def campaign_name(path: Path) -> str:
+    """Return a campaign as it is named on the command line. The path of a built-in campaign differs between machines."""
+    return path.stem if builtin_campaigns().get(path.stem) == path else str(path)
+
+
+def verdict_text(verdict: str, as_expected: bool, expectation: str) -> str:
+    """Return a verdict as the terminal's tables word it, such as `violation (expected: valid)`."""
+    return Text.from_markup(verdict_cell(verdict, as_expected, expectation)).plain
+
+
+def summarize_runs(
+    title: str, runs: Sequence[RunResult], rerun: Callable[[RunResult], str] | None = None
+) -> JobSummary:
+    """Return a summary with a row for each run, and a section for each run that is not simply valid.
+
+    `rerun` returns the command that runs a case again without its run directory.
+    """
+    summary = JobSummary(title, ("Case", "Verdict", "Faults verified", "Failover", "What happened"))
+    for run in runs:
+        verdict = "failed" if run.error else verdict_text(run.verdict, run.as_expected, str(run.expectation))
+        faults = (
+            f"{run.faults.verified} of {run.faults.injected}" if run.faults and run.faults.injected else "none injected"
+        )
+        failover = "" if run.failover_seconds is None else f"{run.failover_seconds:.3f} s"
+        shown = summarize(run)
+        failover = f"at least {failover}" if failover and shown.is_failover_unfinished else failover
+        summary.rows.append(
+            SummaryRow((run.case, verdict, faults, failover, first_line(shown.outcome)), run.as_expected)
+        )
+        if run.verdict != "valid" or not run.as_expected:
+            lines = [run.mismatch] if run.mismatch else []
+            lines += [run.error] if run.error and run.error not in run.reason else []
+            lines += [*explain_run(run), *([f"run again: {rerun(run)}"] if rerun else [])]
+            summary.sections.append(SummarySection(f"{run.case}: {verdict}", lines, run.as_expected))
+    return summary
+
+
+def publish(summary: JobSummary, code: int, directory: Path, fields: JsonFields, success: str = "") -> None:
+    """Write the summary into `directory` and to the job page, and complete `fields`.
+
+    `code` is the command's exit code. `success` replaces the words `as expected` in the heading. A summary that
+    cannot be written causes only a warning.
+    """
+    fields["as_expected"] = code == EXIT_AS_EXPECTED
+    outcome = f"✅ {success}" if success and code == EXIT_AS_EXPECTED else _OUTCOME_BY_CODE[code]
+    try:
+        directory.mkdir(parents=True, exist_ok=True)
+        fields["summary"] = str(write_atomically(directory / SUMMARY_FILE, summary.as_markdown(outcome)))
+    except OSError as error:
+        _warn(f"cannot write {directory / SUMMARY_FILE} ({error.strerror})")
+    try:
+        append_to_job_page(summary, outcome)
+    except OSError as error:
+        _warn(f"cannot append the summary to the file that GITHUB_STEP_SUMMARY names ({error.strerror})")
+
+
+def publish_blocked(title: str, code: int, directory: Path, fields: JsonFields) -> None:
+    """Publish that a command ran nothing, because the check of a client failed or was interrupted."""
+    fields["error"] = None if code == EXIT_INTERRUPTED else CLIENT_CHECK_BLOCKED
+    publish(JobSummary(title, notes=[f"{CLIENT_CHECK_BLOCKED}: see the log"]), code, directory, fields)
+
+
+def _warn(sentence: str) -> None:
+    click.echo(f"rashomon: warning: {visible(sentence)}", err=True)

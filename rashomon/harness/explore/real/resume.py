@@ -1,0 +1,187 @@
+"""Finds the saved search on real replicas that an invocation resumes, and the failed runs that it tries first."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from rashomon.harness.explore.real.saved import STATE
+from rashomon.harness.explore.real.search import RealFinding, SearchState, Trial
+from rashomon.harness.explore.real.stored_entries import rebuild_entry, system_of
+from rashomon.harness.explore.real.subject import Entry, Subject, why_impossible
+from rashomon.harness.explore.saved_searches import (
+    SETTINGS,
+    Digests,
+    describe_changes,
+    digest_classes,
+    digest_file,
+    digest_settings,
+    read_searches,
+)
+from rashomon.harness.files import is_locked
+from rashomon.harness.runs.directories import campaign_directory, referenced_files
+from rashomon.harness.sources import files_of_system, short_name, source_of
+
+MAX_REGRESSIONS = 5
+"""This many of the most recent findings are tried again. The number is small because a real run takes half a minute."""
+
+
+@dataclass
+class Resumption:
+    """How an invocation continues the earlier searches of its campaign."""
+
+    state: SearchState
+    directory: Path | None = None
+    """The directory of the resumed search, or None for a new search."""
+    regressions: list[Trial] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    """Sentences that say why a search is not resumed, or why a failed run is not repeated."""
+
+
+def new_state(subjects: Sequence[Subject], seed: int) -> SearchState:
+    """Return the state of a search that has not run anything yet."""
+    digests = _digests(subjects)
+    return SearchState(fingerprint=digest_settings(digests), digests=digests, seed=seed)
+
+
+def _digests(subjects: Sequence[Subject]) -> Digests:
+    """Return the digests of the cases, their systems' files, and the files that scripts name as `$HERE/server`."""
+    settings = [
+        [{**subject.entry, "systems": system_of(subject.entry)}, [case.case for case in subject.cases]]
+        for subject in subjects
+    ]
+    digests = {SETTINGS: digest_settings(settings)}
+    for description in _descriptions(subjects):
+        for file in dict.fromkeys(
+            [*files_of_system(description), *filter(Path.is_file, referenced_files(description))]
+        ):
+            name, digest = os.path.relpath(file, description.parent), digest_file(file)
+            if digests.setdefault(name, digest) != digest:  # two systems have different files with this name
+                digests[name] += digest
+    return digests | digest_classes(case for subject in subjects for case in subject.cases)
+
+
+def _descriptions(subjects: Sequence[Subject]) -> list[Path]:
+    return [*filter(None, (source_of(subject.cases[0].system.name).copied_file for subject in subjects))]
+
+
+def fingerprint_by_path(subjects: Sequence[Subject]) -> str:
+    """Return the fingerprint that earlier versions stored. It depends on paths and modification times."""
+    cases = [[subject.entry, [case.case for case in subject.cases]] for subject in subjects]
+    digest = hashlib.sha256(json.dumps(cases, default=str).encode())
+    for description in _descriptions(subjects):
+        for file in files_of_system(description):
+            digest.update(file.read_bytes())
+        for file in filter(Path.is_file, referenced_files(description)):
+            digest.update(f"{file.stat().st_size} {file.stat().st_mtime_ns}".encode())
+    return digest.hexdigest()
+
+
+def find_resumption(subjects: Sequence[Subject], results: Path) -> Resumption:
+    """Return the latest search of these subjects, or else a new search, together with the runs that failed before."""
+    first = subjects[0].cases[0]
+    searches, notes = read_searches(campaign_directory(results, first.campaign), STATE, SearchState)
+    fresh = new_state(subjects, first.seed)
+    resumption = Resumption(fresh, notes=notes)
+    fingerprints = (fresh.fingerprint, fingerprint_by_path(subjects))
+    matching = [search for search in searches if search[1].fingerprint in fingerprints]
+    if searches:
+        directory, saved = (matching or searches)[0]
+        if not matching:
+            reason = _describe_mismatch(saved, fresh)
+        elif is_locked(directory):
+            reason = "another exploration is using it"
+        elif (state := _rebuild_state(saved, subjects, directory)) is None:
+            reason = "it lists runs that this campaign cannot have produced"
+        else:
+            state.fingerprint, state.digests = fresh.fingerprint, fresh.digests
+            resumption.state, resumption.directory, reason = state, directory, ""
+        if reason:
+            notes.append(f"cannot resume from {directory / STATE}: {reason}")
+    _add_regressions(resumption, [state for _, state in searches], subjects, fingerprints)
+    return resumption
+
+
+def _describe_mismatch(saved: SearchState, current: SearchState) -> str:
+    if saved.digests:
+        return describe_changes(saved.digests, current.digests)
+    return "an earlier version of Rashomon saved it, and a file's content, path or modification time has changed since"
+
+
+def _rebuild_state(saved: SearchState, subjects: Sequence[Subject], directory: Path) -> SearchState | None:
+    """Return a copy of a saved state that refers to this checkout, or None if the state does not fit the subjects."""
+    state = saved.model_copy(deep=True)
+    numbers = {item.subject for items in (state.runs, state.findings, state.moments) for item in items}
+    first_workloads = {f"{number} {next(iter(subject.workloads))}" for number, subject in enumerate(subjects)}
+    if not numbers <= set(range(len(subjects))) or first_workloads & state.first_tries.keys():
+        return None
+    for run in state.runs:
+        run.folder = str(directory.parent / Path(run.folder).name)
+    for event in state.moments:
+        entry = rebuild_entry(event.seen_in, subjects[event.subject])
+        if entry is None or event.trigger.keys() not in ({"log"}, {"file", "is"}):
+            return None
+        event.seen_in = entry
+    for finding in state.findings:
+        finding.folder = str(directory.parent / Path(finding.folder).name)
+        for version in filter(None, (finding.best, finding.smaller)):
+            if (entry := rebuild_entry(version.entry, subjects[finding.subject])) is None or why_impossible(entry):
+                return None
+            version.entry = entry
+    return state
+
+
+def _add_regressions(
+    resumption: Resumption, searches: Sequence[SearchState], subjects: Sequence[Subject], fingerprints: Sequence[str]
+) -> None:
+    """Add runs that repeat the most recent findings of the searches, which are listed newest first."""
+    seen: list[Entry] = []
+    skipped = 0
+    for state in searches:
+        is_same = state.fingerprint in fingerprints or state.digests.get(SETTINGS) == resumption.state.digests[SETTINGS]
+        for finding in reversed(state.findings):
+            if len(seen) == MAX_REGRESSIONS:
+                break
+            number, entry = next(_rebuild_finding(finding, subjects, not is_same), (0, None))
+            if entry is None:
+                skipped += 1
+            elif entry not in seen:
+                seen.append(entry)
+                anomalies = ", ".join(finding.anomalies)
+                resumption.regressions += [
+                    Trial("regression", number, {**entry, "seeds": seed}, anomalies, len(seen))
+                    for seed in _seeds_to_repeat(finding, entry["seeds"])
+                ]
+    if skipped:
+        findings = "1 earlier finding is" if skipped == 1 else f"{skipped} earlier findings are"
+        resumption.notes.append(f"{findings} not tried again, because the selected cases do not allow the same run")
+
+
+def _rebuild_finding(
+    finding: RealFinding, subjects: Sequence[Subject], has_campaign_changed: bool
+) -> Iterator[tuple[int, Entry]]:
+    """Yield the index of each subject that can repeat a finding, with the run. Subjects with the same options come first."""
+    name, options = system_of(finding.best.entry)
+
+    def distance(number: int) -> tuple[bool, bool]:
+        stated = subjects[number].system_options
+        return any(options.get(key) != value for key, value in stated.items()), number != finding.subject
+
+    for number in sorted(range(len(subjects)), key=distance):
+        if short_name(subjects[number].cases[0].system.name) == name:
+            entry = rebuild_entry(finding.best.entry, subjects[number], has_campaign_changed)
+            if entry is not None and not why_impossible(entry):
+                yield number, entry
+
+
+def _seeds_to_repeat(finding: RealFinding, first_seed: int) -> list[int]:
+    """Return seeds that have shown the finding: one if the finding occurred in every run, and otherwise two."""
+    best = finding.best
+    seeds = [seed for seed in best.showed if seed >= 0]
+    if not (finding.changes and seeds):  # a reduced run has never been tried with the first seed
+        seeds.insert(0, first_seed)
+    return (seeds * 2)[: 1 if 0 < best.tried == len(best.showed) else 2]

@@ -1,0 +1,100 @@
+"""Rebuilds the runs that a saved search describes, for the campaign as it is today.
+
+A saved run is a campaign, and a campaign can run any code. It also names its system by an absolute path. A state file may
+come from another checkout or from someone else, so only the choices that a search makes are taken from it: the workload,
+the faults, the size and the seed. Everything else comes from the user's own campaign.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from rashomon.harness.explore.real.plan import SEPARATE_KEYS, faults_of, named, with_faults
+from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, why_impossible
+from rashomon.harness.fault_catalog import FAULTS
+from rashomon.harness.sources import short_name
+
+_CLIENT_NUMBERS = ("concurrency", "rate_per_second", "timeout_seconds")
+_SCHEDULE_KEYS = {"every_seconds", "first_seconds", "at_seconds", "trigger"}
+
+
+def rebuild_entry(saved: Entry, subject: Subject, has_campaign_changed: bool = False) -> Entry | None:
+    """Return a saved run as a run of `subject`, or None if a search of `subject` could not have chosen such a run.
+
+    If the campaign has changed, the run's faults must still be permitted, or else they could cause a false alarm.
+    """
+    try:
+        entry = _rebuild(saved, subject, has_campaign_changed)
+    except (AttributeError, LookupError, TypeError, ValueError):  # the run has an unexpected structure or choice
+        return None
+    return None if has_campaign_changed and why_impossible(entry) else entry
+
+
+def system_of(saved: Entry) -> tuple[str, dict[str, Any]]:
+    """Return the short name and the options of a saved run's system. The name is empty if the run is malformed."""
+    try:
+        name, options = _split(saved["systems"])
+        return short_name(name), options
+    except (AttributeError, LookupError, TypeError, ValueError):
+        return "", {}
+
+
+def _rebuild(saved: Entry, subject: Subject, has_campaign_changed: bool) -> Entry:
+    fixed, (_, options) = subject.fixed_keys, _split(saved["systems"])
+    randomized = {name: value for name, value in options.items() if value in subject.explore.options.get(name, ())}
+    sizes = [*subject.replicas, *([1] if subject.can_be_alone else [])]
+    if "require" in saved:  # a run with limits has the size that the campaign states
+        sizes.append(subject.entry.get("replicas") or subject.cases[0].replicas)
+    clients = {
+        name: saved["clients"][name] for name in _CLIENT_NUMBERS if isinstance(saved["clients"].get(name), int | float)
+    }
+    clients |= fixed.get("clients", {})
+    clients["concurrency"] = min(clients["concurrency"], saved["clients"]["concurrency"])
+    entry = {
+        "systems": named(subject.cases[0].system.name, {**randomized, **subject.system_options}),
+        "workloads": _workload(saved["workloads"], subject),
+        "replicas": saved["replicas"] if saved["replicas"] in sizes else sizes[0],
+        **fixed,
+        "duration_seconds": min(saved["duration_seconds"], fixed.get("duration_seconds", float("inf"))),
+        "clients": clients,
+        "seeds": int(saved["seeds"]),
+    }
+    faults = [_fault(item, subject, has_campaign_changed) for item in faults_of(saved)]
+    if has_campaign_changed and not subject.can_overlap([next(iter(item)) for item in faults if "mix" not in item]):
+        raise ValueError("the campaign does not combine these faults")
+    are_own_faults = not has_campaign_changed or _plain(faults) in _plain([*subject.campaign_faults.values()])
+    if "require" in saved and subject.require and are_own_faults:  # limits hold only for the campaign's own faults
+        entry["require"] = subject.require
+    return with_faults(entry, next(iter(saved["faults"])), faults)
+
+
+def _workload(saved: Any, subject: Subject) -> Any:
+    name, options = _split(saved)
+    stated = subject.workloads[name]
+    matching = [choice for choice in stated if all(options.get(key) == value for key, value in _plain(choice).items())]
+    chosen = {key: value for key, value in SEPARATE_KEYS.items() if key in options and options[key] == value}
+    closest = next((choice for choice in matching if options == _plain({**chosen, **choice})), (matching or stated)[0])
+    return named(name, {**chosen, **closest})
+
+
+def _fault(item: FaultItem, subject: Subject, must_be_allowed: bool) -> FaultItem:
+    if "mix" in item:
+        schedule = {key: value for key, value in item.items() if key in _SCHEDULE_KEYS}
+        return {"mix": [_fault(choice, subject, must_be_allowed) for choice in item["mix"]], **schedule}
+    name, options = _split(item)
+    own = {choice.fault for case in subject.cases for stream in case.nemesis.streams for choice in stream.choices}
+    allowed = subject.allowed(name, options) if must_be_allowed else {name: options}
+    if allowed is None or not (name in FAULTS.paths or name in own):
+        raise ValueError("the campaign does not allow this fault")
+    return allowed
+
+
+def _split(item: Any) -> tuple[str, dict[str, Any]]:
+    """Return the name and the options of a campaign's `name` or `{name: options}`."""
+    ((name, options),) = {item: {}}.items() if isinstance(item, str) else item.items()
+    return name, dict(options)
+
+
+def _plain(value: Any) -> Any:
+    return json.loads(json.dumps(value))

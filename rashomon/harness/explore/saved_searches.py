@@ -1,0 +1,85 @@
+"""Reads the searches that earlier invocations saved, and recognizes a search by the content of its files.
+
+Simulated explorations and searches on real replicas both use this module.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any, TypeVar
+
+from pydantic import BaseModel, ValidationError
+
+from rashomon.harness.sources import source_of
+from rashomon.harness.spec import RunSpec
+
+Digests = dict[str, str]
+"""The SHA-256 of everything that a search depends on, by file name. The campaign's settings are under `SETTINGS`."""
+SETTINGS = "the campaign"
+
+_State = TypeVar("_State", bound=BaseModel)
+
+
+def read_searches(campaign: Path, name: str, model: type[_State]) -> tuple[list[tuple[Path, _State]], list[str]]:
+    """Read the state files called `name` in a campaign's results directory.
+
+    Returns the directory and state of each readable search, newest first, and a sentence about each unreadable search
+    that is newer than all of them.
+    """
+    searches: list[tuple[Path, _State]] = []
+    problems = []
+    for path in sorted(campaign.glob(f"*/{name}"), key=lambda path: _age_order(path.parent.name), reverse=True):
+        try:
+            if not path.is_file():  # reading a pipe would block
+                raise OSError(0, "it is not a regular file")
+            searches.append((path.parent, model.model_validate_json(path.read_bytes())))
+        except (OSError, ValidationError) as error:
+            if not searches:
+                problems.append(f"cannot resume from {path}: {_describe_unreadable(error)}")
+    return searches, problems
+
+
+def _age_order(name: str) -> tuple[str, int, str]:
+    """Order directories by their time stamp, and then by the number that is appended within the same second."""
+    return name.partition("-")[0], len(name), name
+
+
+def _describe_unreadable(error: OSError | ValidationError) -> str:
+    if isinstance(error, OSError):
+        return f"it cannot be read ({error.strerror})"
+    if any(problem["loc"] == ("format",) for problem in error.errors()):
+        return "another version of Rashomon saved it, in a format that this version cannot read"
+    return "the file is damaged"
+
+
+def digest_settings(settings: Any) -> str:
+    return hashlib.sha256(json.dumps(settings, default=str, sort_keys=True).encode()).hexdigest()
+
+
+def digest_file(path: Path) -> str:
+    """Return the SHA-256 of a file's content. In a text file, CRLF counts as LF, because Git may convert line endings."""
+    try:
+        content = path.read_bytes()
+    except OSError:
+        return "unreadable"
+    return hashlib.sha256(content if b"\0" in content else content.replace(b"\r\n", b"\n")).hexdigest()
+
+
+def digest_classes(cases: Iterable[RunSpec]) -> Digests:
+    """Return the digest of the module of each user-defined class that the cases name."""
+    digests = {}
+    for name in dict.fromkeys(name for case in cases for name in case.external_code_names()):
+        source = source_of(name)
+        if source.is_python_class and (found := source.find()):
+            module = name.partition(":")[0].replace(".", "/")
+            digests[f"{module}/__init__.py" if found[0].stem == "__init__" else f"{module}.py"] = digest_file(found[0])
+    return digests
+
+
+def describe_changes(saved: Mapping[str, str], current: Mapping[str, str]) -> str:
+    """Say what differs between two sets of digests, such as `store.py has changed`."""
+    names = [name for name in {**current, **saved} if saved.get(name) != current.get(name)] or [SETTINGS]
+    return f"{names[0]} has changed" if len(names) == 1 else f"{', '.join(names[:-1])} and {names[-1]} have changed"

@@ -1,0 +1,83 @@
+"""The Markdown summary of a command, for the page of a CI job."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import NamedTuple
+
+from rashomon.harness.report.markdown import literal, literal_block, markdown_table
+
+SUMMARY_FILE = "summary.md"
+MAX_STEP_SUMMARY_BYTES = 1024 * 1024
+"""GitHub discards the whole summary of a step if it is larger than this."""
+
+
+class SummaryRow(NamedTuple):
+    """A row of the summary's table."""
+
+    cells: Sequence[str]
+    as_expected: bool = True
+
+
+class SummarySection(NamedTuple):
+    """A finding or a failure, with the lines that explain and reproduce it. If it was expected, it is collapsed."""
+
+    title: str
+    lines: Sequence[str]
+    as_expected: bool = False
+
+
+@dataclass
+class JobSummary:
+    """The content of a summary. All strings are plain text, and are escaped when the summary is rendered."""
+
+    title: str
+    columns: Sequence[str] = ()
+    rows: list[SummaryRow] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    sections: list[SummarySection] = field(default_factory=list)
+
+    def as_markdown(self, outcome: str, max_bytes: int | None = None) -> str:
+        """Render the summary, with `outcome` in its heading.
+
+        To fit into `max_bytes`, rows and sections are left out, starting with those that are as expected. The result is
+        empty if not even the heading fits.
+        """
+        limit = max(len(self.rows), len(self.sections), len(self.notes))
+        while True:
+            text = self._render(outcome, limit)
+            if max_bytes is None or len(text.encode()) <= max_bytes:
+                return text
+            if not limit:
+                return ""
+            limit //= 2
+
+    def _render(self, outcome: str, limit: int) -> str:
+        rows = self.rows if len(self.rows) <= limit else sorted(self.rows, key=lambda row: row.as_expected)[:limit]
+        blocks = [f"## {literal(self.title)}: {outcome}"]
+        if rows:
+            blocks.append(markdown_table(self.columns, ([*map(literal, row.cells)] for row in rows)))
+        if notes := self.notes[:limit]:
+            blocks.append("\n".join(f"- {literal(note)}" for note in notes))
+        for section in sorted(self.sections, key=lambda section: section.as_expected)[:limit]:
+            block = literal_block(section.lines)
+            if section.as_expected:
+                block = f"<details><summary>Details</summary>\n\n{block}\n\n</details>"
+            blocks += [f"### {literal(section.title)}", block]
+        if max(len(self.rows), len(self.sections), len(self.notes)) > limit:
+            blocks.append(f"This summary was shortened to fit the page. `{SUMMARY_FILE}` in the results is complete.")
+        return "\n\n".join(blocks) + "\n"
+
+
+def append_to_job_page(summary: JobSummary, outcome: str) -> None:
+    """Append the summary to the file that `$GITHUB_STEP_SUMMARY` names, if it is set. Raises `OSError`."""
+    if name := os.environ.get("GITHUB_STEP_SUMMARY"):
+        with Path(name).open("ab") as file:
+            # Earlier commands of the same step count toward the limit, and their text may lack a final newline.
+            used = os.fstat(file.fileno()).st_size
+            separator = "\n\n" if used else ""
+            if text := summary.as_markdown(outcome, MAX_STEP_SUMMARY_BYTES - used - len(separator)):
+                file.write((separator + text).encode())

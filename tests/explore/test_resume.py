@@ -1,0 +1,100 @@
+"""A simulated exploration tries the seeds that failed before, and then resumes with new seeds."""
+
+from __future__ import annotations
+
+import json
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from rashomon.harness.cli import explore as command
+from rashomon.harness.cli.main import main
+from rashomon.harness.explore.exploration import Exploration
+from rashomon.harness.explore.resume import MAX_REGRESSION_SEEDS
+from tests.support import fake_runs
+
+PROTOCOL = "from rashomon.node.protocols.raft import Raft\n\nclass Ours(Raft):\n    pass\n"
+
+
+@pytest.fixture
+def explore(tmp_path, monkeypatch):
+    """Return a function that explores a project in which the given seeds fail, and returns the seeds run and the output."""
+    (tmp_path / "first").mkdir()
+    monkeypatch.chdir(tmp_path / "first")
+    Path("ours.yaml").write_text("systems: resumed_protocol:Ours\nfaults: kill\n")
+    Path("resumed_protocol.py").write_text(PROTOCOL)
+    monkeypatch.setattr(command, "save_run", lambda *arguments: None)
+
+    def invoke(*arguments, failing=()):
+        seeds = []
+
+        def run(case, seed):
+            seeds.append(seed)
+            return fake_runs.stale_from_12_on(case, 13 if seed in failing else 0)
+
+        def create(*arguments, executor, **options):
+            return Exploration(*arguments, **options, run_function=run, executor=pool)
+
+        monkeypatch.setattr(command, "Exploration", create)
+        with ThreadPoolExecutor(1) as pool:
+            result = CliRunner().invoke(main, ["explore", "ours.yaml", "--jobs", "1", "--json", *arguments])
+        sys.modules.pop("resumed_protocol", None)
+        (case,) = json.loads(result.stdout)["cases"]
+        assert result.exit_code == (case["verdict"] == "violation")
+        return seeds[: case["runs"]], result.stderr
+
+    return invoke
+
+
+def test_failed_seeds_come_first_and_survive_a_fix(explore):
+    explore = partial(explore, "--runs", "4")
+    assert explore(failing=[6])[0] == [1, 2, 3, 4]
+    assert explore(failing=[6])[0] == [5, 6]
+    seeds, output = explore(failing=[6])
+    assert seeds == [6] and "6 still failing" in output
+    Path("resumed_protocol.py").write_text(PROTOCOL + "    # fixed\n")
+    seeds, output = explore()
+    assert seeds == [6, 1, 2, 3, 4]
+    assert "cannot resume, because resumed_protocol.py has changed" in output and "6 now passing" in output
+    assert explore()[0] == [6, 5, 7, 8, 9]
+
+
+def test_a_seed_option_runs_exactly_these_seeds_and_records_only_failures(explore):
+    explore("--runs", "2")
+    assert explore("--runs", "3", "--seed", "50", failing=[51])[0] == [50, 51]
+    assert explore("--runs", "2", "--seed", "1")[0] == [1, 2]
+    assert explore("--runs", "2")[0] == [51, 3, 4]
+
+
+def test_a_fresh_checkout_with_other_line_endings_resumes(explore, tmp_path, monkeypatch):
+    explore("--runs", "2")
+    monkeypatch.chdir((tmp_path / "first").rename(tmp_path / "second"))
+    for path in (Path("ours.yaml"), Path("resumed_protocol.py")):
+        path.write_bytes(path.read_bytes().replace(b"\n", b"\r\n"))
+    seeds, output = explore("--runs", "2")
+    assert seeds == [3, 4] and "resuming at seed 3" in output
+
+
+@pytest.mark.parametrize(("text", "reason"), [("{", "the file is damaged"), ('{"format": 9}', "another version")])
+def test_an_unreadable_exploration_is_reported_and_kept(explore, text, reason):
+    explore("--runs", "1")
+    (saved,) = Path().glob("results/*/*/explore.json")
+    saved.write_text(text)
+    seeds, output = explore("--runs", "1")
+    assert seeds == [1] and f"cannot resume from {saved}: {reason}" in output
+    assert saved.read_text() == text
+
+
+def test_the_findings_of_earlier_versions_are_tried_up_to_a_limit(explore):
+    explore("--runs", "1")
+    (saved,) = Path().glob("results/*/*/explore.json")
+    case = {
+        "case": json.loads(saved.read_text())["cases"][0]["case"],
+        "findings": [{"seed": n} for n in range(100, 200)],
+    }
+    saved.write_text(json.dumps({"format": 1, "cases": [case]}))
+    assert explore("--runs", "1")[0] == [*range(100, 100 + MAX_REGRESSION_SEEDS), 1]

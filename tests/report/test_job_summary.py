@@ -1,0 +1,56 @@
+"""The Markdown summary: users' text stays text, and the job page's size limit is respected."""
+
+from __future__ import annotations
+
+import html
+import os
+import re
+
+import pytest
+from markdown_it import MarkdownIt
+
+from rashomon.harness.report.job_summary import (
+    MAX_STEP_SUMMARY_BYTES,
+    JobSummary,
+    SummaryRow,
+    SummarySection,
+    append_to_job_page,
+)
+
+TEXTS = [
+    "a | b",
+    "`a` \\| ``b",
+    "<img src=x> &amp;",
+    "@octocat #1",
+    "a\n# b",
+    "**a** _b_ [c](d) $e$ :smile:",
+    "```\nx\\",
+    "www.a.org",
+]
+
+
+@pytest.mark.parametrize("text", TEXTS)
+def test_text_is_shown_unchanged_and_as_code(text):
+    summary = JobSummary(text, ("a", "b"), [SummaryRow((text, "end"))], [text], [SummarySection(text, [text])])
+    page = MarkdownIt("commonmark").enable("table").render(summary.as_markdown("done"))
+    shown = [html.unescape(code) for code in re.findall(r"<code[^>]*>([^<]*)</code>", page)]
+    assert shown == [" ".join(text.split())] * 4 + [text + "\n"]
+    assert page.count("<td>") == 2 and "<td>end</td>" in page
+
+
+def test_the_tests_do_not_write_to_the_real_job_page():
+    assert "GITHUB_STEP_SUMMARY" not in os.environ
+
+
+def test_a_long_summary_is_shortened_and_keeps_what_is_unexpected(tmp_path, monkeypatch):
+    page = tmp_path / "page.md"
+    monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(page))
+    page.write_text("x" * (MAX_STEP_SUMMARY_BYTES - 2000))
+    rows = [SummaryRow([f"Käse {number}"], as_expected=number != 499) for number in range(500)]
+    summary = JobSummary("title", ["case"], rows, sections=[SummarySection("finding", ["proof"])])
+    append_to_job_page(summary, "done")
+    added = page.read_text("utf-8").lstrip("x")
+    assert added.startswith("\n\n## title: done") and all(part in added for part in ("Käse 499", "proof", "shortened"))
+    for _ in range(10):
+        append_to_job_page(summary, "done")
+    assert page.stat().st_size <= MAX_STEP_SUMMARY_BYTES
