@@ -43,9 +43,10 @@ def steady(begin, end, outcome="ok", every=0.1, **details):
     return [event for start in starts for event in call(start, start + 0.01, outcome, **details)]
 
 
-def fault(at, until, name="kill", role="leader", number=1, begun=None, effective=True):
+def fault(at, until, name="kill", role="leader", number=1, begun=None, effective=True, links=()):
     event = {"process": "nemesis", "fault": name, "number": number}
     effect = {"targets": ["n1"], "roles": {"n1": role}, "evidence": {"effective": effective}, "applied": ns(at)}
+    effect["links"] = list(links)
     return [
         {**event, "type": "invoke", "f": "inject", "time": ns(at if begun is None else begun)},
         {**event, "type": "ok", "f": "inject", "time": ns(at + 0.2), **effect},
@@ -80,6 +81,8 @@ def availability(*parts):
 
 FAILOVER = steady(0, 2), fault(1.95, 8), steady(2, 6, "fail"), steady(6, 10)
 """Writes fail from the kill at 1.95 s until a write returns at 6.01 s."""
+RESTART = fault(1.95, 3.9), steady(2, 4, "fail")
+"""Writes fail at n2 until the old leader n1 is restarted."""
 
 
 def test_a_slow_failover_is_a_finding_with_its_fault_and_operations():
@@ -166,6 +169,8 @@ def test_time_without_requests_is_not_an_outage(every):
         ((steady(0, 9),), {"faults_expected": True}, "no fault was injected"),
         ((steady(0, 9), fault(2, 5, effective=False)), {}, "no fault had a measurable effect"),
         ((steady(0, 9), fault(2, 5, role="follower")), {}, "no fault stopped or cut off the leader"),
+        ((steady(0, 9), fault(2, 5, "partition", "follower", links=["n1->n2"])), {}, "no fault stopped or cut off"),
+        ((*RESTART, steady(4, 9, replica="n1")), {}, "was healed before another replica took over"),
         ((steady(0, 9), fault(2, 5, "latency")), {}, "no fault stopped or cut off the leader"),
         ((steady(0, 9, f="read"), fault(2, 5)), {}, "no write was sent"),
         ((fault(1, 8), call(5, 5.01)), {}, "clients were waiting for only 0.010 s"),
@@ -188,6 +193,27 @@ def test_any_replica_can_test_a_system_without_a_leader():
     assert (
         check({"failover_seconds": 3}, steady(0, 9), fault(2, 5, role="replica"), leader_role=None).verdict == "valid"
     )
+
+
+def test_an_isolated_leader_tests_the_failover_limit():
+    partition = fault(2, 5, "partition", links=["n1->n2"])
+    assert check({"failover_seconds": 3}, steady(0, 9), partition).sentence.endswith("took 0.110 s")
+
+
+@pytest.mark.parametrize(
+    ("parts", "leader_role"),
+    [
+        pytest.param((*RESTART, steady(4, 9)), "leader", id="another replica took over"),
+        pytest.param((*RESTART, steady(4, 9, replica="n1")), None, id="the leader is not known"),
+        pytest.param(
+            (RESTART[0], steady(2, 4, "fail", replica="n1"), steady(4, 9, replica="n1")), "leader", id="a single replica"
+        ),
+    ],
+)
+def test_a_failover_that_outlasts_its_fault_passes_and_says_so(parts, leader_role):
+    result = check({"failover_seconds": 3}, *parts, leader_role=leader_role)
+    assert result.verdict == "valid"
+    assert result.sentence.endswith("took 2.060 s and ended only after the fault was healed")
 
 
 def test_delays_that_cannot_explain_the_result_change_nothing():

@@ -40,12 +40,13 @@ def assess_failover(run: ObservedRun, limit: RequiredLimit) -> Assessment:
     if untried := next((fault for fault, failover in by_fault if failover is None), None):
         advice = f"send more {waits.noun}s, or make the run longer"
         reason = f"no {waits.noun} was sent or had any effect after {describe_fault(untried)}: {advice}"
-    elif not any(_can_force_failover(fault, run.leader_role) for fault in run.faults):
-        victim, target = ("a replica", "one") if run.leader_role is None else (f"the {run.leader_role}", "leader")
-        reason = f"no fault stopped or cut off {victim}: add a fault such as `kill: {{target: {target}}}`"
     else:
-        reason = next(filter(None, map(waits.doubt_about_start, failovers)), "")
-    return replace(result, verdict="unknown", sentence=reason) if reason else result
+        reason = _why_untested(run, failovers) or next(filter(None, map(waits.doubt_about_start, failovers)), "")
+    if reason:
+        return replace(result, verdict="unknown", sentence=reason)
+    if _outlasted_fault(max(failovers, key=lambda failover: failover.length)):
+        return replace(result, sentence=f"{result.sentence} and ended only after the fault was healed")
+    return result
 
 
 def assess_outage(run: ObservedRun, limit: RequiredLimit) -> Assessment:
@@ -73,11 +74,46 @@ def _outages(run: ObservedRun, index: CallIndex) -> Iterator[Downtime]:
         yield outage
 
 
+def _why_untested(run: ObservedRun, failovers: Sequence[Downtime]) -> str | None:
+    """Return why none of the faults made another replica take over, or None if some fault tested the limit."""
+    role = run.leader_role
+    forced = [failover for failover in failovers if failover.fault and _can_force_failover(failover.fault, role)]
+    if not forced:
+        victim, target = ("a replica", "one") if role is None else (f"the {role}", "leader")
+        return f"no fault stopped or cut off {victim}: add a fault such as `kill: {{target: {target}}}`"
+    if role is None or not all(_old_leader_returned(run, failover) for failover in forced):
+        return None
+    assert forced[0].fault is not None
+    return (
+        f"{describe_fault(forced[0].fault)} was healed before another replica took over, so there was no failover: "
+        "raise the fault's `for_seconds` above the limit, or limit the time of a restart with `outage_seconds`"
+    )
+
+
 def _can_force_failover(fault: RecordedInjection, leader_role: str | None) -> bool:
-    """Return whether a fault may have taken the leader out of service, or any replica if the system has no leader."""
+    """Return whether a fault may have taken the leader out of service, or any replica if the system has no leader.
+
+    The targets of a partition are the replicas that it cuts off. A leader on the other side keeps its majority.
+    """
     traits = recorded_fault_traits(fault.fault)
     is_disruptive = traits.target_state or traits.outage_phrase or traits.category in (None, "membership")
-    return bool(is_disruptive) and (leader_role is None or not fault.spared(leader_role))
+    roles = {fault.roles.get(target) for target in fault.targets} or {None}
+    return bool(is_disruptive) and (leader_role is None or not roles.isdisjoint((leader_role, None)))
+
+
+def _outlasted_fault(failover: Downtime) -> bool:
+    """Return whether a failover ended only after the healing of its fault had begun."""
+    healing_at = failover.fault.healing_at if failover.fault else None
+    return healing_at is not None and failover.end > healing_at
+
+
+def _old_leader_returned(run: ObservedRun, failover: Downtime) -> bool:
+    """Return whether service resumed at the old leader after healing, although the fault spared other replicas."""
+    fault, success = failover.fault, failover.success
+    if fault is None or success is None or not _outlasted_fault(failover):
+        return False
+    has_standby = any(call.replica not in (None, *fault.targets) for call in run.calls)
+    return has_standby and fault.roles.get(success.replica or "") == run.leader_role
 
 
 class _Waits:
