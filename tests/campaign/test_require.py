@@ -11,12 +11,16 @@ from click.testing import CliRunner
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.machine_delays import MachineDelays
+from rashomon.harness.cli.explore import load_simulated_cases
 from rashomon.harness.cli.main import main
 from rashomon.harness.engine.machine_watch import watch_machine
+from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput
+from rashomon.harness.explore.exploration import CaseResult
 from rashomon.harness.explore.generate_run import generate_run
-from rashomon.harness.explore.real.plan import Plan
+from rashomon.harness.explore.real.plan import Plan, Reaction
 from rashomon.harness.explore.real.reduce import smaller_versions
+from rashomon.harness.explore.real.search import RunOutcome, Search, SearchState
 from rashomon.harness.explore.real.subject import load_entry, subjects_of
 from rashomon.harness.explore.shrink.shrink import shrink
 from rashomon.harness.explore.simulate_and_check import explore_run, findings_of
@@ -206,18 +210,48 @@ def test_exploring_and_shrinking_keep_the_cluster_that_the_limits_describe(tmp_p
     assert (result.spec.replicas, result.spec.system, result.spec.clients) == (3, case.system, case.clients)
 
 
-@pytest.mark.slow
-def test_a_search_in_a_real_system_limits_only_the_runs_with_the_campaigns_faults_and_clients(tmp_path):
+def test_exploring_adds_no_replicas_or_faults_to_a_case_with_limits(tmp_path):
+    (case,) = load(tmp_path, "require: {p95_ms: 50}", "cluster: simulated\nsystems: raft\n")
+    (explored,) = load_simulated_cases(tmp_path / "limits.yaml")
+    assert generate_run(explored, 3).differs_only_by_seed(case)
+    result = CaseResult(explored, first_seed=1, runs=2, runs_with_enough_operations=2)
+    assert "the limits were checked only for odd seeds" in result.reason
+
+
+def real_subject(tmp_path, text):
     description = 'run: exec true\nhttp: {port: 8000, operations: {read: {request: "GET /{key}", result: ""}, '
     (tmp_path / "store.yaml").write_text(description + 'write: {request: "PUT /{key}", body: "{value}"}}}\n')
-    (case,) = load(tmp_path, "require: {failover_seconds: 3}", "systems: store.yaml\nfaults: {ours: [kill]}\n")
+    (case,) = load(tmp_path, "require: {outage_seconds: 3}", f"systems: store.yaml\n{text}\n")
     (subject,) = subjects_of(tmp_path / "limits.yaml")
+    return case, subject
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("faults", ["faults: {ours: [kill]}", ""])
+def test_a_search_in_a_real_system_limits_only_the_runs_of_the_case_as_written(tmp_path, faults):
+    case, subject = real_subject(tmp_path, faults)
     plan = Plan(subject, 1)
-    runs = [plan.generate("register", number) for number in range(4 * len(plan.shapes))]
-    limited = [run for run in runs if "require" in run.entry]
-    assert {run.shape for run in limited} == {"ours"} < {run.shape for run in runs}
-    assert load_entry(limited[0].entry)[0].clients == case.clients
-    assert all("require" in entry for _, entry in smaller_versions(limited[0].entry))
+    entries = [plan.generate("register", number).entry for number in range(7)]
+    assert [number for number, entry in enumerate(entries) if "require" in entry] == [0, 3, 6]
+    for entry in entries[::3]:
+        (spec,) = load_entry(entry)
+        for key in ("replicas", "system", "workload", "clients", "duration_seconds", "require"):
+            assert getattr(spec, key) == getattr(case, key)
+        assert [fault.at_seconds for fault in planned_injections(spec.model_copy(update={"seed": case.seed}))] == [
+            fault.at_seconds for fault in planned_injections(case)
+        ]
+    assert all("require" in entry for _, entry in smaller_versions(entries[0]))
+    kill = Reaction("a kill", "kill", {}, keeps_faults=True)
+    assert "require" not in plan.with_triggered_fault({"log": "ready"}, kill, entries[0], keep=True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("verdict", ["valid", "unknown"])
+def test_a_search_in_a_real_system_cannot_pass_limits_that_no_run_verified(tmp_path, verdict):
+    search = Search([real_subject(tmp_path, "workloads: register")[1]], SearchState(fingerprint="", seed=1))
+    for outcome in (verdict, "valid", "valid"):
+        search.record(search.next_trial(), RunOutcome(outcome, "", ""))
+    assert search.state.is_undecided(0) == (verdict == "unknown")
 
 
 @pytest.mark.slow

@@ -156,6 +156,13 @@ def test_failures_while_the_clients_stop_are_not_an_outage():
     assert check({"outage_seconds": 1}, steady(0, 2), call(1.95, 3.95, "info", error=TIMEOUT)).verdict == "valid"
 
 
+def test_an_outage_counts_only_until_the_simulators_liveness_test():
+    limit, options = {"outage_seconds": 0.5}, {"liveness_test_at_seconds": 6}
+    result = check(limit, steady(0, 5.9), call(5.95, 8), **options)
+    assert (result.verdict, measured(result)) == ("valid", 0.05)
+    assert check(limit, steady(0, 5), call(5.2, 8), **options).verdict == "violation"
+
+
 @pytest.mark.parametrize("every", [0.5, 4])
 def test_time_without_requests_is_not_an_outage(every):
     result = check({"outage_seconds": 0.1}, steady(0, 20, every=every))
@@ -206,7 +213,9 @@ def test_an_isolated_leader_tests_the_failover_limit():
         pytest.param((*RESTART, steady(4, 9)), "leader", id="another replica took over"),
         pytest.param((*RESTART, steady(4, 9, replica="n1")), None, id="the leader is not known"),
         pytest.param(
-            (RESTART[0], steady(2, 4, "fail", replica="n1"), steady(4, 9, replica="n1")), "leader", id="a single replica"
+            (RESTART[0], steady(2, 4, "fail", replica="n1"), steady(4, 9, replica="n1")),
+            "leader",
+            id="a single replica",
         ),
     ],
 )
@@ -244,6 +253,7 @@ def test_the_95th_percentile_includes_timeouts_but_not_rejections():
     for slow in (slow_calls(6), slow_calls(6, "info", error=TIMEOUT)):
         result = check({"p95_ms": 200}, steady(0, 9.4), slow)
         assert (result.findings[0].anomaly, measured(result)) == ("high latency", 300)
+        assert result.findings[0].prefix_end is None  # only the whole run proves a statistic
 
 
 def test_a_cas_that_does_not_match_is_a_success():

@@ -379,7 +379,7 @@ class Overrides(BaseModel):
     def by_system(self, entry: dict[str, Any]) -> Iterator[tuple[int, dict[str, Any]]]:
         """Split an entry into one entry per system, apply `defaults` to each, and yield it with the system's index.
 
-        If `defaults` is None, yield the entry unchanged with index 0.
+        If `defaults` is None, yield the entry unchanged with index 0. Limits describe the entry's own replicas and faults.
         """
         systems = entry.get("systems")
         if self.defaults is None or not systems:
@@ -387,7 +387,9 @@ class Overrides(BaseModel):
             return
         for number, system in enumerate(systems if isinstance(systems, list) else [systems]):
             name = next(iter(system), "") if isinstance(system, dict) else system
-            yield number, {**self.defaults(str(name)), **entry, "systems": [system]}
+            unused = ("replicas", "faults") if entry.get("require") else ()
+            defaults = {key: value for key, value in self.defaults(str(name)).items() if key not in unused}
+            yield number, {**defaults, **entry, "systems": [system]}
 
     def apply(self, entry: dict[str, Any]) -> dict[str, Any]:
         changes = self.model_dump(exclude_none=True, exclude={"defaults"})

@@ -174,7 +174,8 @@ class CaseResult:
         if not self.runs_with_enough_operations:
             minimum = self.spec.minimum_operations
             return f"none of {self.runs} runs had the {minimum} successful operations that a verdict requires"
-        return f"no finding in {self.runs:,} runs, {self.virtual_seconds:,.0f} simulated seconds"
+        scope = "; the limits were checked only for odd seeds, which run the case as written" * bool(self.spec.require)
+        return f"no finding in {self.runs:,} runs, {self.virtual_seconds:,.0f} simulated seconds{scope}"
 
     def add(self, seed: int, result: ExploredRun | BaseException) -> list[DistinctFinding]:
         """Record the result of a run, or the exception that ended it. Return the findings whose kind is new for this case."""

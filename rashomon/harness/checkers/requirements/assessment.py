@@ -89,9 +89,12 @@ class ObservedRun:
         return "the case has no fault: add one, such as `faults: {kill: {target: leader}}`"
 
     def violation(
-        self, anomaly: str, lines: Sequence[str], proof: Iterable[ClientCall], time: int, measured: float | None
+        self, anomaly: str, lines: Sequence[str], proof: Iterable[ClientCall], time: int | None, measured: float | None
     ) -> Assessment:
-        """Return the assessment of a broken limit. The first of the `lines` says what happened."""
+        """Return the assessment of a broken limit. The first of the `lines` says what happened.
+
+        `time` is when the limit was broken. It is None for a statistic, which depends on the whole run.
+        """
         calls = {call.invocation: call for call in proof}
         operations = [calls[position].as_operation(self.history).as_json() for position in sorted(calls)]
         text = "\n".join(filter(None, lines))

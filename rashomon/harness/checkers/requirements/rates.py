@@ -44,7 +44,7 @@ def assess_latency(run: ObservedRun, limit: RequiredLimit) -> Assessment:
         + (f", and {timeouts:,} of them timed out." if timeouts else "."),
         f"The slowest was {what(slowest)}, called at {called(slowest)}, with {calls[-1].duration / 1e6:,.1f} ms.",
     ]
-    return run.violation(HIGH_LATENCY, lines, [at_percentile, calls[-1]], max(call.ended for call in slow), measured)
+    return run.violation(HIGH_LATENCY, lines, [at_percentile, calls[-1]], None, measured)
 
 
 def assess_success_rate(run: ObservedRun, limit: RequiredLimit) -> Assessment:
@@ -77,7 +77,7 @@ def assess_success_rate(run: ObservedRun, limit: RequiredLimit) -> Assessment:
         "Each client is pinned to one replica. If only the leader serves requests, use `clients: {mode: leader}`."
         * (run.options.clients_are_pinned and run.leader_role is not None),
     ]
-    return run.violation(LOW_SUCCESS_RATE, lines, [blamed[0], blamed[-1]], blamed[-1].ended, measured)
+    return run.violation(LOW_SUCCESS_RATE, lines, [blamed[0], blamed[-1]], None, measured)
 
 
 def _selected(run: ObservedRun, limit: RequiredLimit) -> list[ClientCall]:

@@ -59,13 +59,20 @@ def assess_outage(run: ObservedRun, limit: RequiredLimit) -> Assessment:
 
 
 def _outages(run: ObservedRun, index: CallIndex) -> Iterator[Downtime]:
-    """Yield the outages that count. The few operations that fail while the clients stop are not an unfinished outage."""
+    """Yield the outages that count.
+
+    The few operations that fail while the clients stop are not an unfinished outage. Likewise, an operation that
+    happens to be pending when the simulator's liveness test begins counts only up to that time.
+    """
     last_effect = max((fault.began for fault in run.injections), default=0)
     has_recovered = False
     for outage in index.outages():
         if outage.begin >= run.until:
             return
         if outage.success is not None:
+            if has_recovered and run.until - PAUSE_NS < outage.begin and run.until < outage.end:
+                yield replace(outage, end=int(run.until))
+                return
             has_recovered = outage.success.called >= last_effect
         elif has_recovered and max(call.called for call in run.calls) - outage.begin < PAUSE_NS:
             healed = [fault.ended for fault in run.injections]

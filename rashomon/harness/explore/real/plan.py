@@ -24,6 +24,7 @@ from rashomon.harness.workloads import WORKLOADS
 
 _LIGHT_CLIENTS = {"concurrency": 10, "rate_per_second": 200}
 _HEAVY_CLIENTS = {"concurrency": 100, "rate_per_second": 1000, "timeout_seconds": 5}
+_LIMITS_EVERY = 3
 _SHORT_SECONDS = (3, 8)
 _LONG_SECONDS = (20, 26)
 _QUIET_SECONDS = 4  # before, between and after faults
@@ -88,6 +89,21 @@ class Plan:
     def generate(self, workload: str, number: int) -> GeneratedRun:
         """Return the run with this sequence number.
 
+        If the campaign has limits, the first run and then every third run is one of its cases, exactly as written. Only
+        these runs have the limits, because any system could break them under other faults or a heavier load.
+        """
+        if not self.subject.require:
+            return self._randomized(workload, number)
+        turn, position = divmod(number, _LIMITS_EVERY)
+        if position:
+            return self._randomized(workload, number - turn - 1)
+        cases = [case for case in self.subject.cases if case.workload.name == workload] or self.subject.cases
+        case, rng = cases[turn % len(cases)], rng_for(self._seed, self.subject.name, workload, "limits", turn)
+        return GeneratedRun(f"{case.case} with limits", self.subject.as_written(case, rng.randrange(1, 1_000_000)))
+
+    def _randomized(self, workload: str, number: int) -> GeneratedRun:
+        """Return the randomized run with this sequence number.
+
         Every fourth run uses the first fault pattern. The other runs go through all combinations of pattern and load in
         random order before repeating any.
         """
@@ -103,10 +119,6 @@ class Plan:
             faults = self.subject.campaign_faults.get(shape, [])
             is_heavy = is_heavy and not any(case.loses_power for case in self.subject.cases)
             entry = self._entry(workload, is_heavy, rng, self.subject.cases[0].duration_seconds, shape, faults)
-            if self.subject.require and not is_heavy:  # limits hold only for the campaign's own faults and clients
-                clients = self.subject.cases[0].clients
-                stated = {"concurrency": clients.concurrency, **self.subject.fixed_keys.get("clients", {})}
-                entry |= {"require": self.subject.require, "clients": stated}
         return GeneratedRun(shape, entry)
 
     def without_faults(self, workload: str) -> Entry:
@@ -129,6 +141,7 @@ class Plan:
         if not (reaction.keeps_faults and keep and self.subject.can_overlap([next(iter(fault)) for fault in faults])):
             faults = [item]
         entry = with_faults(seen_in, f"{reaction.words} when {describe_trigger(trigger)}", faults)
+        entry.pop("require", None)  # the limits describe only the campaign's own faults
         if reaction.is_alone:
             entry["replicas"] = 1
         return None if why_impossible(entry) else entry

@@ -72,6 +72,7 @@ class Run(BaseModel):
     reason: str
     folder: str
     anomalies: list[str] = []
+    has_limits: bool = False
 
 
 class SavedTrigger(BaseModel):
@@ -155,10 +156,12 @@ class SearchState(BaseModel):
     """The expected outcome for each system, for readers of the file. Earlier versions did not store it."""
 
     def is_undecided(self, subject: int) -> bool:
-        """Return whether a system has no finding, but at most half of its runs were valid."""
-        verdicts = [run.verdict for run in self.runs if run.subject == subject and run.purpose in ("shape", "moment")]
+        """Return whether a system has no finding, but at most half of its runs, or none of its runs with limits, were valid."""
+        runs = [run for run in self.runs if run.subject == subject and run.purpose in ("shape", "moment")]
+        verdicts, with_limits = [run.verdict for run in runs], [run.verdict for run in runs if run.has_limits]
+        are_limits_undecided = bool(with_limits) and "valid" not in with_limits
         has_finding = any(finding.subject == subject for finding in self.findings)
-        return not has_finding and 2 * verdicts.count("valid") <= len(verdicts)
+        return not has_finding and (are_limits_undecided or 2 * verdicts.count("valid") <= len(verdicts))
 
 
 class Search:
@@ -198,6 +201,7 @@ class Search:
         """Record the outcome of a run. Return the finding that the run discovered or tried to reproduce, or None."""
         state = self.state
         outcome_fields = {name: getattr(outcome, name) for name in ("verdict", "reason", "folder", "anomalies")}
+        outcome_fields["has_limits"] = "require" in trial.entry
         state.runs.append(
             Run(subject=trial.subject, purpose=trial.purpose, case=load_entry(trial.entry)[0].case, **outcome_fields)
         )

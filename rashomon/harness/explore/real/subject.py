@@ -56,7 +56,7 @@ class Subject:
         self.fixed_keys = {key: value for key, value in entry.items() if key not in _NOT_KEPT}
         """The campaign keys that are copied into every generated run."""
         self.require = entry.get("require")
-        """The campaign's limits. They are copied only into the runs that have the campaign's own faults and clients."""
+        """The campaign's limits. They apply only to the runs of `as_written`."""
         self.system_options = _stated(first.system)
         self.workloads: dict[str, list[dict[str, Any]]] = {}
         """The workloads to run, each with the sets of options that the campaign gives for it."""
@@ -77,12 +77,29 @@ class Subject:
 
     def _default_replicas(self) -> int:
         """Return the default cluster size. It is 3, unless the system fixes the size or the campaign names a replica
-        such as n5.
+        such as n5. A campaign with limits has the same size as in `rashomon run`.
         """
+        if self.require:
+            return self.cases[0].replicas
         try:
             return load_entry({**self.entry, "replicas": _DEFAULT_REPLICAS})[0].replicas
         except BadInput:
             return self.cases[0].replicas
+
+    def as_written(self, case: RunSpec, seed: int) -> Entry:
+        """Return a case as `rashomon run` would run it, with the campaign's limits and with nothing randomized."""
+        faults = [_as_item(stream) for stream in case.nemesis.streams]
+        return {
+            "systems": {case.system.name: _stated(case.system)},
+            "workloads": {case.workload.name: _stated(case.workload)},
+            "replicas": self.entry.get("replicas") or case.replicas,
+            **self.fixed_keys,
+            "duration_seconds": case.duration_seconds,
+            "clients": {"concurrency": case.clients.concurrency, **self.fixed_keys.get("clients", {})},
+            "seeds": seed,
+            "require": self.require,
+            "faults": {f"{case.nemesis.name} with limits": faults} if faults else "none",
+        }
 
     @property
     def can_be_alone(self) -> bool:
