@@ -141,7 +141,7 @@ def test_a_replica_that_crashes_by_itself_fails_the_assertion(tmp_path):
     with rashomon.cluster("raft", replicas=1, results=tmp_path) as cluster:
         cluster.client(retry_seconds=60).write("x", 1).assert_ok()
         (record,) = [record for record in records() if record.owner and record.owner.pid == os.getpid()]
-        os.kill(record.children["n1"].pid, signal.SIGUSR1)  # SIGTERM and SIGKILL count as outside causes
+        os.kill(record.children["n1"].pid, signal.SIGSEGV)  # a signal such as SIGKILL would count as an outside cause
         wait_for(lambda: '"died"' in (cluster.directory / "history.jsonl").read_text())
     with pytest.raises(rashomon.UnexpectedVerdict, match=r"(?s)replica crashed: n1 crashed.*report: \S+report.html$"):
         cluster.check().assert_valid()
