@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 import yaml
 
 from rashomon.faults.randomness import rng_for
-from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, why_impossible
+from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, named, why_impossible
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.workloads import WORKLOADS
 
@@ -207,10 +207,6 @@ def _workload_options(workload: str, rng: random.Random) -> dict[str, Any]:
     if "shared_keys" in WORKLOADS[workload].Options.model_fields and rng.random() < 0.5:
         return dict(SEPARATE_KEYS)
     return {}
-
-
-def named(name: str, options: Mapping[str, Any]) -> Any:
-    return {name: dict(options)} if options else name
 
 
 def faults_of(entry: Entry) -> list[FaultItem]:

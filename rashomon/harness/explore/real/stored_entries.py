@@ -10,8 +10,8 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from rashomon.harness.explore.real.plan import SEPARATE_KEYS, faults_of, named, with_faults
-from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, why_impossible
+from rashomon.harness.explore.real.plan import SEPARATE_KEYS, faults_of, with_faults
+from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, named, why_impossible
 from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.sources import short_name
 

@@ -90,8 +90,8 @@ class Subject:
         """Return a case as `rashomon run` would run it, with the campaign's limits and with nothing randomized."""
         faults = [_as_item(stream) for stream in case.nemesis.streams]
         return {
-            "systems": {case.system.name: _stated(case.system)},
-            "workloads": {case.workload.name: _stated(case.workload)},
+            "systems": named(case.system.name, _stated(case.system)),
+            "workloads": named(case.workload.name, _stated(case.workload)),
             "replicas": self.entry.get("replicas") or case.replicas,
             **self.fixed_keys,
             "duration_seconds": case.duration_seconds,
@@ -172,6 +172,11 @@ def why_impossible(entry: Entry) -> str | None:
     except BadInput as error:
         return str(error)
     return why_no_tracing() if case.loses_power else None
+
+
+def named(name: str, options: Mapping[str, Any]) -> Any:
+    """Return a system or workload with its options, in the form that a campaign uses."""
+    return {name: dict(options)} if options else name
 
 
 def _stated(chosen: Any) -> dict[str, Any]:
