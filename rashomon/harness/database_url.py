@@ -20,9 +20,16 @@ from urllib.parse import quote, unquote
 
 from rashomon.harness.errors import BadInput
 
-_SCHEMES = {"postgresql": "postgresql", "postgres": "postgresql", "mysql": "mysql", "mariadb": "mysql"}
+_SCHEMES = {
+    **dict.fromkeys(("postgresql", "postgres"), "postgresql"),
+    **dict.fromkeys(("mysql", "mysql2", "mariadb"), "mysql"),
+}
 _SQLITE_SCHEMES = ("sqlite", "sqlite3")
 _FORMS = "postgresql://USER@HOST:PORT/DATABASE, mysql://USER@HOST:PORT/DATABASE or sqlite:///FILE"
+_SQLITE_NEEDS_FILE = (
+    "a SQLite URL must name a file that all clients can open: write sqlite:///FILE for a relative path, or "
+    "sqlite:////DIRECTORY/FILE for an absolute path"
+)
 _ENCODE = "percent-encode any special characters in the password, such as %40 for @ and %26 for &"
 
 _PASSWORD_NAMES = ("password", "passwd", "pwd")
@@ -46,11 +53,16 @@ _SYNONYMS = {"postgresql": {}, "mysql": {"sslmode": "ssl_mode", "socket": "unix_
 
 _VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)\})")
 _URL = re.compile(r"(?:jdbc:)?([a-z][a-z0-9]*)(?:\+\w+)?://(.*)", re.IGNORECASE | re.DOTALL)
+_OTHER_SQLITE_FORM = re.compile(r"jdbc:sqlite:|sqlite:.*\.|(?:sqlite:|file:)?:memory:")
+"""How other tools name a SQLite database. `sqlite:Class` is not included, because it can name a Python class."""
+_QUOTES = ('""', "''", "“”", "``")
 _FREE_TEXT_PARAMETER = re.compile(rf"[?&](?:{'|'.join(_SECRET_NAMES)}|user|options|application_name)=", re.IGNORECASE)
 """The start of a query parameter whose value may contain `@`."""
 _HOST = re.compile(r"(\[[0-9A-Fa-f:.]+(?:%[\w.-]+)?\]|[\w.%~-]*)(?::([0-9]{0,5}))?")
-_CREDENTIALS = re.compile(r"(\b[a-z][\w+]*:/+[^\s/:\[]*:)(?!(?:\d|PORT)[^\s@]*\s)[^\n]*@", re.IGNORECASE)
-"""A URL up to the end of its password, which may contain spaces. A port is not mistaken for a password."""
+_CREDENTIALS = re.compile(r"(\b[a-z][\w+]*:/+[^\s/:\[]*:)(?!(?:\d+|PORT)\b[^\s@]*\s)(?:(?!\s\S*://).)*@", re.IGNORECASE)
+"""A URL up to the end of its password, which may contain spaces, but ends before the next URL. A port is not mistaken
+for a password.
+"""
 _SECRET_PARAMETER = re.compile(rf"([?&; ](?:{'|'.join(_SECRET_NAMES)})=)\S+", re.IGNORECASE)
 _SERVER_SCHEME = re.compile(rf"\b(?:{'|'.join(_SCHEMES)})(?:\+\w+)?://", re.IGNORECASE)
 _PASSWORD_IN_FILE = re.compile(rf"{_SERVER_SCHEME.pattern}[^\s/:]*:((?:(?!://)\S)*@)", re.IGNORECASE)
@@ -88,9 +100,10 @@ class DatabaseUrl:
 
 def is_database_url(name: str) -> bool:
     """Return whether a system's name is meant as a database URL or as a variable that holds a URL, even if it is malformed."""
-    if _URL.match(name.strip()) or _VARIABLE.fullmatch(name):
+    if _URL.match(_unwrap(name)) or _VARIABLE.fullmatch(name):
         return True
-    return not name.endswith((".yaml", ".yml")) and bool(re.search(r":/|:.*@|password\s*=|^sqlite:.*\.", name))
+    is_malformed_url = re.search(r":/|:.*@|password\s*=", name) or _OTHER_SQLITE_FORM.match(name)
+    return bool(is_malformed_url) and not name.endswith((".yaml", ".yml"))
 
 
 def normalize(name: str, directory: Path) -> str:
@@ -139,7 +152,7 @@ def mentions_database_url(text: str) -> bool:
 
 
 def _secrets_in_environment(url: DatabaseUrl) -> Mapping[str, str]:
-    for value in filter(_URL.match, os.environ.values()):
+    for value in filter(mentions_database_url, os.environ.values()):
         with suppress(BadInput):
             if (other := _parse(value, Path())).secrets and other == replace(url, secrets=other.secrets):
                 return other.secrets
@@ -158,8 +171,19 @@ def _parse_name(name: str, directory: Path) -> DatabaseUrl:
         raise BadInput(f"the environment variable {variable}: {error}") from None
 
 
+def _unwrap(text: str) -> str:
+    """Remove the white space, byte order mark and quotes around a URL. `docker run --env-file`, for example, keeps quotes."""
+    text = text.lstrip("\ufeff").strip()
+    return text[1:-1].strip() if text[:1] + text[-1:] in _QUOTES else text
+
+
 def _parse(text: str, directory: Path) -> DatabaseUrl:
-    if not (match := _URL.fullmatch(text.strip())):
+    text = _unwrap(text)
+    if not (match := _URL.fullmatch(text)):
+        if _OTHER_SQLITE_FORM.match(text):
+            raise BadInput(_SQLITE_NEEDS_FILE)
+        if mentions_database_url(text):
+            raise BadInput("the database URL is preceded by other text, such as `NAME=` or a quote: give only the URL")
         raise BadInput(f"the system is not a valid database URL: write {_FORMS}")
     scheme, rest = match[1].lower(), match[2]
     if not rest.replace(" ", "").isprintable() or "%00" in rest:
@@ -168,16 +192,15 @@ def _parse(text: str, directory: Path) -> DatabaseUrl:
         return _parse_sqlite(rest, directory)
     if scheme not in _SCHEMES:
         raise BadInput(f"{scheme}:// is not a supported kind of database URL: write {_FORMS}")
+    if mentions_database_url(rest):  # the first URL's password would be sent to the server of the second
+        raise BadInput("the database URL contains a second URL: give each URL separately, as an item of a list")
     return _parse_server(_SCHEMES[scheme], rest)
 
 
 def _parse_sqlite(rest: str, directory: Path) -> DatabaseUrl:
     path, _, query = rest.removeprefix("/").partition("?")
-    if not rest.startswith("/") or path in ("", ":memory:"):
-        raise BadInput(
-            "a SQLite URL must name a file that all clients can open: write sqlite:///FILE for a relative path, or "
-            "sqlite:////DIRECTORY/FILE for an absolute path"
-        )
+    if not rest.startswith("/") or path in ("", ":memory:", "file::memory:"):
+        raise BadInput(_SQLITE_NEEDS_FILE)
     if query:
         raise BadInput("a SQLite URL cannot have parameters: remove everything from the `?` on")
     return DatabaseUrl("sqlite", os.path.realpath(directory / os.path.expanduser(_decode(path))))  # noqa: PTH111
@@ -226,7 +249,9 @@ def _parse_query(scheme: str, query: str) -> dict[str, str]:
             if "password" in query.lower() or not parameters.keys().isdisjoint(_SECRET_NAMES):
                 raise BadInput(f"the database URL has a parameter that is not supported: remove it, or {_ENCODE}")
             known = "those of libpq, such as sslmode" if scheme == "postgresql" else ", ".join(_PARAMETERS[scheme])
-            raise BadInput(f"the database URL has the unsupported parameter {given!r}: the parameters are {known}")
+            raise BadInput(
+                f"the database URL has the unsupported parameter {given!r}: remove it; the supported parameters are {known}"
+            )
         parameters[name] = _decode(value)
     return parameters
 

@@ -39,7 +39,7 @@ class SQLiteByUrl:
             return done
         except BaseException as error:
             self.connection.rollback()  # after SQLITE_BUSY, the transaction is still open, even if COMMIT has failed
-            if _is_busy(error):
+            if _has_code(error, sqlite3.SQLITE_BUSY):
                 raise DatabaseLocked(str(error)) from error
             raise
 
@@ -73,12 +73,23 @@ def log_in(url: DatabaseUrl) -> DatabaseEndpoint:
     path = Path(url.database)
     if not path.parent.is_dir():
         reason = (
-            f"there is no directory {path.parent}; an absolute path needs four slashes, as in sqlite:////tmp/test.db"
+            f"there is no directory {path.parent}: create it, or correct the path (an absolute path needs four slashes, "
+            "as in sqlite:////tmp/test.db)"
         )
         raise DatabaseFailure(reason, is_rejection=True)
     if path.exists() and not path.is_file():
         raise DatabaseFailure("it is not a regular file", is_rejection=True)
-    return DatabaseEndpoint("", {"path": str(path)})
+    login = {"path": str(path)}
+    try:
+        with closing(_connect(login, timeout=0)) as connection:
+            connection.execute("PRAGMA schema_version")
+    except sqlite3.Error as error:  # `create_table` creates a missing file, waits for locks, and reports other errors
+        if _has_code(error, sqlite3.SQLITE_NOTADB):
+            reason = (
+                "the file is not a SQLite database, or is encrypted: name a database, or a file that does not exist yet"
+            )
+            raise DatabaseFailure(reason, is_rejection=True) from None
+    return DatabaseEndpoint("", login)
 
 
 def create_table(login: Login, table: str) -> None:
@@ -114,6 +125,5 @@ def _connect(login: Login, timeout: float) -> sqlite3.Connection:
     return sqlite3.connect(f"{Path(login['path']).as_uri()}?mode=rw", timeout=timeout, isolation_level=None, uri=True)
 
 
-def _is_busy(error: BaseException) -> bool:
-    primary_code = getattr(error, "sqlite_errorcode", 0) & 0xFF
-    return primary_code == sqlite3.SQLITE_BUSY
+def _has_code(error: BaseException, primary_code: int) -> bool:
+    return getattr(error, "sqlite_errorcode", 0) & 0xFF == primary_code

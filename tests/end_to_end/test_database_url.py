@@ -198,4 +198,4 @@ def test_a_file_that_is_not_a_database_is_left_alone(tmp_path):
     (tmp_path / "notes.txt").write_text("my notes\n" * 100)
     result = CliRunner().invoke(main, ["isolation", f"sqlite:///{tmp_path}/notes.txt"])
     assert (result.exit_code, (tmp_path / "notes.txt").read_text()) == (3, "my notes\n" * 100)
-    assert "file is not a database" in result.output
+    assert "is not a SQLite database" in result.output

@@ -14,11 +14,13 @@ from inline_snapshot import snapshot
 
 import rashomon
 from rashomon.harness import database_url
+from rashomon.harness.campaign.case_names import matching_cases
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.cli.main import main
 from rashomon.harness.database_url import hide_passwords, normalize, parse_url
 from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.replay import check_replayable
+from rashomon.harness.systems.by_name import make_system
 
 
 @pytest.fixture(autouse=True)
@@ -37,6 +39,8 @@ def no_remembered_passwords(monkeypatch):
         ("postgresql://me@azure:pw@[::1]:5432,db2/shop", "postgresql://me%40azure@[::1]:5432,db2/shop", "pw"),
         ("postgresql://%2Frun%2Fpostgresql/shop", "postgresql://%2Frun%2Fpostgresql/shop", None),
         ("postgresql:///shop?host=/run/postgresql&sslpassword=key", "postgresql:///shop?host=/run/postgresql", None),
+        ('"postgres://app:pw@db/shop"\r\n', "postgresql://app@db/shop", "pw"),
+        ("\ufeff'mysql2://app:p'w@db/shop'", "mysql://app@db/shop", "p'w"),
         ("postgresql://", "postgresql://", None),
         ("mariadb+pymysql://root:@db/shop?ssl-mode=REQUIRED", "mysql://root@db/shop?ssl_mode=REQUIRED", None),
         ("mysql://db/shop?passwd=pw&socket=/run/my.sock", "mysql://db/shop?unix_socket=/run/my.sock", "pw"),
@@ -148,7 +152,7 @@ URL = "postgresql://app:SECRET@db/shop"
         (
             "systems: postgresql://db/shop?schema=public",
             snapshot(
-                "c.yaml:1: the database URL has the unsupported parameter 'schema': the parameters are those of libpq, such as sslmode"
+                "c.yaml:1: the database URL has the unsupported parameter 'schema': remove it; the supported parameters are those of libpq, such as sslmode"
             ),
         ),
         (
@@ -185,15 +189,53 @@ def test_a_mistake_gets_one_sentence(tmp_path, text, message):
         f"systems: {{{URL}: {{password: SECRET}}}}",
         f"systems: {{{URL}: {{bugs: [x]}}}}",
         f"system: {URL}",
+        f"systems: {URL}\n  x: 1",
+        f"systems: {URL}\nfaluts: kill",
+        f"systems: {URL},mysql://app:pw@other/shop",
+        "systems: raft\nworkloads: postgresql://app:12SECRET x@db/shop",
         f"{URL}: x",
         *(f"systems: raft\n{key}: {URL}" for key in ("workloads", "faults", "seeds", "name", "machine", "expect")),
         f"systems: raft\ncluster: postgresql://app:{'SECRET' * 12}@db/shop",
     ],
 )
 def test_no_error_quotes_the_password(tmp_path, text):
+    (tmp_path / "c.yaml").write_text(text)
     with pytest.raises(BadInput) as error:
-        campaign(tmp_path, text)
-    assert "SECRET" not in str(error.value)
+        rashomon.run(tmp_path / "c.yaml")
+    assert "SECRET" not in printed(error)
+
+
+def printed(error):
+    """Return what Python and `pytest --showlocals` print for an exception, without the frame of the test."""
+    error.traceback = error.traceback[1:]
+    by_pytest = error.getrepr(funcargs=True, showlocals=True, truncate_locals=False)
+    return "".join(traceback.format_exception(error.value)) + str(by_pytest)
+
+
+@pytest.mark.parametrize(
+    "name", [":memory:", "sqlite::memory:", "sqlite:///file::memory:", "jdbc:sqlite:x", "sqlite:x.db"]
+)
+def test_other_names_for_a_sqlite_database_get_the_right_form(name):
+    with pytest.raises(BadInput, match="write sqlite:///FILE for a relative path"):
+        make_system(name)
+
+
+def test_a_file_that_is_not_a_database_is_rejected_unchanged(tmp_path):
+    (tmp_path / "notes.txt").write_text("some text\n" * 20)
+    with pytest.raises(BadInput, match="is not a SQLite database"):
+        make_system(f"sqlite:///{tmp_path}/notes.txt").check_access()
+    assert [file.read_text() for file in tmp_path.iterdir()] == ["some text\n" * 20]
+
+
+def test_only_accepts_the_url_as_the_campaign_spells_it(tmp_path):
+    cases = campaign(tmp_path, f"systems: ['{URL}', '{URL}2']")
+    assert matching_cases(cases, URL, "--only") == cases[:1]
+    with pytest.raises(BadInput) as error:
+        matching_cases(cases, f"{URL}3", "--only")
+    assert hide_passwords(str(error.value)) == str(error.value)
+    assert str(error.value).startswith(
+        "--only 'postgresql://app:***@db/shop3' matches no case: the cases are postgresql://app@"
+    )
 
 
 @pytest.mark.slow
@@ -205,10 +247,17 @@ def test_a_url_in_the_wrong_place_is_not_echoed(command, tmp_path, monkeypatch):
     assert "SECRET" not in result.output
 
 
-def test_a_url_that_a_python_program_passes_as_a_campaign_is_not_echoed():
+@pytest.mark.parametrize("given", [URL, [URL], {"systems": {URL}}, {"systems": URL, "workloads": "register"}])
+def test_a_url_that_a_python_program_passes_as_a_campaign_is_not_echoed(given):
     with pytest.raises(BadInput) as error:
-        rashomon.run(URL)
-    assert "SECRET" not in "".join(traceback.format_exception(error.value))
+        rashomon.run(given)
+    assert "SECRET" not in printed(error)
+
+
+def test_invalid_options_of_a_cluster_do_not_echo_its_url():
+    with pytest.raises(BadInput) as error:
+        rashomon.cluster(URL, options={"isolation": "none"})
+    assert "SECRET" not in printed(error)
 
 
 def test_addresses_are_not_mistaken_for_passwords():

@@ -15,6 +15,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.campaign.requirements import check_requirements
+from rashomon.harness.cli import doctor
 from rashomon.harness.cli.main import main
 from rashomon.harness.systems import software
 from rashomon.harness.systems.by_name import make_system
@@ -46,6 +47,12 @@ def test_a_campaign_lists_what_all_of_its_cases_lack_before_anything_starts(bare
         "not installed: the program etcd (for etcd), the program postgres (for postgresql-plain), the Python package psycopg (for postgresql-plain and postgresql://db/shop), the virtual environment /opt/rashomon/pysyncobj-0.3.14 (for pysyncobj), the Python package PyMySQL (for mysql://db/shop), the program strace (for `power: true`). To install on Debian or Ubuntu: sudo apt-get install etcd-server postgresql strace && '/my env/python' -m pip install 'psycopg[binary]' 'PyMySQL[rsa]' && sudo /usr/bin/python3 -m venv /opt/rashomon/pysyncobj-0.3.14 && sudo /opt/rashomon/pysyncobj-0.3.14/bin/pip install pysyncobj==0.3.14 flask waitress"
     )
     assert list(tmp_path.iterdir()) == [tmp_path / "c.yaml"]
+
+
+def test_doctor_gives_the_same_advice_for_drivers_without_requiring_them(bare_machine):
+    drivers = doctor._drivers()
+    assert (drivers.works, drivers.needed) == (False, False)
+    assert drivers.detail.endswith("'psycopg[binary]' 'PyMySQL[rsa]'")
 
 
 def test_built_in_protocols_need_nothing(bare_machine):

@@ -21,6 +21,7 @@ from rashomon.harness.campaign.load import (
     parse_campaign,
 )
 from rashomon.harness.clusters.capabilities import assuming_namespaces
+from rashomon.harness.database_url import hide_passwords
 from rashomon.harness.errors import EXIT_BAD_INPUT, BadInput, RashomonError, RunFailed
 from rashomon.harness.history.values import json_value
 from rashomon.harness.run_result import RunResult
@@ -111,7 +112,7 @@ def make_overrides(
     if seed is not None and (type(seed) is not int or seed < 0):
         raise BadInput(f"seed={seed!r}: give an integer of 0 or more")
     if cluster is not None and cluster not in get_args(ClusterName):
-        raise BadInput(f"cluster={cluster!r}: give one of {', '.join(map(repr, get_args(ClusterName)))}")
+        raise BadInput(f"cluster={_quote(cluster)}: give one of {', '.join(map(repr, get_args(ClusterName)))}")
     if duration_seconds is not None and not (type(duration_seconds) in (int, float) and 0 < duration_seconds <= 86_400):
         raise BadInput(f"duration_seconds={duration_seconds!r}: give a number greater than 0, and at most 86400")
     if replicas is not None and (type(replicas) is not int or not 1 <= replicas <= MAX_REPLICAS):
@@ -121,10 +122,21 @@ def make_overrides(
 
 def load_cases(campaign: Campaign, base: Path, overrides: Overrides, only: str | None) -> tuple[list[RunSpec], Path]:
     """Return the cases of a campaign, and the directory that holds its custom classes. Paths are relative to `base`."""
+    __tracebackhide__ = True  # for pytest
+    try:
+        return _load_cases(campaign, base, overrides, only)
+    except BadInput as error:
+        # The causes and the frames quote the campaign, in which a database URL may have a password.
+        raise error.with_traceback(None) from None
+
+
+def _load_cases(campaign: Campaign, base: Path, overrides: Overrides, only: str | None) -> tuple[list[RunSpec], Path]:
     if not isinstance(campaign, str | PathLike | Mapping):
-        raise BadInput(f"the campaign must be a path, the name of a built-in campaign or a dict, not {campaign!r:.80}")
+        raise BadInput(
+            f"the campaign must be a path, the name of a built-in campaign or a dict, not {_quote(campaign)}"
+        )
     if not isinstance(only, str | None):
-        raise BadInput(f"only={only!r}: give a part of a case's name, as a string")
+        raise BadInput(f"only={_quote(only)}: give a part of a case's name, as a string")
     with public_errors(), assuming_namespaces():
         if isinstance(campaign, Mapping):
             directory = base
@@ -140,6 +152,10 @@ def load_cases(campaign: Campaign, base: Path, overrides: Overrides, only: str |
         return matching_cases(cases, only, "only"), directory.resolve()
 
 
+def _quote(argument: object) -> str:
+    return hide_passwords(repr(argument))[:80]
+
+
 def _builtin_campaign(name: str) -> Path:
     """Return the path of a built-in campaign, even if the current directory has a subdirectory of that name."""
     return builtin_campaigns().get(name) or find_campaign(Path(name))
@@ -149,6 +165,7 @@ def parse_mapping(
     campaign: Mapping[str, Any], base: Path, overrides: Overrides, origin: str = "the campaign"
 ) -> list[RunSpec]:
     """Return the cases of a campaign that was written in Python. Error messages refer to it as `origin`."""
+    __tracebackhide__ = True  # pytest would print the arguments, which may include a password
     path = base / "campaign"
     try:
         return parse_campaign(_plain(campaign), path, overrides)
@@ -170,7 +187,7 @@ def _plain(value: Any) -> Any:
         advice = (
             'name a class as "package.module:Class"' if isinstance(value, type) else "use only values that YAML has"
         )
-        raise BadInput(f"the campaign cannot contain {value!r:.80}: {advice}") from None
+        raise BadInput(f"the campaign cannot contain {_quote(value)}: {advice}") from None
 
 
 def run_cases(cases: Sequence[RunSpec], directory: Path, results: Path) -> CampaignResults:

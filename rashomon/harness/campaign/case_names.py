@@ -6,6 +6,7 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
+from rashomon.harness.database_url import hide_passwords, is_database_url, short_url
 from rashomon.harness.errors import BadInput
 from rashomon.harness.spec import Named, RunSpec
 
@@ -19,13 +20,17 @@ def without_seed(name: str) -> str:
 
 
 def matching_cases(cases: Sequence[RunSpec], text: str | None, option: str) -> list[RunSpec]:
-    """Return the cases whose name contains `text`, or all cases if `text` is None.
+    """Return the cases whose name contains `text`, or all cases if `text` is None. A database URL matches its cases
+    although their names omit its password and parameters.
 
     Raises `BadInput` if no case matches. `option` names the source of `text` in that message.
     """
     chosen = [case for case in cases if text is None or text in case.case]
+    if not chosen and text and is_database_url(text):
+        chosen = [case for case in cases if f"{short_url(text)}, " in case.case]
     if not chosen:
-        raise BadInput(f"{option} {text!r} matches no case: the cases are {'; '.join(case.case for case in cases)}")
+        names = "; ".join(case.case for case in cases)
+        raise BadInput(f"{option} {hide_passwords(repr(text))} matches no case: the cases are {names}")
     return chosen
 
 

@@ -712,5 +712,7 @@ def _count_replicas(entry: _CampaignEntry, named: SystemSpec, system: System, *k
     if number is None or entry.replicas == 1:
         return entry.replicas
     if "replicas" in entry.model_fields_set and entry.replicas != number:
-        raise validation_error(f"{short_name(named.name)} has {number} replicas, not {entry.replicas}", *key_path)
+        raise validation_error(
+            f"{short_name(named.name)} has {number} replica{'s' * (number != 1)}, not {entry.replicas}", *key_path
+        )
     return number

@@ -78,6 +78,7 @@ def examine(cluster: str, results: Path) -> Iterator[Prerequisite]:
     yield _attempt("docker", _docker, needed=kind.needs_docker)
     yield _networks()
     yield _tracing()
+    yield _drivers()
 
 
 def _processors_and_memory() -> Prerequisite:
@@ -169,6 +170,14 @@ def _tracing() -> Prerequisite:
     feature = "simulate power loss for external systems"
     detail = f"{problem}; strace is needed to {feature}" if problem else f"available to {feature}"
     return Prerequisite("strace", problem is None, detail, needed=False)
+
+
+def _drivers() -> Prerequisite:
+    from rashomon.harness.systems.database import url_drivers
+    from rashomon.harness.systems.software import describe_missing
+
+    problem = describe_missing(url_drivers())
+    return Prerequisite("drivers", not problem, problem or "installed for all kinds of database URL", needed=False)
 
 
 def _network_advice(problem: str) -> str:

@@ -147,6 +147,8 @@ class DatabaseSystem(ExternalSystem):
             advice = (
                 f"the URL has no password, and stored runs never keep it: supply the correct password with {sources}"
             )
+        elif self.url.secrets["password"].startswith("${"):
+            advice = f"a variable inside a URL is not expanded: supply the password with {self.kind.password_sources}"
         else:
             advice = (
                 "check the user, the password and the database in the URL, where a literal % must be written as %25"
@@ -174,11 +176,11 @@ class DatabaseSystem(ExternalSystem):
             self.release_resources()
 
     def acquire_resources(self) -> None:
-        login = self._endpoint.login
+        endpoint = self._endpoint  # logs in before a keeper is started
         self._table = f"rashomon_{secrets.token_hex(8)}"
         self._keeper = TableKeeper(python_path())
         try:
-            self._keeper.create(self.url.scheme, login, self._table, self._leftover_warning)
+            self._keeper.create(self.url.scheme, endpoint.login, self._table, self._leftover_warning)
             _log.info("created the table %s in %s", self._table, self.url)
             return
         except DatabaseFailure as failure:
@@ -217,6 +219,11 @@ def load_database(name: str) -> type[DatabaseSystem]:
         "Options": create_model("Options", __base__=SystemOptions, isolation=(setting, kind.default_setting)),
     }
     return type(url.scheme, (DatabaseSystem,), members)
+
+
+def url_drivers() -> list[tuple[str, Software]]:
+    """Return the drivers that database URLs need, each with the kind of URL that needs it."""
+    return [(f"{scheme}:// URLs", driver) for scheme, kind in _KINDS.items() for driver in kind.drivers]
 
 
 def _spell_setting(setting: Any) -> Any:

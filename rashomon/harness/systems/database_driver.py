@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass, field
 from importlib import import_module
-from typing import Any, NamedTuple, Protocol, cast
+from typing import Any, Protocol, cast
 
 from rashomon.harness.database_url import DatabaseUrl
 
@@ -16,12 +17,13 @@ Login = dict[str, Any]
 """The complete settings with which a driver connects to one server, as JSON values. They include the password."""
 
 
-class DatabaseEndpoint(NamedTuple):
+@dataclass(frozen=True)
+class DatabaseEndpoint:
     """The result of logging in: where the server really is, and the settings that worked."""
 
     address: str
     """The server's `host:port`, or an empty string for a Unix socket or a file."""
-    login: Login
+    login: Login = field(repr=False)
 
 
 class DatabaseFailure(Exception):
