@@ -152,12 +152,18 @@ class Registry(Mapping[str, Any]):
         if path is None:
             raise unknown_name(self.kind, name, self)
         module_name, _, attribute = path.partition(":")
+        advice = ""
+        if module_name.endswith(".py"):
+            module = module_name.removesuffix(".py").rpartition("/")[2]
+            advice = f"; name the module instead of its file: {module}:{attribute}"
         try:
             return getattr(importlib.import_module(module_name), attribute)
         except (ImportError, AttributeError, ValueError) as error:
-            raise UnknownName(f"cannot import {self.kind} {path!r}: {error}") from error
+            raise UnknownName(f"cannot import {self.kind} {path!r}: {error}{advice}") from error
         except Exception as error:  # importing runs the user's code
-            raise UnknownName(f"cannot import {self.kind} {path!r} ({type(error).__name__}: {error})") from error
+            raise UnknownName(
+                f"cannot import {self.kind} {path!r} ({type(error).__name__}: {error}){advice}"
+            ) from error
 
     def trusted(self, name: str) -> Any:
         """Return the class of a built-in name, or a user's class that is imported already; otherwise None.

@@ -95,6 +95,13 @@ def test_any_class_can_be_named_by_its_module() -> None:
         CHECKERS["nowhere:Checker"]
 
 
+def test_a_file_name_in_place_of_a_module_is_pointed_out() -> None:
+    with pytest.raises(
+        UnknownName, check=message_contains(snapshot("name the module instead of its file: store:Store"))
+    ):
+        CHECKERS["./store.py:Store"]
+
+
 def test_a_module_with_an_error_is_reported_in_one_sentence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "with_an_error.py").write_text("def (\n")
     monkeypatch.syspath_prepend(tmp_path)
