@@ -6,7 +6,9 @@ import logging
 import signal
 import subprocess
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 
@@ -17,8 +19,10 @@ from rashomon import BadInput, CampaignResults, MissingAbility, RunFailed, Unexp
 from rashomon.harness.api import campaigns
 from rashomon.harness.campaign.load import Overrides
 from rashomon.harness.clusters.networks import wire_process
+from rashomon.harness.engine.runtime import ThreadRuntime
 from rashomon.harness.history.operations import OperationCounts
 from rashomon.harness.runs import checked_clients, client_check
+from rashomon.harness.runs.harness_log import logging_to
 
 SHORT = {"cluster": "simulated", "replicas": 3, "duration_seconds": 2, "clients": {"rate_per_second": 50}}
 DESCRIPTION = "run: ls\nhttp: {port: 80, operations: {read: {request: 'GET /{key}', result: ''}, write: {request: 'PUT /{key}', body: '{value}'}}}\n"
@@ -50,6 +54,29 @@ def test_a_run_in_another_thread_prints_nothing_and_changes_nothing(tmp_path, ca
     assert (run.verdict, run.findings, run.seed) == ("valid", [], 7)
     assert run.report.is_file() and (run.directory.parent / "junit.xml").is_file()
     assert (state(), tuple(capfd.readouterr()), caplog.records) == (before, ("", ""), [])
+
+
+@pytest.mark.slow
+def test_overlapping_runs_have_separate_logs(tmp_path):
+    with logging_to(tmp_path / "other.log"), ThreadPoolExecutor() as pool:
+        logging.getLogger("rashomon.harness").info("the other run")
+        (run,) = pool.submit(rashomon.run, {**SHORT, "systems": "raft"}, results=tmp_path).result().runs
+    assert run.case in (run.directory / "harness.log").read_text()
+    assert len((tmp_path / "other.log").read_text().splitlines()) == 1
+
+
+def test_a_task_writes_to_the_log_of_its_own_run(tmp_path):
+    def task():
+        logging.getLogger("rashomon.harness").info("from a task")
+        yield from ()
+
+    with logging_to(tmp_path / "own.log"):
+        runtime = ThreadRuntime(threading.Event(), nullcontext)
+        with logging_to(tmp_path / "other.log"):
+            tasks = runtime.tasks()
+            tasks.start("task", task())
+            assert tasks.join(60) == [] and runtime.error is None
+    assert "from a task" in (tmp_path / "own.log").read_text() and not (tmp_path / "other.log").read_text()
 
 
 @pytest.mark.slow

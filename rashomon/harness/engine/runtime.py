@@ -19,6 +19,7 @@ import threading
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
+from contextvars import copy_context
 from typing import Protocol
 
 from rashomon.harness.history.events import Event
@@ -108,6 +109,8 @@ class ThreadRuntime(TaskRuntime):
         """Create the runtime. `connect` creates the replica connections for a task that sends operations."""
         self.interrupt = interrupt
         self.connect = connect
+        self.context = copy_context()
+        """The context of the run, which directs the log messages of its tasks to its `harness.log`."""
 
     @property
     def interrupted(self) -> bool:
@@ -137,7 +140,8 @@ class _Threads(Tasks):
             self.stop()
 
     def start(self, name: str, task: Task[None]) -> None:
-        thread = threading.Thread(target=self._run, args=(task,), name=name, daemon=True)
+        context = self._runtime.context.copy()
+        thread = threading.Thread(target=context.run, args=(self._run, task), name=name, daemon=True)
         with self._lock:
             self._threads = [known for known in self._threads if known.is_alive()] + [thread]
             thread.start()

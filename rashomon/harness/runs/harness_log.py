@@ -6,9 +6,12 @@ import logging
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
+from contextvars import ContextVar
 from pathlib import Path
 
 _LOGGERS = [logging.getLogger(name) for name in ("rashomon.harness", "rashomon.faults")]
+_current_handler: ContextVar[logging.Handler | None] = ContextVar("current_handler", default=None)
+_handlers_lock = threading.Lock()
 
 
 class _SharedSetting:
@@ -35,6 +38,17 @@ class _SharedSetting:
                     undo()
 
 
+def _add_handler(logger: logging.Logger, handler: logging.Handler) -> None:
+    with _handlers_lock:
+        logger.addHandler(handler)
+
+
+def _remove_handler(logger: logging.Logger, handler: logging.Handler) -> None:
+    """Remove a handler. `Logger.removeHandler` changes the list in place, so a thread that is logging could skip another."""
+    with _handlers_lock:
+        logger.handlers = [other for other in logger.handlers if other is not handler]
+
+
 def _log_info(logger: logging.Logger) -> Callable[[], None]:
     level = logger.level
     logger.setLevel(logging.INFO)
@@ -44,11 +58,11 @@ def _log_info(logger: logging.Logger) -> Callable[[], None]:
 def _stop_propagation(logger: logging.Logger) -> Callable[[], None]:
     propagates, handler = logger.propagate, logging.NullHandler()
     logger.propagate = False
-    logger.addHandler(handler)  # a logger without any handler prints its warnings
+    _add_handler(logger, handler)  # a logger without any handler prints its warnings
 
     def undo() -> None:
         logger.propagate = propagates
-        logger.removeHandler(handler)
+        _remove_handler(logger, handler)
 
     return undo
 
@@ -64,17 +78,24 @@ def only_to_files() -> AbstractContextManager[None]:
 
 @contextmanager
 def logging_to(path: Path) -> Iterator[None]:
-    """Within the block, write the log messages of the packages `harness` and `faults` to the given file."""
+    """Within the block, write the log messages of the packages `harness` and `faults` to the given file.
+
+    Runs in different threads may overlap, so the file receives only the messages of the current context. A thread that
+    the run starts must execute in a copy of that context (`contextvars.copy_context`) if it logs.
+    """
     handler = _QuietHandler(path, encoding="utf-8")
     handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(name)s: %(message)s"))
+    handler.addFilter(lambda record: _current_handler.get() is handler)
+    token = _current_handler.set(handler)
     for logger in _LOGGERS:
-        logger.addHandler(handler)
+        _add_handler(logger, handler)
     try:
         with _INFO_LEVEL.held():
             yield
     finally:
+        _current_handler.reset(token)
         for logger in _LOGGERS:
-            logger.removeHandler(handler)
+            _remove_handler(logger, handler)
         with suppress(OSError):
             handler.close()
 

@@ -26,6 +26,7 @@ import threading
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
+from contextvars import copy_context
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -270,7 +271,7 @@ def _execute_in_thread(execution: _Run, interrupt: threading.Event) -> None:
         finally:
             ended.set()
 
-    thread = threading.Thread(target=execute, name="run")
+    thread = threading.Thread(target=copy_context().run, args=(execute,), name="run")  # the context selects harness.log
     thread.start()
     aborted: BaseException | None = None
     # Avoid `thread.join()` here. Before Python 3.13, an interrupted `join` marks a running thread as ended.
