@@ -40,6 +40,7 @@ from rashomon.harness.report import make_report
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs import checked_clients, client_check
+from rashomon.harness.runs.campaign_results import CampaignResults
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.client import Client, Connections, RequestId
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
@@ -733,7 +734,8 @@ def test_a_client_that_cannot_run_an_operation_starts_no_run_and_is_blamed_only_
     (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
     (tmp_path / "campaign.yaml").write_text("systems: mine.yaml\n")
     cases = load_campaign(tmp_path / "campaign.yaml")
-    assert check_client.check_new_clients(console(), cases, tmp_path, threading.Event()) == (code, names)
+    exit_code, bugs = check_client.check_new_clients(console(), cases, tmp_path, threading.Event())
+    assert (exit_code, [Path(system).stem for system in bugs]) == (code, names)
     assert output in wording(" ".join(capsys.readouterr().out.split()))
     assert len(list((tmp_path / checked_clients.PASSED).iterdir())) == (
         parsed.verdict == "valid" and not names and not code
@@ -756,7 +758,7 @@ def test_a_bug_found_by_the_client_check_is_reported_immediately_until_the_files
         calls.clear()
         cases = load_campaign(tmp_path / "campaign.yaml")
         _, failed = check_client.check_new_clients(console(), cases, tmp_path, threading.Event())
-        return len(calls), failed
+        return len(calls), [Path(system).stem for system in failed]
 
     monkeypatch.setattr(check_client, "run_case", run_case)
     monkeypatch.setattr(checked_clients, "state_directory", lambda: tmp_path)
@@ -807,6 +809,7 @@ def test_the_client_check_says_that_it_uses_a_single_replica(
         ("valid", "valid", ["mine"], 2),
         ("valid", "valid", [], 0),
         ("valid", "valid", ["other"], 0),
+        ("valid", "valid", ["other/mine"], 0),
         ("violation", "violation", ["mine"], 0),
         ("violation", "valid", ["mine"], 1),
     ],
@@ -830,12 +833,15 @@ def test_valid_proves_nothing_if_the_client_has_failed_its_check(
         "operations": {"ok": 30, "fail": 0, "info": 0},
     }
     monkeypatch.setattr(campaign_command, "run_case", lambda *_, **__: (parse_results(directory, result), directory))
-    monkeypatch.setattr(check_client, "check_new_clients", lambda *_: (0, failed))
+    bugs = {str(tmp_path / f"{name}.yaml"): "it caches" for name in failed}
+    monkeypatch.setattr(check_client, "check_new_clients", lambda *_: (0, bugs))
     (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
     (tmp_path / "campaign.yaml").write_text("systems: mine.yaml\n")
     cases = load_campaign(tmp_path / "campaign.yaml")
     assert campaign_command.run_campaign(cases, tmp_path / "results", threading.Event()) == code
     assert ("so `valid` proves nothing" in " ".join(capsys.readouterr().out.split())) == (code == 2)
+    assert ("| valid, but the client has a bug" in (directory.parent / "summary.md").read_text()) == (code == 2)
+    assert bool(CampaignResults([parse_results(directory, result)], bugs)) == (code == 0)
 
 
 @pytest.mark.parametrize(

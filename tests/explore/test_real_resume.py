@@ -29,7 +29,7 @@ def explore(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path / "first")
     describe(Path())
     Path("plan.yaml").write_text(CAMPAIGN % "kill: {power: false}")
-    monkeypatch.setattr(explore_real, "check_new_clients", lambda *arguments: (0, []))
+    monkeypatch.setattr(explore_real, "check_new_clients", lambda *arguments: (0, {}))
 
     def invoke(outcome, *arguments):
         trials = []

@@ -23,6 +23,7 @@ from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.explore.simulate_ahead import SimulateAhead
 from rashomon.harness.run_result import FaultCounts, RunResult
 from rashomon.harness.runs.campaign import CampaignRunner
+from rashomon.harness.runs.campaign_results import relies_on_faulty_client
 from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.runs.simulated import Simulate, simulate_here
 from rashomon.harness.sources import short_name
@@ -48,15 +49,16 @@ def run_campaign(
     out, fields, campaign = console(), {} if fields is None else fields, cases[0].campaign
     title, directory = f"rashomon run {campaign}", campaign_directory(results, campaign)
     simulate = simulate_here if executor is None else SimulateAhead(executor, cases)
-    failed_clients: list[str] = []
+    code, client_bugs = EXIT_AS_EXPECTED, dict[str, str]()
     if any(make_system(name).client_interface is not None for name in {case.system.name for case in cases}):
         from rashomon.harness.cli.check_client import check_new_clients
 
-        code, failed_clients = check_new_clients(out, cases, results, interrupt)
-        if code:
-            fields.update(run_fields([]), campaign=campaign, failed_clients=failed_clients)
-            publish_blocked(title, code, directory, fields)
-            return code
+        code, client_bugs = check_new_clients(out, cases, results, interrupt)
+    failed_clients = [*map(short_name, client_bugs)]
+    if code:
+        fields.update(run_fields([]), campaign=campaign, failed_clients=failed_clients)
+        publish_blocked(title, code, directory, fields)
+        return code
     whole_stories = has_few_scenarios(cases) if stories is None else stories
     runner = _PrintedRunner(out, cases, results, interrupt, simulate, whole_stories)
     try:
@@ -66,7 +68,7 @@ def run_campaign(
         fields.update(
             run_fields(runs), campaign=campaign, failed_clients=failed_clients, interrupted=interrupt.is_set()
         )
-    summary = summarize_runs(title, runs, rerun)
+    summary = summarize_runs(title, runs, rerun, client_bugs)
     if runner.finished:
         _print_table(out, runner.finished)
     if stories is None and not whole_stories:
@@ -75,8 +77,9 @@ def run_campaign(
         runner.finished, interrupt.is_set()
     )
     if failed_clients:
-        doubtful = [result for result in runner.finished if result.verdict == "valid"]
-        proves_nothing = any(short_name(result.system.name) in failed_clients for result in doubtful)
+        proves_nothing = any(
+            relies_on_faulty_client(run.verdict, run.system.name, client_bugs) for run in runner.finished
+        )
         advice = (
             f" of {', '.join(failed_clients)} first: it failed `rashomon check-client`"
             f"{', so `valid` proves nothing' if proves_nothing else ''}."

@@ -104,13 +104,13 @@ def check_client(out: Console, system: str, results: Path, interrupt: threading.
 
 def check_new_clients(
     out: Console, cases: Sequence[RunSpec], results: Path, interrupt: threading.Event
-) -> tuple[int, list[str]]:
+) -> tuple[int, dict[str, str]]:
     """Check the clients that have changed since their last check.
 
-    Returns an exit code, which is 0 if the campaign may start, and the names of the systems whose clients have a bug.
+    Returns an exit code, which is 0 if the campaign may start, and the bug of each faulty client by its system.
     """
     checked = PrintedClientCheck(out, results, interrupt).check_new(cases)
-    return checked.blocking.exit_code if checked.blocking else 0, [*map(short_name, checked.bug_by_system)]
+    return checked.blocking.exit_code if checked.blocking else 0, checked.bug_by_system
 
 
 def _print_result(out: Console, result: RunResult) -> None:

@@ -6,7 +6,7 @@ import shlex
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
@@ -42,9 +42,10 @@ from rashomon.harness.explore.real.subject import Subject, load_entry, subjects_
 from rashomon.harness.explore.real.trigger_events import TriggerEventCounter
 from rashomon.harness.files import locked
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
+from rashomon.harness.runs.campaign_results import relies_on_faulty_client
 from rashomon.harness.runs.directories import campaign_directory, make_results_directory, make_run_directory
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.sources import source_of
+from rashomon.harness.sources import short_name, source_of
 
 MINUTES = 10.0
 _PLANNED_RUNS = 8  # the number of runs that --dry-run prints by default
@@ -78,7 +79,7 @@ def explore_real(
         return EXIT_AS_EXPECTED
     check_requirements([case for subject in subjects for case in subject.cases])
     with interruptible() as interrupt:
-        code, failed_clients = check_new_clients(out, [subject.cases[0] for subject in subjects], results, interrupt)
+        code, client_bugs = check_new_clients(out, [subject.cases[0] for subject in subjects], results, interrupt)
         if code:
             publish_blocked(title, code, campaign_directory(results, first.campaign), fields)
             return code
@@ -95,14 +96,14 @@ def explore_real(
     _print_summary(out, search, directory, campaign, regressions)
     summary = _summarize(title, search, directory, campaign)
     summary.notes += [*notes, *regressions]
-    if failed_clients:
-        advice = f" of {', '.join(failed_clients)} first: it failed `rashomon check-client`."
+    if client_bugs:
+        advice = f" of {', '.join(map(short_name, client_bugs))} first: it failed `rashomon check-client`."
         out.print(f"[yellow]Check the client[/]{escape(advice)}")
         summary.notes.append(f"Check the client{advice}")
     if has_failed:
         fields["error"] = f"{_MAX_CONSECUTIVE_FAILURES} runs in a row have failed: {search.state.runs[-1].reason}"
         summary.sections.append(SummarySection("The search failed", fields["error"].splitlines()))
-    code = EXIT_RUN_FAILED if has_failed else _exit_code(search, interrupt.is_set(), bool(failed_clients))
+    code = EXIT_RUN_FAILED if has_failed else _exit_code(search, interrupt.is_set(), client_bugs)
     publish(summary, code, directory, fields)
     return code
 
@@ -353,7 +354,7 @@ def _undecided(search: Search) -> list[int]:
     return [number for number in range(len(search.plans)) if search.state.is_undecided(number)]
 
 
-def _exit_code(search: Search, is_interrupted: bool, has_failed_client: bool) -> int:
+def _exit_code(search: Search, is_interrupted: bool, client_bugs: Mapping[str, str]) -> int:
     expectations = dict(enumerate(Expectation.from_spec(plan.subject.cases[0]) for plan in search.plans))
     expected = {number for number, expectation in expectations.items() if expectation.verdict == "violation"}
     found = {finding.subject for finding in search.state.findings}
@@ -361,7 +362,8 @@ def _exit_code(search: Search, is_interrupted: bool, has_failed_client: bool) ->
         return EXIT_VIOLATION
     if is_interrupted:
         return EXIT_INTERRUPTED
-    if _undecided(search) or (has_failed_client and not found):
+    clean = [plan.subject.cases[0].system.name for number, plan in enumerate(search.plans) if number not in found]
+    if _undecided(search) or any(relies_on_faulty_client("valid", system, client_bugs) for system in clean):
         return EXIT_UNKNOWN
     met = {number for number in found if expectations[number].is_met("violation", search.anomalies(number))}
     return EXIT_VIOLATION if expected - met else EXIT_AS_EXPECTED

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from rashomon.harness.checkers.finding_lines import split_finding
 from rashomon.harness.checkers.finding_text import render_bars
-from rashomon.harness.errors import (
-    UnexpectedVerdict,
-)
+from rashomon.harness.errors import UnexpectedVerdict
 from rashomon.harness.history.values import visible
 from rashomon.harness.run_result import RunResult
 
+VALID_WITH_FAULTY_CLIENT = "valid, but the client has a bug, so this proves nothing"
 _MAX_SHOWN_OPERATIONS = 12
 
 
@@ -56,15 +55,22 @@ class CampaignResults:
     def _failures(self) -> list[str]:
         if not self.runs:
             return ["no case was run, so nothing was tested"]
-        bugs = [self.client_bugs.get(run.system.name) for run in self.runs]
         return [
-            visible("\n  ".join([f"{run.case}: {problem}", *explain_run(run, bug)]))
-            for run, bug in zip(self.runs, bugs, strict=True)
-            if (problem := _problem(run, bug))
+            visible("\n  ".join([f"{run.case}: {problem}", *explain_run(run, self.client_bugs.get(run.system.name))]))
+            for run in self.runs
+            if (problem := _problem(run, self.client_bugs))
         ]
 
 
-def _problem(run: RunResult, client_bug: str | None) -> str | None:
+def relies_on_faulty_client(verdict: str, system: str, client_bugs: Mapping[str, str]) -> bool:
+    """Return whether a verdict proves nothing, because it is `valid` and the system's client failed its check.
+
+    Such a verdict fails the assertions of the Python API, and gives the commands the exit code of `unknown`.
+    """
+    return verdict == "valid" and system in client_bugs
+
+
+def _problem(run: RunResult, client_bugs: Mapping[str, str]) -> str | None:
     """Return a few words that say why a run fails a test, or None if it passes."""
     if not run.as_expected:
         return f"{run.verdict} ({run.mismatch or f'expected: {run.expectation}'})"
@@ -74,8 +80,8 @@ def _problem(run: RunResult, client_bug: str | None) -> str | None:
         return "no operation succeeded, so nothing was tested"
     if run.verdict == "valid" and run.interrupted:
         return "valid, but the run was stopped early, so it may have missed a lost write"
-    if run.verdict == "valid" and client_bug:
-        return "valid, but the client has a bug, so this proves nothing"
+    if relies_on_faulty_client(run.verdict, run.system.name, client_bugs):
+        return VALID_WITH_FAULTY_CLIENT
     return None
 
 
