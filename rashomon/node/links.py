@@ -6,6 +6,9 @@ no message is sent twice.
 Messages are batched: a message waits briefly for more messages, and for the previous HTTP request to finish. Batching
 limits the cost of a busy link, and delays messages on a slow link by at most one round trip.
 
+A link connects when it starts, before it has a message. Otherwise its first message would also wait for the TCP
+handshake, and would take twice as long as the following messages if the link is delayed by then.
+
 Two rules help a link to recover cleanly after a fault. A connection that gets no response within `timeout_seconds` is
 replaced. A message that has been queued for `max_age_seconds` is dropped, so that the peer is not flooded with stale
 messages.
@@ -118,6 +121,8 @@ class Sender:
 
     def _work(self) -> None:
         try:
+            with contextlib.suppress(OSError):  # the first message tries again
+                self._connection.connect(time.monotonic() + self._timeout_seconds)
             while batch := self._take():
                 self._deliver(batch)
         finally:
@@ -161,7 +166,7 @@ class Sender:
 
 
 class _Connection:
-    """One kept-alive connection for `POST /messages`, opened when it is needed.
+    """One kept-alive connection for `POST /messages`, reopened when it is needed.
 
     It implements just enough HTTP for this one request: a replica spends most of its time sending messages, and a general
     HTTP client takes five times as long. Each request ends within `timeout_seconds`, apart from the time for a DNS lookup.
@@ -198,6 +203,13 @@ class _Connection:
             return "broken" if had_worked else "unreachable"
         return "delivered" if status == 200 else "refused"
 
+    def connect(self, deadline: float) -> socket.socket:
+        """Return the connection's socket, and open it first if necessary. Raises `OSError` if connecting fails."""
+        if self._socket is None:
+            self._socket = socket.create_connection((self._host, self._port), _seconds_left(deadline))
+            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return self._socket
+
     def close(self) -> None:
         if self._socket is not None:
             self._socket.close()
@@ -224,17 +236,15 @@ class _Connection:
         """Send the request and return the HTTP status. Raises `OSError` if the connection breaks or the response is not
         HTTP.
         """
-        if self._socket is None:
-            self._socket = socket.create_connection((self._host, self._port), _seconds_left(deadline))
-            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self._socket.settimeout(_seconds_left(deadline))
-        self._socket.sendall(f"{self._head}Content-Length: {len(body)}\r\n\r\n".encode("ascii") + body)
+        connected = self.connect(deadline)
+        connected.settimeout(_seconds_left(deadline))
+        connected.sendall(f"{self._head}Content-Length: {len(body)}\r\n\r\n".encode("ascii") + body)
         response = b""
         while (match := _RESPONSE_HEAD.match(response)) is None or len(response) < match.end() + int(match["length"]):
             if len(response) > _MAX_RESPONSE_BYTES:
                 raise ConnectionError("the peer's response is not HTTP")
-            self._socket.settimeout(_seconds_left(deadline))
-            part = self._socket.recv(65536)
+            connected.settimeout(_seconds_left(deadline))
+            part = connected.recv(65536)
             if not part:
                 raise ConnectionError("the peer closed the connection")
             response += part

@@ -57,6 +57,14 @@ def test_messages_arrive_in_order_over_one_connection() -> None:
         assert sender.counters() == {"sent": 1000, "delivered": 1000, "dropped": 0, "queued": 0}
 
 
+def test_the_first_message_does_not_wait_for_a_new_connection() -> None:
+    with Peer() as peer, sender_to(peer.address) as sender:
+        wait_for(lambda: peer.connections == 1)
+        sender.send(number(1))
+        wait_for(lambda: peer.messages == [{"n": 1}])
+        assert peer.connections == 1
+
+
 @pytest.mark.slow
 def test_batches_are_bounded_in_number_and_size() -> None:
     with Peer("no answer") as peer, sender_to(peer.address, timeout_seconds=0.3, max_age_seconds=30) as sender:
