@@ -103,6 +103,17 @@ The next success was p6000000505's write of 1 (n2), called at 6.000 s and return
     assert check({"failover_seconds": 4.06}, *FAILOVER).verdict == "valid"
 
 
+def test_a_scenario_has_no_failover_time():
+    options = CheckOptions(model=MODELS["register"](), scenario=[])
+    result = Availability().check(history_of(FAILOVER), options)
+    assert not {"failover", "failover_seconds", "failovers"} & set(result.statistics)
+
+
+def test_the_failover_time_names_a_fault_that_began_during_the_failover():
+    statistics = availability(*FAILOVER, fault(3, 8, "pause", number=2), fault(7, 8, "pause", number=3))
+    assert statistics["failover"] == "4.060 s after kill #1 of n1 (leader), followed by pause #2 of n1 (leader)"
+
+
 def test_the_failover_time_is_measured_without_a_limit():
     statistics = availability(*FAILOVER)
     assert (statistics["failover_seconds"], statistics["failover"]) == (4.06, "4.060 s after kill #1 of n1 (leader)")

@@ -16,6 +16,7 @@ clients had pending operations during that time.
 
 `failovers` gives the time from each verified fault to the return of the first successful write that was called after it.
 If no write succeeded, `ended` is false and the time is a lower bound. `failover_seconds` is the longest of these times.
+A scenario has no failover time, because its script decides when the next write is sent.
 
 The service counts as unavailable between two successes while operations are pending. If no operation is pending for a
 second or more, that time is not counted. The time spent on the final reads is not counted either, because a final read
@@ -65,9 +66,9 @@ def measure(history: Sequence[Event]) -> dict[str, Any] | None:
 
 
 def _measure_failovers(history: Sequence[Event], options: CheckOptions) -> dict[str, Any]:
-    """Return the statistics about failovers. They are empty unless a write was sent after a verified fault."""
+    """Return the statistics about failovers. They are empty unless a workload wrote after a verified fault."""
     faults = [injection for injection in find_injections(history) if injection.proof == "verified"]
-    if not faults:
+    if not faults or options.scenario is not None:
         return {}
     index = CallIndex(calls_around_faults(history, options, faults), writes=True)
     failovers = [(fault, failover) for fault in faults if (failover := index.failover(fault))]
@@ -75,6 +76,9 @@ def _measure_failovers(history: Sequence[Event], options: CheckOptions) -> dict[
         return {}
     fault, longest = max(failovers, key=lambda pair: pair[1].length)
     text = f"{_seconds(longest.length):.3f} s after {describe_fault(fault)}"
+    if overlapping := [other for other in faults if other is not fault and longest.begin <= other.began < longest.end]:
+        more = f" and {len(overlapping) - 1} more" if len(overlapping) > 1 else ""
+        text += f", followed by {describe_fault(overlapping[0])}{more}"
     if longest.success is None:
         text = f"at least {text}, because no later write succeeded"
     elif longest.length - index.proved(longest) >= PAUSE_NS:
