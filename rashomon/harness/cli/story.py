@@ -36,7 +36,7 @@ def print_point(out: Console, point: CheckedPoint, headline: str, with_steps: bo
         print_indented(out, f"    the scenario's point: [bold]{escape(point.statement)}[/]", "      ")
     for condition in point.conditions if with_steps else ():
         when = f" [dim]({condition.event.time_ns / 1e9:.3f} s)[/]" if condition.event else ""
-        print_indented(out, f"    {_marker(condition)} {escape(condition.says)}.{when}", "        ")
+        print_indented(out, f"    {_marker(condition)} {escape(condition.says + '.')}{when}", "        ")
 
 
 def print_story(out: Console, story: Story) -> None:
@@ -52,16 +52,17 @@ def print_story(out: Console, story: Story) -> None:
         for condition in conditions:
             if condition.number in row.steps:
                 _print_explanation(out, condition)
-    for condition in conditions:
-        if condition.number is None and not condition.problem:
-            _print_explanation(out, condition)
+    if others := [condition for condition in conditions if condition.number is None and not condition.problem]:
+        out.print("    The run also shows:")
+    for condition in others:
+        _print_explanation(out, condition)
     for remark in filter(None, (story.folded, story.limitation)):
         print_indented(out, f"    [dim]{escape(remark)}[/]", "      ")
     out.print()
 
 
 def _print_explanation(out: Console, condition: CheckedCondition) -> None:
-    print_indented(out, f"        [bold blue]{_marker(condition)} {escape(condition.says)}.[/]", _TEXT_INDENT)
+    print_indented(out, f"        [bold blue]{_marker(condition)} {escape(condition.says + '.')}[/]", _TEXT_INDENT)
 
 
 def _marker(condition: CheckedCondition) -> str:

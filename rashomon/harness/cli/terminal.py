@@ -68,12 +68,13 @@ def console(log_columns: int = 100, quiet: bool = False) -> Console:
     smaller COLUMNS is ignored because Python's `readline` sets it to 80 for the child processes of a program without a
     terminal.
     """
-    plain = _TolerantConsole(highlight=False, quiet=quiet)
+    plain = _TolerantConsole(highlight=False, emoji=False, quiet=quiet)
     if plain.is_terminal:
         return plain
     columns = os.environ.get("COLUMNS", "")
     is_set = columns.isdecimal() and int(columns) > 0
-    in_file = _TolerantConsole(highlight=False, quiet=quiet, width=max(log_columns, int(columns) if is_set else 0))
+    width = max(log_columns, int(columns) if is_set else 0)
+    in_file = _TolerantConsole(highlight=False, emoji=False, quiet=quiet, width=width)
     in_file.wraps_lines = is_set
     return in_file
 
@@ -164,7 +165,7 @@ def print_indented(out: Console, markup: str, indent: str) -> None:
     """Print Rich markup with a hanging indent: every line except the first starts with `indent`."""
     is_wrapped = not isinstance(out, _TolerantConsole) or out.wraps_lines
     width = max(1, out.width - len(indent))
-    for index, paragraph in enumerate(Text.from_markup(visible(markup)).split("\n")):
+    for index, paragraph in enumerate(Text.from_markup(visible(markup), emoji=False).split("\n")):
         lines = [paragraph]
         if is_wrapped:
             first, *rest = paragraph.wrap(out, width)
