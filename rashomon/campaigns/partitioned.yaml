@@ -28,21 +28,22 @@ cases:
 
   # The coordinator crashes after it has requested the votes. Until then, every message between replicas takes 0.2 s.
   # Key a belongs to group 1, whose leader is n4, and key b belongs to group 2. The next leader of group 1 must finish
-  # the transaction within two seconds, before the client times out.
+  # the transaction within two seconds, before the client times out. The crash comes as late as possible, because a
+  # message between real replicas takes up to twice the latency if it has to wait for a heartbeat on the same link.
   - systems: {partitioned: {groups: multi-paxos}}
     workloads: &scenario rw-register
-    clients: {concurrency: 4, attempts: 1, timeout_seconds: 3, mode: pinned}
+    clients: {concurrency: 4, attempts: 1, timeout_seconds: 3.3, mode: pinned}
     minimum_operations: 0
     duration_seconds: 10
     scenario:
       name: the next leader decides
       faults:
-        - {fault: latency, options: {latency_ms: 200, jitter_ms: 0}, at_seconds: 0.7, until_seconds: 2.1}
-        - {fault: kill, options: {target: n4}, at_seconds: 2.1, until_seconds: 8}
+        - {fault: latency, options: {latency_ms: 200, jitter_ms: 0}, at_seconds: 0.7, until_seconds: 2.4}
+        - {fault: kill, options: {target: n4}, at_seconds: 2.4, until_seconds: 8}
       operations:
         - {at_seconds: 0.3, process: 1, replica: n2, f: transaction, key: "", value: [[r, a, null], [r, b, null]], outcome: ok}
         - {at_seconds: 1.1, process: 1, replica: n2, f: transaction, key: "", value: [[w, a, 1], [w, b, 1]], outcome: ok}
-        - at_seconds: 4.1
+        - at_seconds: 4.4
           process: 2
           replica: n3
           f: transaction
@@ -66,7 +67,7 @@ cases:
           - {message: finish, fields: {value: {transaction: p1/1 of group 1}}, before: 2,
              says: n4 sends no decision before it crashes}
 
-  # Here n1 is the only coordinator, and crashes at the same point. Group 1 has voted yes, so it keeps its lock on key a
+  # Here n1 is the only coordinator, and also crashes before it has decided. Group 1 has voted yes, so it keeps its lock on key a
   # until n1 restarts.
   - systems: {partitioned: {groups: multi-paxos, coordinator: single, answer_seconds: 20}}
     workloads: *scenario
@@ -76,8 +77,8 @@ cases:
     scenario:
       name: a single coordinator is dead
       faults:
-        - {fault: latency, options: {latency_ms: 200, jitter_ms: 0}, at_seconds: 0.7, until_seconds: 2.1}
-        - {fault: kill, options: {target: n1}, at_seconds: 2.1, until_seconds: 6}
+        - {fault: latency, options: {latency_ms: 200, jitter_ms: 0}, at_seconds: 0.7, until_seconds: 2.6}
+        - {fault: kill, options: {target: n1}, at_seconds: 2.6, until_seconds: 6}
       operations:
         - {at_seconds: 0.3, process: 1, replica: n2, f: transaction, key: "", value: [[r, a, null], [r, b, null]], outcome: ok}
         - {at_seconds: 1.1, process: 1, replica: n2, f: transaction, key: "", value: [[w, a, 1], [w, b, 1]], outcome: ok}
