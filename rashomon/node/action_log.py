@@ -60,7 +60,8 @@ class ActionLog:
         """Write an event of the given kind immediately.
 
         The kinds are `start` (`value` holds the journal's records), `clock` (`value` holds whether the clock has an
-        offset, and its rate), `state` (`value` holds the arguments of `Io.state_changed`), `wiped` and `newcomer`.
+        offset, and its rate), `state` (`value` holds the arguments of `Io.state_changed`), `log` (`value` holds the
+        text of `Io.log`), `wiped` and `newcomer`.
         """
         self._write_line(kind, _encode(value))
 

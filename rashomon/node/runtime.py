@@ -184,6 +184,8 @@ class _RuntimeIo(Io):
     def log(self, text: str) -> None:
         log.info("%s", text)
         self._runtime.has_logged = True
+        if self._runtime.action_log is not None:
+            self._runtime.action_log.note("log", str(text))
 
     def state_changed(self, subject: str, before: str, after: str) -> None:
         if self._runtime.action_log is not None:

@@ -7,6 +7,8 @@ from pathlib import Path
 
 from inline_snapshot import snapshot
 
+from rashomon.harness.cli.story import print_story
+from rashomon.harness.cli.terminal import console
 from rashomon.harness.report.narration.story import MAX_LINES, MAX_ROWS_BEFORE_FINDING, read_story
 from rashomon.harness.report.page import report_page
 from rashomon.harness.report.run_directory import read_run_directory
@@ -87,3 +89,24 @@ def test_a_damaged_trace_is_shown_up_to_the_damage_and_its_text_stays_text(tmp_p
     assert story.limitation == snapshot("The trace covers only a part of the scenario.")
     page = report_page(read_run_directory(tmp_path))[0]
     assert "&lt;b&gt;" in page and "<b>\\" not in page
+
+
+def test_a_log_line_of_a_real_replica_names_the_replica_once(tmp_path: Path) -> None:
+    line = "2026-01-01T10:00:00.000Z n2 starts an election\n"
+    (tmp_path / "logs").mkdir()
+    (tmp_path / "logs" / "n2.log").write_text(line, "utf-8")
+    samples = [{"time": size, "replica": "n2", "bytes": size} for size in (0, len(line))]
+    (tmp_path / "log-times.jsonl").write_text("".join(f"{json.dumps(sample)}\n" for sample in samples), "utf-8")
+    assert lines_of(story_in(write_run(tmp_path, [], cluster="local"))) == ["n2: starts an election"]
+    steps = [step(1, "log", "n2", text="is recorded with its exact time")]
+    assert lines_of(story_in(write_run(tmp_path, steps, cluster="local"))) == ["n2: is recorded with its exact time"]
+
+
+def test_the_terminal_prints_the_text_of_a_point_unchanged(tmp_path: Path, capsys) -> None:
+    says = "user:id:7 [/b] \\"
+    point = {"statement": "It pings", "events": [{"message": "ping", "says": says}]}
+    print_story(console(), story_in(write_run(tmp_path, send(1, "n1->n2"), point)))
+    console().print("user:id:8")
+    output = capsys.readouterr().out
+    assert f"(1) {says}.\n" in output
+    assert "user:id:8" in output

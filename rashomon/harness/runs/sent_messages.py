@@ -1,7 +1,7 @@
 """Extracts `messages.jsonl` from the action logs of real replicas, so that a scenario's story can show its messages.
 
-The file has the `send` and `state` steps of a trace (see `rashomon.harness.simulator.trace`), with times on the history's
-clock. Real replicas record neither their background messages, nor whether a message arrived.
+The file has the `send`, `state` and `log` steps of a trace (see `rashomon.harness.simulator.trace`), with times on the
+history's clock. Real replicas record neither their background messages, nor whether a message arrived.
 """
 
 from __future__ import annotations
@@ -39,6 +39,8 @@ def write_sent_messages(spec: RunSpec, directory: Path, began_ns: int) -> None:
 def _steps(line: dict[str, Any]) -> Iterator[Step]:
     if "state" in line:
         yield {"what": "state", **line["state"]}
+    if "log" in line:
+        yield {"what": "log", "text": line["log"]}
     for kind, peer, message, _ in line.get("acts", ()):
         if kind == "send":
             yield {"what": "send", "peer": peer, "key": "", "message": message}

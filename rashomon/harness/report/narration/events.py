@@ -171,7 +171,8 @@ def _messages(steps: Sequence[Fields]) -> dict[int, StoryEvent]:
 
 
 def log_event(line: LogLine, narrator: Narrator) -> StoryEvent:
-    return StoryEvent(narrator.log(line.time, line.replica, line.text), "log", line.text)
+    text = line.text.removeprefix(f"{line.replica} ")  # the story already names the replica
+    return StoryEvent(narrator.log(line.time, line.replica, text), "log", line.text)
 
 
 def _replica_event(narrator: Narrator, time_ns: int, replica: str, kind: str, reason: str = "") -> StoryEvent:

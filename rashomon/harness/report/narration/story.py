@@ -185,13 +185,15 @@ class _StoryReader:
         recorded = list(step_events(steps, narrator))
         has_trace = self.is_simulated and self.recorded is not None
         traced_from_ns = (steps[0]["time"] if steps else 0) if has_trace else None
+        # The lines of a log file have only approximate times, which can be later than the messages that followed them.
+        has_logs = has_trace or any(step["what"] == "log" for step in steps)
         return in_order(
             [
                 *operation_events(run.events, self.scenario, narrator, first_ns, last_ns),
                 *fault_events(faults, recorded, traced_from_ns, narrator),
                 *retry_events(steps, narrator),
                 *recorded,
-                *(log_event(line, narrator) for line in ([] if has_trace else read_log_lines(run.path, faults).lines)),
+                *(log_event(line, narrator) for line in ([] if has_logs else read_log_lines(run.path, faults).lines)),
                 *(() if any(step["what"] == "role" for step in steps) else role_events(run.statuses, narrator)),
                 *finding_events(run.results.findings, narrator),
             ]
