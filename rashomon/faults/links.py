@@ -93,18 +93,30 @@ class LinkFault(Fault):
         return {}
 
 
+_DEFAULT_JITTER_MS = 50
+
+
 class LatencyOptions(LinkFaultOptions):
     target: str = Field(default="all", description=TARGET_DESCRIPTION)
     latency_ms: int = Field(
         default=100, ge=1, le=60_000, description="the network delay that is added to every request, in milliseconds"
     )
     jitter_ms: int = Field(
-        default=50,
+        default=_DEFAULT_JITTER_MS,
         ge=0,
         le=60_000,
         description="how much each link's delay may differ from `latency_ms`, in milliseconds; it is chosen at "
-        "random once per link and injection, and must be less than `latency_ms`",
+        "random once per link and injection, and must be less than `latency_ms`; if `latency_ms` is 50 or less, the "
+        "default is half of it",
     )
+
+    @model_validator(mode="before")
+    @classmethod
+    def _fit_default_jitter(cls, options: Any) -> Any:
+        latency_ms = options.get("latency_ms") if isinstance(options, dict) else None
+        if isinstance(latency_ms, int) and 0 < latency_ms <= _DEFAULT_JITTER_MS:
+            return {"jitter_ms": latency_ms // 2, **options}
+        return options
 
     @model_validator(mode="after")
     def _jitter_is_less_than_latency(self) -> LatencyOptions:
