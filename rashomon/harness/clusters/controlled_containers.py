@@ -109,6 +109,10 @@ def clear_faults(facts: Mapping[str, Any]) -> str:
                 engine.call("unpause", container)
             elif not container.running and _identify(containers) == facts["containers"]:
                 engine.call("start", container)
+    for place, container, _ in running_replicas():
+        with suppress(ClusterError):  # a replica that is down or has just started has no clock skew
+            if container.id in facts["containers"]:
+                BuiltinReplicas("multi-paxos").set_clock(place, 0, 1)
     if not remaining or not _has_proxy(containers):
         return "the cluster is no longer running"
     # The links of a replica whose container is being replaced must be cleared too.
@@ -118,10 +122,11 @@ def clear_faults(facts: Mapping[str, Any]) -> str:
         try:
             network.connect()
         except NetworkError as error:
-            raise ClusterError(f"the network faults could not be removed: {error}") from error
-    for place, _, _ in running_replicas():
-        with suppress(ClusterError):  # a replica that is down or has just started has no clock skew
-            BuiltinReplicas("multi-paxos").set_clock(place, 0, 1)
+            if not host.inspect(TOXIPROXY).running:
+                raise ClusterError(f"the network faults could not be removed: {error}") from error
+            # Toxiproxy's API hangs for minutes while a proxy is connecting to a container that has just been removed.
+            # A restart clears every link too.
+            network.restart_server()
     return "healed its faults"
 
 
