@@ -73,6 +73,10 @@ class RunContext:
     """A phrase that says what the user must add to enable membership changes. It is empty if the user cannot enable them."""
     lacks_sync_tracing: bool = False
     """Whether the replicas are already running without the tracing of system calls that a power loss would need."""
+    can_restore_members: bool = False
+    """Whether only faults change the members, so that any difference from `members` may be undone."""
+    is_running: bool = False
+    """Whether the cluster has already started, so that error messages must not suggest other settings for it."""
 
     @property
     def cluster_kind(self) -> ClusterKind:

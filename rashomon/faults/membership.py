@@ -16,13 +16,13 @@ majority of the other members is up.
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from typing import ClassVar, Literal
 
 from pydantic import Field
 
 from rashomon.faults.claims import ReplicaClaim
-from rashomon.faults.cluster import ClusterError, MemberChange
+from rashomon.faults.cluster import Cluster, ClusterError, MemberChange
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
 from rashomon.faults.parallel import in_parallel
@@ -31,6 +31,8 @@ from rashomon.faults.traits import FaultTraits
 
 CHANGE_SECONDS = 10.0
 """The time limit for getting a membership change confirmed, including retries."""
+CATCH_UP_SECONDS = 3.0
+"""How long a replica that has joined may take to report that it is a member."""
 _POLL_SECONDS = 0.05
 _GROUP_TARGETS = ("minority", "majority", "all")
 
@@ -168,6 +170,10 @@ class Join(MembershipFault):
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         if run.changes_members and len(run.members) == len(run.replicas):
+            if run.is_running:
+                return (
+                    f"{self.name}: this cluster was started without spare replicas: use the fault `leave`, and heal it"
+                )
             return (
                 f"{self.name}: all {len(run.replicas)} replicas are members from the start: add spare replicas, "
                 "as in `replicas: {server: 3, spare: 2}`"
@@ -216,6 +222,8 @@ class Replace(MembershipFault):
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         if self.options.by == "spare" and run.changes_members and len(run.members) == len(run.replicas):
+            if run.is_running:
+                return f"{self.name}: this cluster was started without spare replicas: leave out the option `by`"
             return f"{self.name}: there is no spare replica: use `by: itself`, or `replicas: {{server: 3, spare: 1}}`"
         return super().unsupported_reason(run)
 
@@ -259,6 +267,35 @@ def rejoin(context: FaultContext, number: int, replicas: Sequence[str]) -> Itera
             break
         yield from _change(context, changes, "join", replica)
     context.membership.release(number)
+
+
+def restore_members(cluster: Cluster, expected: Sequence[str]) -> Iterator[float]:
+    """Make `expected` the members again, once all faults are healed. Raises `ClusterError` if a change is not confirmed.
+
+    Healing a fault cannot undo its membership change while another fault prevents a majority or holds the target.
+    """
+    members = cluster.members()
+    steps: list[tuple[Literal["join", "leave"], str]] = [("join", replica) for replica in _not_in(members, expected)]
+    for replica in members:
+        if replica not in expected:
+            steps.append(("leave", replica))
+        elif (yield from _has_forgotten_membership(cluster, replica)):
+            steps += [("leave", replica), ("join", replica)]
+    for f, replica in steps:
+        change = cluster.change_members(f, replica, CHANGE_SECONDS)
+        yield from _wait_for(change)
+        if change.outcome != "confirmed":
+            raise ClusterError(f"it was not confirmed that {change} ({change.reason or 'no replica responded'})")
+
+
+def _has_forgotten_membership(cluster: Cluster, member: str) -> Generator[float, None, bool]:
+    """Return whether a member reports that it is not a member, as after a wipe. A new member gets time to catch up."""
+    for _ in range(round(CATCH_UP_SECONDS / _POLL_SECONDS)):
+        status = cluster.status(member) if cluster.state(member) == "up" else None
+        if member in (status or {}).get("members", [member]):
+            return False
+        yield _POLL_SECONDS
+    return True
 
 
 def _not_in(members: Sequence[str], replicas: Sequence[str]) -> list[str]:

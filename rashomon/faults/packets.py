@@ -34,6 +34,11 @@ class PacketFault(MessageFault):
                 f"{self.name}: the replicas of a {run.cluster} cluster are connected through TCP proxies, which can't affect "
                 "single packets: use `cluster: local`, or the fault `latency` or `reset`"
             )
+        if not run.hits_packets and run.is_running:
+            return (
+                f"{self.name}: the links of this cluster are TCP proxies, which can't affect single packets: use the "
+                "fault `latency` or `reset`, or inject this fault in a campaign"
+            )
         if not run.hits_packets:
             return (
                 f"{self.name}: this fault needs network namespaces, which the replicas of {run.system} don't have here: "

@@ -115,7 +115,7 @@ def test_the_walk_on_a_local_cluster_and_further_faults(local: None, tmp_path: P
         [
             "unknown target 'n9' (the replicas are n1 to n5): did you mean 'n5'?",
             "invalid value for '--latency-ms': 'fast' is not a valid integer: see `rashomon fault latency --help`",
-            "packet-loss: this fault needs network namespaces, which the replicas of multi-paxos don't have here: use the fault `latency` or `reset`, or run `rashomon doctor` to check whether this machine allows namespaces",
+            "packet-loss: the links of this cluster are TCP proxies, which can't affect single packets: use the fault `latency` or `reset`, or inject this fault in a campaign",
             "no replica is isolated: isolate one with `rashomon fault partition --target leader`",
         ]
     )
@@ -157,9 +157,10 @@ def test_a_start_is_undone_if_the_command_is_killed(local: None) -> None:
         wait_for(lambda: any(record.children for record in records()), 100)
         (record,) = records()
         up.kill()
-    wait_for(lambda: not is_alive(record.owner) or any(other.owner is None for other in records()), 100)
+    controller = record.owner or record.controller
+    wait_for(lambda: not is_alive(controller) or any(other.owner is None for other in records()), 100)
     # On a very slow machine the start may have completed just before the kill. The fixture then removes the cluster.
-    assert is_alive(record.owner) or (list(records()) == [] and not find_marked(f"RASHOMON_CLUSTER={record.name}"))
+    assert is_alive(controller) or (list(records()) == [] and not find_marked(f"RASHOMON_CLUSTER={record.name}"))
 
 
 @pytest.mark.long

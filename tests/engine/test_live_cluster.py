@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.faults import membership
 from rashomon.faults.cluster import ClusterError, Link, Mode
 from rashomon.faults.fault import RunContext
 from rashomon.harness.engine import injector, live_cluster
@@ -29,7 +30,17 @@ def cluster(fake: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.setattr(live_cluster, "_MEASURING_SECONDS", 0)
     monkeypatch.setattr(injector, "MAX_HEALING_PROOF_SECONDS", 0)
     history = HistoryWriter(tmp_path / "history.jsonl")
-    yield LiveCluster(fake, RunContext("local", fake.replicas, "raft", "leader", hits_packets=False), history, seed=1)
+    context = RunContext(
+        "local",
+        fake.replicas,
+        "raft",
+        "leader",
+        hits_packets=False,
+        changes_members=True,
+        is_running=True,
+        can_restore_members=True,
+    )
+    yield LiveCluster(fake, context, history, seed=1)
     history.close()
     assert validate(list(history.recorded())) == []
 
@@ -95,6 +106,51 @@ def test_a_fault_that_could_not_be_healed_stays_active(cluster: LiveCluster, fak
     assert cluster.inject("pause", target="n3").evidence.effective
 
 
+def test_a_member_that_could_not_return_joins_when_the_last_fault_is_healed(
+    cluster: LiveCluster, fake: FakeCluster
+) -> None:
+    cluster.inject("leave", target="n3")
+    cluster.inject("kill", target="n2")
+    fake.refusal = "no majority"
+    assert cluster.heal(1).evidence.effective is None
+    with pytest.raises(FaultFailed, match=r"members could not be restored, .* n3 joins \(no majority\)"):
+        cluster.heal(2)
+    fake.refusal = ""
+    assert cluster.heal_all() == []
+    assert fake.members() == fake.replicas
+
+
+def test_a_wiped_member_that_could_not_leave_joins_again_when_the_last_fault_is_healed(
+    cluster: LiveCluster, fake: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def status(replica: str) -> dict[str, object]:
+        is_newcomer = replica == "n3" and "join n3" not in fake.actions
+        return {"role": fake.roles[replica], "members": [] if is_newcomer else list(fake.members())}
+
+    monkeypatch.setattr(membership, "CATCH_UP_SECONDS", 0.05)
+    cluster.inject("wipe", target="n3")
+    cluster.inject("kill", target="n2")
+    monkeypatch.setattr(fake, "status", status)
+    fake.refusal = "no majority"
+    cluster.heal(1)
+    fake.refusal = ""
+    cluster.heal(2)
+    assert fake.actions[-3:] == ["restart n2", "leave n3", "join n3"]
+
+
+@pytest.mark.parametrize(
+    ("options", "delay"),
+    [
+        ({"latency_ms": 50}, "50 ms +- 25 ms"),
+        ({"latency_ms": 51}, "51 ms +- 50 ms"),
+        ({"latency_ms": 40, "jitter_ms": 0}, "40 ms on"),
+    ],
+)
+def test_the_default_jitter_fits_a_small_latency(cluster: LiveCluster, options: dict[str, int], delay: str) -> None:
+    with cluster.fault("latency", **options) as fault:
+        assert fault.description.startswith(delay)
+
+
 def test_invalid_requests_change_nothing(cluster: LiveCluster, fake: FakeCluster) -> None:
     def rejection(name: str, **options: object) -> str:
         with pytest.raises((BadInput, NoLeader)) as error:
@@ -108,6 +164,8 @@ def test_invalid_requests_change_nothing(cluster: LiveCluster, fake: FakeCluster
         rejection("kill", target="n7"),
         rejection("partition", shape="halves", target="n1"),
         rejection("disk-full"),
+        rejection("join"),
+        rejection("replace", by="spare"),
         rejection("kill", target="leader"),
     ] == snapshot(
         [
@@ -116,6 +174,8 @@ def test_invalid_requests_change_nothing(cluster: LiveCluster, fake: FakeCluster
             "unknown target 'n7' (the replicas are n1 to n3): did you mean 'n3'?",
             "fault 'partition': the option 'target' has no effect with shape 'halves': leave out one of the two",
             "disk-full: the replicas of a local cluster use this machine's disk, which Rashomon does not tamper with: use `cluster: simulated`, or the fault `kill` or `pause`",
+            "join: this cluster was started without spare replicas: use the fault `leave`, and heal it",
+            "replace: this cluster was started without spare replicas: leave out the option `by`",
             "no replica reported being the leader within 0 s: heal other faults first, or name a replica as the target, such as n1",
         ]
     )

@@ -16,13 +16,15 @@ from __future__ import annotations
 
 import random
 import threading
+import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Any, NoReturn, Self
 
-from rashomon.faults.cluster import Cluster
+from rashomon.faults.cluster import Cluster, ClusterError
 from rashomon.faults.fault import Evidence, Fault, RunContext
+from rashomon.faults.membership import restore_members
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.faults.targets import Status, candidates_of, names_role
@@ -96,7 +98,13 @@ class LiveCluster:
         context = run_context(
             cluster.kind, cluster.replicas, system, system.title_for_people, system.parts, hits_packets
         )
-        context = replace(context, leader_role=cluster.leader_role, lacks_sync_tracing=system.lacks_sync_tracing)
+        context = replace(
+            context,
+            leader_role=cluster.leader_role,
+            lacks_sync_tracing=system.lacks_sync_tracing,
+            is_running=True,
+            can_restore_members=system.can_restore_members,
+        )
         return cls(cluster, context, history, seed)
 
     # Replicas
@@ -188,7 +196,7 @@ class LiveCluster:
         """Heal one fault, and return it with the evidence of its healing. Other faults stay in effect.
 
         Raises `BadInput` if the fault is not active. Raises `FaultFailed` if its targets do not work again, in which
-        case the fault remains in `active_faults`.
+        case the fault remains in `active_faults`, or if it was the last fault and the members cannot be restored.
         """
         with self._changing:
             if number not in self._active:
@@ -199,6 +207,7 @@ class LiveCluster:
             healed = self._heal(number)
             if number in self._active:
                 raise FaultFailed(_title(healed, healed.evidence.detail))
+            self._restore_members()
             return healed
 
     def heal_all(self) -> list[InjectedFault]:
@@ -214,7 +223,21 @@ class LiveCluster:
                 healed |= {number: self._heal(number) for number in list(self._active)}
                 if failures := [_title(fault, fault.evidence.detail) for fault in self.active_faults()]:
                     raise FaultFailed("; ".join([*failures, *problems]))
+            self._restore_members()
             return list(healed.values())
+
+    def _restore_members(self) -> None:
+        """Complete the membership changes that overlapping faults have prevented, unless a fault is still active."""
+        if self._active or not self._context.can_restore_members:
+            return
+        try:
+            for seconds in restore_members(self._cluster, self._context.members):
+                time.sleep(seconds)
+        except ClusterError as error:
+            raise FaultFailed(
+                f"the faults are healed, but the cluster's members could not be restored, because {error}: heal again, "
+                "or start a new cluster if a majority has lost its data"
+            ) from error
 
     def _prepare(self, name: str, options: Mapping[str, Any]) -> tuple[Fault, dict[str, Any]]:
         """Validate a request for a fault, and wait until its target exists. Returns the fault and its completed options."""

@@ -67,7 +67,7 @@ class BuiltinReplicas(System):
             raise UnknownName(f"{protocol!r} is neither a Protocol nor a System")
         self.Options = self.protocol.Options
         self.roles, self.leader_role = self.protocol.roles, self.protocol.leader_role
-        self.changes_members = self.protocol.changes_members
+        self.changes_members = self.can_restore_members = self.protocol.changes_members
         self.known_parts = self.protocol.known_parts
         self.recognizes_repetitions = self.protocol.recognizes_repetitions
         self.name = protocol

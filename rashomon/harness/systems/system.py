@@ -170,6 +170,8 @@ class System(ABC):
     """The roles that replicas may report in their status. Empty if the roles are unknown."""
     leader_role: str | None = None
     """The `role` that the leader reports in its status, or None if the system has no leader."""
+    can_restore_members: bool = False
+    """Whether only faults change the members, so that any difference from the initial members may be undone."""
     changes_members: bool = False
     """Whether the system supports membership changes, in which replicas join and leave a running cluster."""
     known_parts: tuple[str, ...] | None = (SERVER, SPARE)
