@@ -24,7 +24,7 @@ from rashomon.harness.report.markdown import markdown_table
 SECTIONS = {
     "Running campaigns": ("run", "CampaignResults", "RunResult", "CampaignCase"),
     "Controlling a cluster": (
-        "cluster", "Cluster", "ClusterClient", "Reply", "ClusterFault", "BackgroundWorkload", "ClusterResult",
+        "cluster", "InteractiveCluster", "ClusterClient", "Reply", "ClusterFault", "BackgroundWorkload", "ClusterResult",
     ),
     "Recording histories": ("Recorder", "RecordedOperation"),
     "Checking histories": ("check", "CheckResult", "Finding", "Limits", "HistoryOperation"),

@@ -44,4 +44,4 @@ class UnexpectedVerdict(AssertionError):
 
 
 class OperationFailed(AssertionError):
-    """Raised if a test needs an operation on a `Cluster` to succeed, and the operation failed or has an unknown outcome."""
+    """Raised if a test needs an operation on a cluster to succeed, and the operation failed or has an unknown outcome."""

@@ -22,7 +22,7 @@ import pytest
 
 if TYPE_CHECKING:
     from rashomon.harness.api.campaigns import CampaignCase
-    from rashomon.harness.api.cluster import Cluster
+    from rashomon.harness.api.cluster import InteractiveCluster
 
 _RANDOM = "random"
 _MARKER = (
@@ -114,7 +114,7 @@ def rashomon_case(request: pytest.FixtureRequest) -> CampaignCase:
 
 
 @pytest.fixture
-def rashomon_cluster(request: pytest.FixtureRequest) -> Iterator[Callable[..., Cluster]]:
+def rashomon_cluster(request: pytest.FixtureRequest) -> Iterator[Callable[..., InteractiveCluster]]:
     """A function with the parameters of `rashomon.cluster` that returns a running cluster. It stops after the test."""
     from rashomon.pytest_plugin.clusters import ClusterFactory
 

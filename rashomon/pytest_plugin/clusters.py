@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from rashomon.harness.api.cluster import Cluster, cluster
+from rashomon.harness.api.cluster import InteractiveCluster, cluster
 from rashomon.pytest_plugin.collection import base_directory
 
 
@@ -18,9 +18,9 @@ class ClusterFactory:
 
     def __init__(self, test: pytest.Item, results: Path) -> None:
         self._test, self._results = test, results
-        self._clusters: list[Cluster] = []
+        self._clusters: list[InteractiveCluster] = []
 
-    def __call__(self, system: str | PathLike[str], **arguments: Any) -> Cluster:
+    def __call__(self, system: str | PathLike[str], **arguments: Any) -> InteractiveCluster:
         __tracebackhide__ = True
         test = self._test
         if (seed := test.config.option.rashomon_seed) is not None:

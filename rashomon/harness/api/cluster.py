@@ -44,15 +44,15 @@ def cluster(
     check_client: bool = True,
     name: str | None = None,
     results: str | PathLike[str] = "results",
-) -> Cluster:
-    """Return a `Cluster`, which runs for the duration of a `with` block. Nothing is printed.
+) -> InteractiveCluster:
+    """Return an `InteractiveCluster`, which runs for the duration of a `with` block. Nothing is printed.
 
     - `system`: the path of a system description, or a name such as `raft` or `etcd`.
     - `replicas`: the number of replicas, with the same default as in a campaign.
     - `cluster`: whether the replicas are local processes or containers.
     - `options`: the options of the system, such as `{"replication": "async"}`, and its seeded `bugs`.
     - `workload`: a name such as `queue`, or a name with options such as `{"register": {"cas": 0}}`. The workload
-      determines the functions that clients can call, the checkers, and the operations of `Cluster.workload`.
+      determines the functions that clients can call, the checkers, and the operations of `InteractiveCluster.workload`.
     - `seed`: determines the workload's operations and the random choices of faults.
     - `clients`, `checks`, `require`, `recovery_seconds`: the same as the campaign keys with these names.
     - `check_client`: whether to run `rashomon check-client` first, if the system description is new or has changed.
@@ -85,7 +85,9 @@ def cluster(
         spec, *others = parse_mapping(campaign, Path(), overrides, _ORIGIN)
     if others:
         raise BadInput(f"workload={workload!r:.80}: a cluster has only one workload")
-    return Cluster(ClusterSession(_interactive(spec, name), Path.cwd(), Path(results).absolute(), check_client))
+    return InteractiveCluster(
+        ClusterSession(_interactive(spec, name), Path.cwd(), Path(results).absolute(), check_client)
+    )
 
 
 def _interactive(spec: RunSpec, name: str | None) -> RunSpec:
@@ -97,7 +99,7 @@ def _interactive(spec: RunSpec, name: str | None) -> RunSpec:
 
 @dataclass(frozen=True, repr=False)
 class ClusterResult(RunResult):
-    """The result of `Cluster.check`. It has all attributes of `RunResult`, and is true if `assert_valid` passes."""
+    """The result of `InteractiveCluster.check`. It has all attributes of `RunResult`, and is true if `assert_valid` passes."""
 
     client_bugs: dict[str, str] = field(default_factory=dict)
     """The bug that `rashomon check-client` found in the system's client, by the path of the system's description."""
@@ -119,7 +121,7 @@ class ClusterResult(RunResult):
         return f"<ClusterResult {self.case}: {self.verdict}>"
 
 
-class Cluster:
+class InteractiveCluster:
     """A cluster of real replicas that a program controls. Create it with `rashomon.cluster`. Thread-safe.
 
     The cluster starts when its `with` block begins. It stops when `check` is called or the block ends, and leaves an
@@ -229,4 +231,4 @@ class Cluster:
             raise BadInput(f"the cluster has no replica {replica!r}: its replicas are {', '.join(self.replicas)}")
 
     def __repr__(self) -> str:
-        return f"<Cluster {self._session.spec.case}>"
+        return f"<InteractiveCluster {self._session.spec.case}>"

@@ -1,4 +1,4 @@
-"""The faults and background workloads of a `Cluster`. Each lasts until its `with` block ends."""
+"""The faults and background workloads of an `InteractiveCluster`. Each lasts until its `with` block ends."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def require_number(name: str, value: object) -> None:
 
 
 class ClusterFault:
-    """A fault that `Cluster.fault` has injected. The end of its `with` block heals it."""
+    """A fault that `InteractiveCluster.fault` has injected. The end of its `with` block heals it."""
 
     name: str
     """The name of the fault, such as `partition`."""
@@ -68,7 +68,7 @@ class ClusterFault:
 
 
 class BackgroundWorkload:
-    """The clients that `Cluster.workload` has started. The end of its `with` block stops them."""
+    """The clients that `InteractiveCluster.workload` has started. The end of its `with` block stops them."""
 
     def __init__(self, session: ClusterSession, clients: InteractiveClients, rate_per_second: float) -> None:
         self._session, self._clients = session, clients

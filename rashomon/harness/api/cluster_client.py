@@ -1,4 +1,4 @@
-"""The clients that `Cluster.client` returns, and the replies to their operations."""
+"""The clients that `InteractiveCluster.client` returns, and the replies to their operations."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ class Reply:
 
 
 class ClusterClient:
-    """Sends operations to a `Cluster`, and records them in its history. Several threads may share a client.
+    """Sends operations to an `InteractiveCluster`, and records them in its history. Several threads may share a client.
 
     Every method returns a `Reply`, also if the operation fails or times out. A method raises `BadInput`, without
     sending anything, if the system does not have the operation or if an argument is invalid.
