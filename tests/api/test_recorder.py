@@ -9,6 +9,7 @@ from contextlib import suppress
 from datetime import datetime
 
 import pytest
+import requests
 
 import rashomon
 from rashomon import BadInput, Recorder, UnexpectedVerdict
@@ -165,3 +166,17 @@ def test_a_mistake_in_the_test_is_no_verdict_even_if_its_exception_is_swallowed(
 def test_a_clock_must_not_go_backward():
     with pytest.raises(BadInput, match="the clock went backward by 1 s"):
         write(Recorder(clock=iter([2, 1]).__next__), 1)
+
+
+def test_keys_that_a_history_would_merge_are_rejected():
+    recorder = Recorder()
+    recorder.operation("write", key=1, value=5).ok()
+    with pytest.raises(BadInput, match="cannot distinguish the keys 1 and '1'"):
+        recorder.operation("read", key="1")
+
+
+def test_the_timeout_of_a_library_is_never_a_definite_failure():
+    recorder = Recorder(not_done=OSError)
+    with suppress(OSError), recorder.operation("write", key="x", value=1):
+        raise requests.ReadTimeout
+    assert recorder.history[-1]["type"] == "info"

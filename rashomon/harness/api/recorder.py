@@ -71,6 +71,7 @@ class Recorder:
         self._origin: float | None = None
         self._latest = -math.inf
         self._processes = _ProcessAssigner()
+        self._keys_by_text: dict[str, Any] = {}
         self._misuse: str | None = None
         """The first error in the use of the recorder. It is kept because the test's own threads may swallow exceptions."""
 
@@ -102,6 +103,7 @@ class Recorder:
         if replica is not None:
             fields["replica"] = str(replica)
         with self._lock:
+            self._check_key(fields["key"])
             invocation = {"type": "invoke", "process": self._processes.acquire(process), **fields}
             self._append(invocation)
         return RecordedOperation(self, invocation)
@@ -136,6 +138,12 @@ class Recorder:
         file.parent.mkdir(parents=True, exist_ok=True)
         write_history(self._snapshot(), file, format)
         return file
+
+    def _check_key(self, key: Any) -> None:
+        """Reject a key such as 1 after "1". A history identifies keys by their text, so it would merge the two."""
+        earlier = self._keys_by_text.setdefault(str(key), key)
+        if earlier != key:
+            self._reject(f"a history cannot distinguish the keys {earlier!r:.40} and {key!r:.40}: rename either key")
 
     def _snapshot(self) -> list[Event]:
         with self._lock:
@@ -269,9 +277,10 @@ class RecordedOperation:
 
 def _is_abandoned(error: BaseException) -> bool:
     """Return whether an error means that the caller stopped waiting. That never proves a failure, even if `not_done`
-    lists a base class such as `OSError`.
+    lists a base class such as `OSError`. Many libraries, such as requests and redis, define timeout classes that do not
+    derive from `TimeoutError`, so timeouts are recognized by the names of their classes.
     """
-    return isinstance(error, TimeoutError) or not isinstance(error, Exception)
+    return not isinstance(error, Exception) or any("Timeout" in kind.__name__ for kind in type(error).__mro__)
 
 
 def _describe(reason: object) -> str:
