@@ -173,7 +173,7 @@ class HomePage:
         return Tile(title, value, detail, HomeQuery().link(when=period), "valid" if finished else "")
 
     def _describe_unexpected(self, entries: Sequence[ResultEntry]) -> str:
-        """Count results by verdict, and their new findings: `2 violations, 1 failed; 1 finding first seen`."""
+        """Count results by verdict, and their new findings: `unexpected: 2 violations; 1 finding first seen`."""
         verdicts = ", ".join(
             f"{count:,} {status}{'s' if status == 'violation' and count > 1 else ''}"
             for status, count in Counter(entry.status for entry in entries).most_common()
@@ -181,7 +181,7 @@ class HomePage:
         new = sum(
             mark.state == "new" for entry in entries if entry.kind == "run" for mark in self.overview.marks(entry)
         )
-        return verdicts + (f"; {new:,} finding{'s' if new > 1 else ''} first seen" if new else "")
+        return f"unexpected: {verdicts}" + (f"; {new:,} finding{'s' if new > 1 else ''} first seen" if new else "")
 
 
 def home_policy() -> str:
