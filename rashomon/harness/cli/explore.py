@@ -64,7 +64,7 @@ _DELIVERIES = ("sent", "lost", "late", "duplicated")
 @click.command("explore")
 @campaign_or_system_argument
 @click.option("--runs", "--times", "runs", type=click.IntRange(1, 100_000_000), metavar="N",
-              help="Stop after N runs of each case, not counting seeds that failed before.")  # fmt: skip
+              help="Stop after N runs of each case. Simulated regression seeds are not counted.")  # fmt: skip
 @click.option("--minutes", type=MINUTES_UP_TO_A_WEEK, metavar="M",
               help="Stop after M minutes in total. Default: 1 for simulated clusters, 10 for real replicas, and no limit "
               "if --runs is given.")  # fmt: skip

@@ -188,7 +188,7 @@ def _explore(
             out.print("[yellow]Interrupted[/]: the next invocation will repeat this run.")
             break
         failures = failures + 1 if outcome.verdict == "failed" else 0
-        new_runs += trial.purpose != "regression"
+        new_runs += 1
         finding = search.record(trial, outcome)
         state.seconds = round(seconds_before + time.monotonic() - began, 3)
         save_state(directory, state)
