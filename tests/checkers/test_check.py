@@ -27,7 +27,8 @@ from rashomon.harness.checkers.finding_text import render_bars
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.checkers.models.user_model import ModelError, guard_model, model_by_name
-from rashomon.harness.cli.check import _json_text, show_progress
+from rashomon.harness.cli.check import show_progress
+from rashomon.harness.cli.json_output import json_text
 from rashomon.harness.cli.main import main
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.operations import HistoryOperation
@@ -715,7 +716,7 @@ def test_numbers_that_are_too_large_never_become_infinite(tmp_path: Path) -> Non
         completed.exit_code,
         snapshot("history.jsonl:1: not JSON (the number 1e400 is too large)") in wording(completed.stderr),
     ) == (3, True)
-    assert json.loads(_json_text([math.inf, {"x": -math.inf}])) == ["Infinity", {"x": "-Infinity"}]
+    assert json.loads(json_text([math.inf, {"x": -math.inf}])) == ["Infinity", {"x": "-Infinity"}]
 
 
 def test_reads_of_nil_are_reads_of_null_unless_they_are_said_to_be_unknown(tmp_path: Path) -> None:
