@@ -138,7 +138,7 @@ def test_a_run_that_does_not_use_the_plugin_imports_nothing_else(trial):
         "import sys\n"
         "def test_fails():\n    assert False\n"
         "def test_modules():\n"
-        "    assert {name for name in sys.modules if 'rashomon' in name} == {'rashomon', 'rashomon.pytest_plugin'}\n"
+        "    assert {name for name in sys.modules if name.startswith('rashomon')} == {'rashomon', 'rashomon.pytest_plugin'}\n"
         "    assert not {'pydantic', 'yaml', 'click', 'rich', 'requests'} & sys.modules.keys()\n"
     )
     output, outcomes = run_pytest(trial, "test_plain.py")

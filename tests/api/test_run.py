@@ -163,9 +163,7 @@ def test_a_system_that_does_not_start_raises_an_error(tmp_path, monkeypatch):
 
 @pytest.mark.slow
 def test_the_public_names_are_listed_without_importing_them():
-    program = (
-        "import sys, rashomon; print(*dir(rashomon)); print(*(name for name in sys.modules if 'rashomon' in name))"
-    )
+    program = "import sys, rashomon; print(*dir(rashomon)); print(*(name for name in sys.modules if name.startswith('rashomon')))"
     names, modules = subprocess.check_output([sys.executable, "-c", program], text=True).splitlines()
     assert {name for name in names.split() if not name.startswith("__")} == set(rashomon.__all__)
     assert modules == "rashomon"
