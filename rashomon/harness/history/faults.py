@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import Any, Literal, TypeGuard
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.harness.history.events import NEMESIS, Event
@@ -108,7 +108,7 @@ def find_injections(history: Iterable[Event]) -> list[RecordedInjection]:
     by_number: dict[int, RecordedInjection] = {}
     for event in history:
         number, time = event.get("number"), event.get("time")
-        if event.get("process") != NEMESIS or not isinstance(number, int) or not isinstance(time, int):
+        if event.get("process") != NEMESIS or not isinstance(number, int) or not _is_time(time):
             continue
         injection = by_number.setdefault(number, RecordedInjection(number, str(event.get("fault", "?")), begun_at=time))
         f, is_begin = event.get("f"), event.get("type") == "invoke"
@@ -175,9 +175,14 @@ def _add_packets(injection: RecordedInjection, packets: Any) -> None:
         )
 
 
+def _is_time(value: object) -> TypeGuard[int]:
+    """Return whether a value is a possible time in nanoseconds. Larger integers would overflow later calculations."""
+    return isinstance(value, int) and abs(value) < 2**63
+
+
 def _applied_at(event: Event, time: int) -> int:
     applied = event.get("applied")
-    return applied if isinstance(applied, int) else time
+    return applied if _is_time(applied) else time
 
 
 def _evidence(event: Event) -> tuple[Proof, str, list[dict[str, Any]]]:
