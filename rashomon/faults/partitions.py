@@ -16,13 +16,13 @@ from rashomon.faults.probing import expect_failure, expect_ok, measure_links
 from rashomon.faults.targets import TARGET_DESCRIPTION, choose_targets, target_problem, with_roles
 from rashomon.faults.traits import FaultTraits, MinorityState, TargetIsolation
 
-Shape = Literal["halves", "random-halves", "isolate", "bridge", "ring", "one-way", "clients"]
+Shape = Literal["halves", "random-halves", "minority-third", "isolate", "bridge", "ring", "one-way", "clients"]
 Groups = Sequence[Sequence[str]]
 
 _MIN_REPLICAS = {"bridge": 3, "ring": 3, "clients": 1}
 SHAPES_WITH_TARGET = ("isolate", "one-way", "clients")
 _DIRECTIONS = ("outgoing", "incoming")
-_SHAPES_WITH_SIDES = ("halves", "random-halves", "isolate")
+_SHAPES_WITH_SIDES = ("halves", "random-halves", "minority-third", "isolate")
 
 
 def links_between(groups: Groups) -> set[Link]:
@@ -41,6 +41,12 @@ def split(replicas: Sequence[str]) -> tuple[list[str], list[str]]:
     """Split the replicas into two halves. If their number is odd, the second half is larger."""
     middle = len(replicas) // 2
     return list(replicas[:middle]), list(replicas[middle:])
+
+
+def split_off_third(replicas: Sequence[str]) -> tuple[list[str], list[str]]:
+    """Split off the largest group that is less than a third of the replicas, but at least one replica."""
+    size = max(1, (len(replicas) - 1) // 3)
+    return list(replicas[:size]), list(replicas[size:])
 
 
 def split_around_bridge(order: Sequence[str]) -> tuple[list[str], list[str], list[str]]:
@@ -83,9 +89,9 @@ class PartitionOptions(FaultOptions):
     shape: Shape = Field(
         default="random-halves",
         description="the shape of the network partition: `halves` or `random-halves` (two sides whose sizes differ "
-        "by at most one, for split brain), `isolate` (the target is cut off), `bridge` (two halves joined by one "
-        "replica), `ring` (overlapping majorities), `one-way` (asymmetric), or `clients` (clients "
-        "cannot reach the target)",
+        "by at most one, for split brain), `minority-third` (less than a third is cut off), `isolate` (the target "
+        "is cut off), `bridge` (two halves joined by one replica), `ring` (overlapping majorities), `one-way` "
+        "(asymmetric), or `clients` (clients cannot reach the target)",
     )
     target: str = Field(
         default="one", description=f"for the shapes `isolate`, `one-way` and `clients`, {TARGET_DESCRIPTION}"
@@ -101,8 +107,8 @@ class PartitionOptions(FaultOptions):
     )
     clients: bool = Field(
         default=False,
-        description="for the shapes `halves`, `random-halves` and `isolate`, whether clients are also cut off from "
-        "the smaller half (the first half if they are equal) or from the isolated replicas",
+        description="for the shapes `halves`, `random-halves`, `minority-third` and `isolate`, whether clients are also "
+        "cut off from the smaller side (the first half if they are equal) or from the isolated replicas",
     )
 
 
@@ -179,6 +185,11 @@ class Partition(Fault):
 
         n1  n4  |  n2  n3  n5
 
+    `minority-third` cuts off the largest group that is less than a third of the replicas, but at least one replica.
+    The group is chosen at random, and its replicas still reach each other:
+
+        n2  n6  |  n1  n3  n4  n5  n7
+
     `isolate` cuts the target off from all other replicas. Several targets are also cut off from each other:
 
         n3  |  n1  n2  n4  n5
@@ -207,8 +218,8 @@ class Partition(Fault):
 
         clients  -x->  n3               clients  --->  n1  n2  n4  n5
 
-    The shapes that split the cluster into halves divide its current members. Each non-member, such as a spare replica,
-    is put on a random side. `bridge` and `ring` leave non-members connected.
+    The shapes that split the cluster into two sides divide its current members. Each non-member, such as a spare
+    replica, is put on a random side. `bridge` and `ring` leave non-members connected.
 
     The fault is verified with pings, which must fail on the cut links and succeed on the other links.
     """
@@ -305,7 +316,8 @@ class Partition(Fault):
             first, bridge, second = split_around_bridge(order)
             description = " -- ".join(_names(group, replicas) for group in (first, bridge, second))
             return Cut(links_between([first, second]), [*first, *second], description)
-        smaller, larger = split(members if shape == "halves" else order)
+        divide = split_off_third if shape == "minority-third" else split
+        smaller, larger = divide(members if shape == "halves" else order)
         for spare in (replica for replica in replicas if replica not in members):
             rng.choice((smaller, larger)).append(spare)
         return self._cut_between([smaller, larger], smaller, replicas)

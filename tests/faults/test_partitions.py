@@ -76,6 +76,13 @@ def test_random_halves_have_the_sizes_of_halves_and_differ_by_seed(count: int) -
     assert len(splits) > 1
 
 
+@pytest.mark.parametrize(("count", "cut_off"), [(2, 1), (3, 1), (6, 1), (7, 2), (9, 2), (10, 3)])
+def test_minority_third_cuts_off_one_connected_group(count: int, cut_off: int) -> None:
+    cluster, injection = inject(count, 1, shape="minority-third")
+    assert sorted(len(group) for group in islands(cluster)) == [cut_off, count - cut_off]
+    assert set(injection.targets) in islands(cluster)
+
+
 @pytest.mark.parametrize("count", SIZES)
 def test_isolated_replicas_reach_no_other_replica(count: int) -> None:
     cluster, injection = inject(count, 3, shape="isolate", target="one")
