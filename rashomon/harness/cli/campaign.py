@@ -13,7 +13,7 @@ from rashomon.harness.cli.case import exit_code, print_network, run_case
 from rashomon.harness.cli.ci_output import publish, publish_blocked, result_of, run_fields, summarize_runs
 from rashomon.harness.cli.json_output import JsonFields
 from rashomon.harness.cli.story import has_few_scenarios
-from rashomon.harness.cli.terminal import console, plain_table, verdict_cell
+from rashomon.harness.cli.terminal import console, counted, plain_table, verdict_cell
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
     EXIT_UNKNOWN,
@@ -39,8 +39,11 @@ def run_campaign(
     stories: bool | None = None,
     fields: JsonFields | None = None,
     rerun: Callable[[RunResult], str] | None = None,
+    stops_at_unexpected: bool = False,
 ) -> int:
-    """Run the cases of a campaign in order, and return the exit code. A failed case does not stop the campaign.
+    """Run the cases of a campaign in order, and return the exit code.
+
+    A case that fails, or does not end as expected, stops the campaign only if `stops_at_unexpected` is set.
 
     Simulated cases run on `executor` if it is given. `stories` says whether to print the whole story of each scenario. By
     default, the stories are printed if there are few scenarios. The fields of `--json` are added to `fields`. `rerun` returns
@@ -62,7 +65,7 @@ def run_campaign(
     whole_stories = has_few_scenarios(cases) if stories is None else stories
     runner = _PrintedRunner(out, cases, results, interrupt, simulate, whole_stories)
     try:
-        runner.run()
+        runner.run(stops_at_unexpected)
     finally:
         runs = [runner.result_by_directory[path] for path in runner.directories]
         fields.update(
@@ -128,6 +131,9 @@ class _PrintedRunner(CampaignRunner):
             proved = _proof_seconds(decisive)
             remark = f"; the proof was complete after {proved:.1f} s" if proved else ""
         self._out.print(f"    {tried} of {total} seeds tried{remark}")
+
+    def show_early_stop(self, not_started: int) -> None:
+        self._out.print(f"Skipping the remaining {counted(not_started, 'run')}.", style="dim")
 
     def show_interruption(self, not_started: int) -> None:
         remaining = f"{not_started} of {len(self.cases)} cases were not started"

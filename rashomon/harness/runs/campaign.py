@@ -41,8 +41,11 @@ class CampaignRunner:
     def show_interruption(self, not_started: int) -> None:
         """Show that the campaign was interrupted."""
 
-    def run(self) -> None:
-        """Run the cases in order. A failed case does not stop the campaign.
+    def show_early_stop(self, not_started: int) -> None:
+        """Show that the remaining cases are skipped, because a case did not end as expected."""
+
+    def run(self, stops_at_unexpected: bool = False) -> None:
+        """Run the cases in order. A failed case stops the campaign only if `stops_at_unexpected` is set.
 
         If a case sets `until_violation`, its remaining seeds are skipped once one seed has produced the violation that
         the case looks for.
@@ -69,6 +72,9 @@ class CampaignRunner:
                 self.finished.append(outcome)
             if self.interrupt.is_set():
                 self.show_interruption(len(waiting))
+                break
+            if stops_at_unexpected and waiting and (isinstance(outcome, RashomonError) or not outcome.as_expected):
+                self.show_early_stop(len(waiting))
                 break
 
     def write_overview(self) -> Path:
