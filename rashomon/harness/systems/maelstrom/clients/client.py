@@ -1,8 +1,8 @@
 """The interface of a workload's client. It performs no I/O, so that the same code runs in real and in virtual time.
 
-A client is a generator: it yields the body of a request, and is resumed with the body of the response. The caller adds `msg_id`,
-sends the request to the client's node, and matches the response by `in_reply_to`. If no response arrives in time, the caller
-resumes the generator with `TIMEOUT`.
+A client is a generator: it yields the body of a request, and is resumed with the body of the response. The caller adds
+`msg_id`, sends the request to the client's node, and matches the response by `in_reply_to`. If no response arrives in time, the
+caller resumes the generator with `TIMEOUT`.
 """
 
 from __future__ import annotations
@@ -35,6 +35,11 @@ class WorkloadClient(ABC):
         self.node = node
         self.nodes = nodes
         self.topology = topology
+
+    @classmethod
+    def timeout_seconds(cls, latency_seconds: float) -> float:
+        """Return how long the client waits for a response by default, given the mean latency between nodes."""
+        return 5.0
 
     def setup_requests(self) -> list[Body]:
         """Return the requests that a node needs after `init` and before any operation, such as `topology`."""

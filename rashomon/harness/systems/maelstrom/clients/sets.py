@@ -1,0 +1,32 @@
+"""The clients of the `broadcast` and `g-set` workloads."""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+
+from rashomon.harness.systems.maelstrom.clients.client import Body, WorkloadClient
+from rashomon.harness.systems.maelstrom.clients.responses import as_list, call
+from rashomon.harness.systems.maelstrom.topology import neighbors
+from rashomon.node.machine import Operation
+from rashomon.node.protocol import Outcome
+
+
+class BroadcastClient(WorkloadClient):
+    """Sends `topology {topology}` once, and then `broadcast {message}` and `read`, which returns `messages`."""
+
+    def setup_requests(self) -> list[Body]:
+        return [{"type": "topology", "topology": neighbors(self.topology, self.nodes)}]
+
+    def execute(self, operation: Operation) -> Generator[Body, Body, Outcome]:
+        if operation["f"] == "add":
+            return call({"type": "broadcast", "message": operation["value"]})
+        return call({"type": "read"}, "messages", as_list)
+
+
+class GrowOnlySetClient(WorkloadClient):
+    """Sends `add {element}` and `read`, which returns the elements as `value`."""
+
+    def execute(self, operation: Operation) -> Generator[Body, Body, Outcome]:
+        if operation["f"] == "add":
+            return call({"type": "add", "element": operation["value"]})
+        return call({"type": "read"}, "value", as_list)
