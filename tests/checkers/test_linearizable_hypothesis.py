@@ -19,6 +19,7 @@ from rashomon.harness.checkers.linearizable.linearization import find_linearizat
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, set_positions_by_time
 from tests.support.brute import linearizable, operation
+from tests.support.builtin_models import SEQUENTIAL_MODELS
 from tests.support.soundness import history_count
 
 ALPHABETS: dict[str, list[tuple[str, list[Any], list[Any]]]] = {
@@ -93,7 +94,7 @@ ALPHABETS: dict[str, list[tuple[str, list[Any], list[Any]]]] = {
 
 
 def test_every_model_has_an_alphabet() -> None:
-    assert set(ALPHABETS) == set(MODELS)
+    assert set(ALPHABETS) == set(SEQUENTIAL_MODELS)
 
 
 @st.composite

@@ -17,6 +17,7 @@ from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.history.operations import HistoryOperation, set_positions_by_time
 from tests.checkers.test_linearizable_fast import CASES, Make
 from tests.support.brute import linearizable, linearizable_register_history, operation, random_register_history
+from tests.support.builtin_models import SEQUENTIAL_MODELS
 from tests.support.references import REFERENCES, random_history
 from tests.support.snapshots import message_contains
 from tests.support.soundness import history_count, report
@@ -60,7 +61,7 @@ def of_the_reference(name: str) -> Make:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", MODELS)
+@pytest.mark.parametrize("name", SEQUENTIAL_MODELS)
 def test_valid_histories_of_any_values_have_a_linearization(name: str) -> None:
     compare_with_brute_force(f"{name}, any values", MODELS[name](), of_the_reference(name), 54, history_count(200))
 

@@ -18,6 +18,7 @@ from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.history.values import canonical, show
 from rashomon.node.machines.kv import json_equal
 from tests.support.brute import linearizable, operation
+from tests.support.builtin_models import SEQUENTIAL_MODELS
 from tests.support.references import REFERENCES, random_history
 from tests.support.snapshots import matches, message_contains, message_matches
 from tests.support.soundness import history_count, report
@@ -132,7 +133,7 @@ def random_step(name: str, rng: random.Random, state: Any, number: int) -> tuple
     return f, value, after, result
 
 
-@pytest.mark.parametrize("name", MODELS)
+@pytest.mark.parametrize("name", SEQUENTIAL_MODELS)
 def test_a_model_agrees_with_its_reference(name: str) -> None:
     """In random runs the model accepts the right result only."""
     model: Model = MODELS[name]()
@@ -161,7 +162,7 @@ def test_a_model_agrees_with_its_reference(name: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", MODELS)
+@pytest.mark.parametrize("name", SEQUENTIAL_MODELS)
 def test_pure_operations_never_change_a_state(name: str) -> None:
     model: Model = MODELS[name]()
     rng = random.Random(name)
@@ -195,14 +196,14 @@ def compare_with_brute_force(name: str, seed: int, wanted: int) -> Counter[bool]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", MODELS)
+@pytest.mark.parametrize("name", SEQUENTIAL_MODELS)
 def test_small_histories_of_every_model_agree_with_brute_force(name: str) -> None:
     outcomes = compare_with_brute_force(name, seed=1, wanted=400)
     assert min(outcomes[True], outcomes[False]) > 20, outcomes
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", MODELS)
+@pytest.mark.parametrize("name", SEQUENTIAL_MODELS)
 def test_many_small_histories_of_every_model_agree_with_brute_force(name: str) -> None:
     """`RASHOMON_SOUNDNESS` sets the number of histories. `make test-soundness` defines it."""
     compare_with_brute_force(name, seed=2, wanted=history_count(300))

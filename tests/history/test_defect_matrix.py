@@ -66,6 +66,8 @@ KINDS = {
     ),
     **model_kind("mailbox", ("send", "a", None), ("mark", "a", True), ("list", None, [["a", True]]), []),
     **model_kind("revisions", ("put", 11, 2), ("put", 12, 3), ("get", None, [12, 3, 3]), [11, 2, 2]),
+    **model_kind("echo", ("echo", 11, 11), ("echo", "a", "a"), ("echo", 12, 12), 11),
+    **model_kind("unique-ids", ("generate", None, 11), ("generate", None, "a"), ("generate", None, 12), 11),
     "transactions": transactions("transactions", "transaction", "w", 12, 11),
     "list-append": transactions("strict-serializable", "txn", "append", [11, 12], [11]),
     "rw-register": transactions("strict-serializable", "txn", "w", 12, 11),

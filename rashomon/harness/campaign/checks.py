@@ -11,6 +11,7 @@ from rashomon.harness.checkers.client_errors import ClientErrors
 from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.checkers.liveness import NO_PROGRESS, Liveness
+from rashomon.harness.checkers.maelstrom_remarks import add_maelstrom_remarks
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.result import CheckResult, Finding
@@ -89,6 +90,8 @@ def run_checkers(checkers: Iterable[Checker], history: Sequence[Event], options:
     """
     checkers = list(checkers)
     results = [run_checker(checker, history, options) for checker in checkers]
+    if options.is_maelstrom_program:
+        results = list(map(add_maelstrom_remarks, results))
     client = next((result for result in results if result.checker == ClientErrors.name), None)
     if client is None:
         return results

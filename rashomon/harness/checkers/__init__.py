@@ -14,6 +14,7 @@ CHECKERS = Registry(
         "consistency": "rashomon.harness.checkers.consistency:Consistency",
         "convergent": "rashomon.harness.checkers.causal:Convergent",
         "counter": "rashomon.harness.checkers.models.counter.single_pass:CounterChecker",
+        "echo": "rashomon.harness.checkers.models.echo:EchoChecker",
         "faults": "rashomon.harness.checkers.fault_evidence:FaultsChecker",
         "invariants": "rashomon.harness.checkers.invariants:ReportedViolations",
         "isolation": "rashomon.harness.checkers.isolation.of_runs:Isolation",
@@ -27,6 +28,7 @@ CHECKERS = Registry(
         "sequential": "rashomon.harness.checkers.sequential:Sequential",
         "set": "rashomon.harness.checkers.models.set.single_pass:SetChecker",
         "staleness": "rashomon.harness.checkers.staleness:Staleness",
+        "unique-ids": "rashomon.harness.checkers.models.unique_ids:UniqueIdsChecker",
     },
     groups=("rashomon.checkers",),
 )

@@ -82,6 +82,9 @@ OTHER_ANOMALIES: tuple[str, ...] = (
     "writes out of order",
     # Bank
     "wrong total",
+    # Echo and unique IDs
+    "wrong echo",
+    "duplicate id",
     # Liveness
     "no progress",
     "replica crashed",
@@ -92,7 +95,8 @@ OTHER_ANOMALIES: tuple[str, ...] = (
     "low success rate",
     "replica not recovered",
 )
-"""The names of further anomalies, which the `isolation`, `bank`, `liveness` and `requirements` checkers report.
+"""The names of further anomalies, which rule models and the `isolation`, `bank`, `liveness` and `requirements` checkers
+report.
 
 A campaign can list any of these names under `expect`.
 """

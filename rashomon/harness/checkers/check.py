@@ -33,16 +33,20 @@ from rashomon.harness.checkers.isolation import MODEL_NAMES as ISOLATION_LEVELS
 from rashomon.harness.checkers.isolation import STRONGEST, check_file, check_list
 from rashomon.harness.checkers.limits import SECONDS_PER_REPORT
 from rashomon.harness.checkers.linearizable import Linearizable
+from rashomon.harness.checkers.maelstrom_remarks import add_maelstrom_remarks
+from rashomon.harness.checkers.model_choice import Locate, detect_model
 from rashomon.harness.checkers.models import MODELS, traits_by_name
 from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.checkers.models.rule_model import RuleModel, describe_missing_specification
 from rashomon.harness.checkers.models.traits import load_part, traits_of
 from rashomon.harness.checkers.models.user_model import guard_model, model_by_name, model_from_class
 from rashomon.harness.checkers.reading_notes import add_reading_notes, name_positions
 from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.rule_checker import check_by_rules
 from rashomon.harness.checkers.truncated_files import check_truncated_file
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import open_history
-from rashomon.harness.history.formats.directories import is_history_of_run
+from rashomon.harness.history.formats.directories import is_history_of_maelstrom, is_history_of_run
 from rashomon.harness.history.formats.jepsen import JEPSEN_FORMATS, is_read_of_nil
 from rashomon.harness.history.formats.python import record_from
 from rashomon.harness.history.formats.reader import HistoryReader
@@ -60,8 +64,6 @@ __all__ = ["AUTO", "Finding", "History", "Result", "check"]
 AUTO = "auto"
 Result = CheckResult
 History = str | PathLike[str] | HistoryReader | PairedOperations | Iterable[Mapping[str, Any] | HistoryOperation]
-_Locate = Callable[[HistoryOperation], str]
-"""A function that formats the location of an operation for error messages, such as `history.edn:7`."""
 _ELLE_WORKLOADS = ("list-append", "rw-register", "txn-list-append", "txn-rw-register")
 """The names of the transactional workloads of Elle and Maelstrom. Each is accepted as an alias of the model `isolation`."""
 _CONSISTENCY_MODELS = ("linearizable", "sequential", "causal")
@@ -123,14 +125,19 @@ def check(
 
         checker = strongest.Consistency(consistency)
 
-    def check_record(record: PairedOperations, name: str, locate: _Locate, usual_initial: Any = None) -> Result:
+    def check_record(record: PairedOperations, name: str, locate: Locate, usual_initial: Any = None) -> Result:
         if _is_builtin(model):
             _lowercase_function_names(record)
             if record.is_from_rows:
                 name_of_model = model if isinstance(model, str) else getattr(model, "name", "")
                 interpret_results(record, initial, traits_by_name(name_of_model).write_may_be_rejected)
         chosen = _choose_model(model, record, initial, usual_initial, locate)
+        if isinstance(chosen, RuleModel) and (consistency is not None or linearization):
+            option = "--linearization" if consistency is None else "--consistency"
+            raise BadInput(f"{describe_missing_specification(chosen)}: remove {option}")
         result = _run_checker(record, name, locate, chosen, checker, limits)
+        if verdict_only and isinstance(chosen, RuleModel):
+            result = replace(result, findings=[])
         traits = traits_of(chosen)
         if model == AUTO and result.verdict == "violation" and traits.doubt_guess is not None:
             doubt: str | None = load_part(traits.doubt_guess)(record, limits)
@@ -165,6 +172,8 @@ def check(
                 if reader.may_be_truncated
                 else check_transactions(True)
             )
+            if is_history_of_maelstrom(reader.path):
+                return add_maelstrom_remarks(result)
             if is_history_of_run(reader.path):
                 from rashomon.harness.checkers.isolation.of_runs import with_lost_writes_of_run  # slow to import
 
@@ -183,6 +192,8 @@ def check(
             result = check_record(record, str(reader.path), reader.locate, reader.initial_value)
             if not record.has_times:
                 result = name_positions(result, record.lines)
+            if is_history_of_maelstrom(reader.path):
+                result = add_maelstrom_remarks(result)
             return _explain_nil(result, nil_reads, nil_is_unknown) if nil_reads else result
 
         return check_truncated_file(reader, check_opened_file) if reader.may_be_truncated else check_opened_file(True)
@@ -263,7 +274,7 @@ def _explain_nil(result: Result, nil_reads: int, is_unknown: bool) -> Result:
 def _run_checker(
     record: PairedOperations,
     name: str,
-    locate: _Locate,
+    locate: Locate,
     model: Model,
     checker: Linearizable | Consistency,
     limits: Limits,
@@ -273,11 +284,14 @@ def _run_checker(
     _reject_unsupported_operations(record, chosen, locate)
     began = time.monotonic()
     try:
-        result = checker.check_validated_record(record, chosen, limits)
+        if isinstance(model, RuleModel):
+            result = check_by_rules(record, model, limits)
+        else:
+            result = checker.check_validated_record(record, chosen, limits)
     except BadInput:
         raise
     except Exception as error:
-        result = crashed(checker.name, error)
+        result = crashed(chosen.name if isinstance(model, RuleModel) else checker.name, error)
     has_responses = any(operation.type == "ok" for operation in record.operations)
     add_reading_notes(result, name, has_responses, record.warning, record.notes)
     result.statistics.setdefault("model", chosen.name)
@@ -342,7 +356,7 @@ def _choose_model(
     record: PairedOperations,
     initial: Any,
     initial_of_format: Any,
-    locate: _Locate,
+    locate: Locate,
 ) -> Model:
     """Return the model object for the `model` argument of `check`.
 
@@ -352,7 +366,7 @@ def _choose_model(
     if isinstance(model, Model):
         return model
     if isinstance(model, str):
-        name = _detect_model(record, locate) if model == AUTO else model
+        name = detect_model(record, locate) if model == AUTO else model
         uses_format_default = initial is None and traits_by_name(name).has_initial_value
         return model_by_name(name, initial_of_format if uses_format_default else initial)
     if not isinstance(model, type):
@@ -361,38 +375,7 @@ def _choose_model(
     return model_from_class(model, model.__qualname__, initial_of_format if uses_format_default else initial)
 
 
-def _detect_model(record: PairedOperations, locate: _Locate) -> str:
-    """Return the name of the built-in model that supports all operations in the history, or raise `BadInput` if unclear."""
-    models: dict[str, type[Model]] = {name: MODELS[name] for name in MODELS.paths}
-    functions = {operation.f for operation in (*record.operations, *record.failed)}
-    names = [name for name, kind in models.items() if functions <= kind.functions.keys()]
-    for name in names:
-        if traits_of(models[name]).is_preferred_guess:
-            return name
-    fitting = [name for name in names if _accepts_all(models[name](), record)]
-    if len(fitting) == 1 or (fitting and not any(operation.type == "ok" for operation in record.operations)):
-        return fitting[0]  # if no operation succeeded, all models give the same verdict
-    if len(names) == 1:
-        return names[0]  # validation against this model will report the malformed operation
-    listed = ", ".join(sorted(functions))
-    if names:
-        choice = " and ".join(fitting or names)
-        raise BadInput(f"the operations {listed} match the models {choice}: choose one with --model")
-    known = "; ".join(f"{name}: {', '.join(kind.functions)}" for name, kind in models.items())
-    hint = f"({known}): provide your own model with --model package.module:Class"
-    all_functions = {f for kind in models.values() for f in kind.functions}
-    foreign = [operation for operation in (*record.operations, *record.failed) if operation.f not in all_functions]
-    if foreign:
-        first = min(foreign, key=lambda operation: operation.began)
-        raise BadInput(f"{locate(first)}: no built-in model supports the operation {first.f} {hint}")
-    raise BadInput(f"no built-in model supports all of the operations {listed} {hint}")
-
-
-def _accepts_all(model: Model, record: PairedOperations) -> bool:
-    return all(model.problem(operation) is None for operation in record.operations)
-
-
-def _reject_unsupported_operations(record: PairedOperations, model: Model, locate: _Locate) -> None:
+def _reject_unsupported_operations(record: PairedOperations, model: Model, locate: Locate) -> None:
     for operation in record.operations:
         problem = model.problem(operation)
         if problem is not None:

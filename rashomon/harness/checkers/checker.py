@@ -148,6 +148,8 @@ class CheckOptions:
     """Whether the clients together try every replica while operations keep failing."""
     liveness_test_at_seconds: float | None = None
     """When the simulator began to impair replicas for its liveness test, or None if the run had no such test."""
+    is_maelstrom_program: bool = False
+    """Whether the system speaks Maelstrom's protocol. If so, a finding says when Maelstrom would let it pass."""
 
 
 class CheckerTraits(NamedTuple):

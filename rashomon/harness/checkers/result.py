@@ -8,6 +8,7 @@ from typing import Any, Literal
 
 from rashomon.harness.checkers.describe import round_times
 from rashomon.harness.checkers.finding_text import render_bars
+from rashomon.harness.checkers.maelstrom_gaps import MaelstromGap
 from rashomon.harness.errors import UnexpectedVerdict
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import show
@@ -20,6 +21,22 @@ _RANK: dict[Verdict, int] = {"valid": 0, "unknown": 1, "violation": 2}
 def worst(verdicts: Iterable[Verdict]) -> Verdict:
     """Return the worst verdict: `violation`, then `unknown`, then `valid`; `valid` if there is none."""
     return max(verdicts, key=_RANK.__getitem__, default="valid")
+
+
+@dataclass(frozen=True)
+class Omission:
+    """An update that a node lacks. Operations are identified by their `index`, as in `Finding.operations`."""
+
+    node: str | None
+    """The replica that lacks the update, or None if the history names no replicas."""
+    read: int
+    """The read that shows that the update is missing."""
+    update: int | None = None
+    """The operation that made the update, or None if it is unknown which update is missing, as with most counters."""
+    value: Any = None
+    """The value of `update`, such as the element that was added."""
+    origin: str | None = None
+    """The replica that received `update` from the client, or None if that is unknown."""
 
 
 @dataclass(frozen=True)
@@ -69,6 +86,10 @@ class Finding:
 
     This field is not stored in `results.json`.
     """
+    omission: Omission | None = field(default=None, repr=False, kw_only=True)
+    """The node that lacks an update, and that update, if this is what the finding reports. It is stored only if it is set."""
+    maelstrom_gap: MaelstromGap | None = field(default=None, repr=False, compare=False, kw_only=True)
+    """Why Maelstrom would let this violation pass, or None if it would not. This field is not stored in `results.json`."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "sentence", round_times(self.sentence))
@@ -171,7 +192,9 @@ class CheckResult:
         result = asdict(replace(self, linearization=None))
         del result["linearization"], result["rejected"]
         for finding in (*result["findings"], *result["allowed"]):
-            del finding["suggests_initial_value"]
+            del finding["suggests_initial_value"], finding["maelstrom_gap"]
+            if finding["omission"] is None:
+                del finding["omission"]
         if self.linearization is not None:
             result["linearization"] = {
                 key: [operation.as_json() for operation in order] for key, order in self.linearization.items()

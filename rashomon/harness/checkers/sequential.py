@@ -35,6 +35,7 @@ from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits
 from rashomon.harness.checkers.describe import did, who
 from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.rule_model import RuleModel, describe_missing_specification
 from rashomon.harness.checkers.models.user_model import guard_model
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.written_values import NO_VALUE, READS, written_value
@@ -74,6 +75,9 @@ class OperationsChecker(Checker):
             return CheckResult(
                 self.name, "unknown", "the workload has no model of single operations: remove this checker"
             )
+        if isinstance(options.model, RuleModel):
+            sentence = f"{describe_missing_specification(options.model)}: remove this checker"
+            return CheckResult(self.name, "unknown", sentence)
         try:
             record = pair_events(history)
         except BadHistory as error:

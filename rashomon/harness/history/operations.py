@@ -24,12 +24,14 @@ from typing import Any, Literal
 
 from msgspec import Struct
 
-from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
+from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, BadHistory, Event
 
 Outcome = Literal["ok", "info", "fail"]
 
 TRANSACTION = "transaction"
 """The function name of a multi-key transaction, whose value is a list of steps: `[["r", "x", null], ["append", "y", 5]]`."""
+FINAL = "final?"
+"""The field that is true in the invocation of a final read, as in Maelstrom's histories."""
 TXN = "txn"
 """Elle's function name for a transaction, and the default function in a history of transactions."""
 
@@ -69,6 +71,8 @@ class HistoryOperation(Struct, eq=False, gc=False):
     """The position of the completion among all events. None if the outcome is unknown, since the operation stays pending."""
     error: str | None = None
     """The client's error message if the operation did not succeed."""
+    is_final: bool = False
+    """Whether the operation is a final read: the history marks it so, or it follows the start of a run's final reads."""
 
     def as_json(self) -> dict[str, Any]:
         """Return the operation as a JSON object, in the form in which findings list their operations."""
@@ -98,6 +102,8 @@ class PairedOperations:
     """The operations that are `fail`. They are only needed to explain violations."""
     is_from_rows: bool = False
     """Whether the history was a table or list of whole operations. Such results may need `interpret_results`."""
+    is_from_run: bool = False
+    """Whether the history is known to be that of a Rashomon run, in which all final reads are marked."""
     notes: str = ""
     """How nonstandard column names and time units in a table or list were interpreted. Empty if there were none."""
     warning: str = ""
@@ -131,12 +137,14 @@ def pair_events(
     """The pending operation of each process."""
     operations: list[HistoryOperation] = []
     last_time = 0
+    are_final = False
     first_uninvoked = ""
     """The error message to raise if an invocation appears in a history that began with only completions."""
     has_invocations = needs_invocations
     for position, event in enumerate(events):
         process = event.get("process")
         if process in (NEMESIS, HARNESS):
+            are_final = are_final or (process == HARNESS and event.get("value") == FINAL_READS)
             continue
         time = event.get("time", position)
         if not isinstance(time, int) or (time < last_time and has_invocations):
@@ -153,6 +161,8 @@ def pair_events(
                     f"{pending_operations[process].index} is pending: a process can have only one pending operation"
                 )
             operation = _start_operation(event, position, time)
+            if are_final or (FINAL in event and event[FINAL] is True):
+                operation.is_final = True
             pending_operations[process] = operation
             if wanted is None or wanted(operation):
                 operations.append(operation)
@@ -173,7 +183,7 @@ def pair_events(
         for operation in pending_operations.values():
             finished(operation, operation.index)
     record = without_failed(operations)
-    record.has_invocations = not first_uninvoked
+    record.has_invocations, record.is_from_run = not first_uninvoked, are_final
     return record
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, get_args
 
 from rashomon.harness.checkers.error_counts import ErrorCount
-from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
+from rashomon.harness.checkers.result import CheckResult, Finding, Omission, Verdict
 from rashomon.harness.history.operations import OperationCounts, OutcomeTotals
 from rashomon.harness.report.text import as_dictionaries, as_dictionary, as_integer, as_list, as_number, value_text
 from rashomon.harness.run_result import Durations, FaultCounts, LogWarning, RunResult, SurvivingWrite
@@ -117,7 +117,16 @@ def _finding(finding: Mapping[str, Any], checker: str) -> Finding:
         operations=as_dictionaries(finding.get("operations")),
         prefix_end=as_integer(finding.get("prefix_end")),
         minimal=finding.get("minimal") is not False,
+        omission=_omission(as_dictionary(finding.get("omission"))),
     )
+
+
+def _omission(stored: Mapping[str, Any]) -> Omission | None:
+    read = as_integer(stored.get("read"))
+    if read is None:
+        return None
+    node, origin = _optional_text(stored.get("node")), _optional_text(stored.get("origin"))
+    return Omission(node, read, as_integer(stored.get("update")), stored.get("value"), origin)
 
 
 def _sentence(stored: Mapping[str, Any]) -> str:

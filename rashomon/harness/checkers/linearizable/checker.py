@@ -21,6 +21,7 @@ from rashomon.harness.checkers.linearizable.scheduler import (
     split_by_key,
 )
 from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.checkers.models.rule_model import RuleModel, describe_missing_specification
 from rashomon.harness.checkers.models.traits import traits_of
 from rashomon.harness.checkers.result import CheckResult, Finding, RejectedOperation, sort_findings
 from rashomon.harness.history.events import BadHistory, Event
@@ -58,6 +59,8 @@ class Linearizable(Checker):
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         if options.model is None:
             return self._unknown("no model was given: set `model` in the options of the check")
+        if isinstance(options.model, RuleModel):
+            return self._unknown(f"{describe_missing_specification(options.model)}: remove this checker")
         limits, parts = options.limits, []
         budget = Budget(limits)
         seconds_used = 0.0

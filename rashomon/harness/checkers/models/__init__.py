@@ -13,6 +13,9 @@ names:
     lost.py           counts the acknowledged operations that the final reads show to be lost
     single_pass.py    the checker with the model's name, which counts anomalies in one pass
 
+A service that promises less than linearizability, such as an eventually consistent set, has a `RuleModel`
+(`rule_model.py`) instead, which checks a whole history by its own rules.
+
 `shared/` contains the code that several models use.
 
 The models share no code with the state machines in `rashomon.node.machines`, so that a bug in either is exposed by the
@@ -40,6 +43,8 @@ MODELS = Registry(
         "mailbox": "rashomon.harness.checkers.models.mailbox:Mailbox",
         "transactions": "rashomon.harness.checkers.models.transactions:Transactions",
         "revisions": "rashomon.harness.checkers.models.revisions:Revisions",
+        "echo": "rashomon.harness.checkers.models.echo:Echo",
+        "unique-ids": "rashomon.harness.checkers.models.unique_ids:UniqueIds",
     },
     groups=("rashomon.models",),
 )

@@ -9,6 +9,7 @@ Jepsen and Maelstrom write this tree, in which `latest` and `current` are symbol
 
 from __future__ import annotations
 
+import os
 import re
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -20,6 +21,8 @@ from rashomon.harness.files import reject_links
 RUN_HISTORY = "history.jsonl"
 _JEPSEN_HISTORIES = ("history.edn", "history.txt")
 """The names of Jepsen's history files, in order of preference. Only `history.edn` has timestamps."""
+_MAELSTROM_FILES = ("node-logs", "net-journal", "messages.svg")
+"""The names that only Maelstrom writes next to a history."""
 _LINKS = ("latest", "current")
 _START_TIME = re.compile(r"\d{8}T\d{6}(?:\.\d+)?(?:Z|[+-]\d\d(?::?\d\d)?)?")
 """Matches the timestamp at the start of the directory name of a Jepsen run."""
@@ -28,6 +31,11 @@ _START_TIME = re.compile(r"\d{8}T\d{6}(?:\.\d+)?(?:Z|[+-]\d\d(?::?\d\d)?)?")
 def is_history_of_run(path: Path) -> bool:
     """Return whether the file is the history in the directory of a Rashomon run."""
     return path.name == RUN_HISTORY and (path.parent / "run.yaml").is_file()
+
+
+def is_history_of_maelstrom(path: Path) -> bool:
+    """Return whether the file is in the directory of a Maelstrom run."""
+    return not is_history_of_run(path) and any(os.path.lexists(path.parent / name) for name in _MAELSTROM_FILES)
 
 
 def find_history(path: Path) -> Path:

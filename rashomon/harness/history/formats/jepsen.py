@@ -31,10 +31,10 @@ from typing import Any
 from rashomon.harness.history.events import NEMESIS, Event
 from rashomon.harness.history.formats import edn
 from rashomon.harness.history.formats.text import BadLine, numbered_lines, open_text
-from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, PairedOperations
+from rashomon.harness.history.operations import FINAL, TRANSACTION, HistoryOperation, PairedOperations
 from rashomon.harness.history.values import canonical, show
 
-RETURNING = frozenset({"read", "get", "dequeue", "pop", "contains"})
+RETURNING = frozenset({"read", "get", "dequeue", "pop", "contains", "echo", "generate"})
 """Functions whose result is the value of the completion, even if it equals the value of the invocation."""
 RESULT_ENTRY = "rashomon/result"
 """The key of the extra entry in an operation map that holds a result which Jepsen's `:value` cannot express."""
@@ -65,7 +65,7 @@ _HEAD_CHARACTERS = 1 << 16
 _NO_TIME = -1
 """The time that the `jepsen.history` library assigns to events that have no time."""
 _CALLED_WITH_NIL = frozenset({"read", "get", "dequeue", "pop", "acquire", "release"})
-_WRITE_ONLY_FUNCTIONS = frozenset({"write", "put", "append", "add", "enqueue", "push"})
+_WRITE_ONLY_FUNCTIONS = frozenset({"write", "put", "append", "add", "enqueue", "push", "broadcast"})
 """Functions whose results reveal nothing about the state. If a history has only these, keys do not affect the verdict."""
 KEYS_UNKNOWN = (
     "every value is a pair, which may be a key and a value: add --format edn-keyed if so, or --format edn if not"
@@ -134,6 +134,8 @@ class ResultTracker:
         elif kind == "ok":
             if event["f"] == "cas":
                 event["result"] = True
+            elif event["f"] == "echo" and _is_echo_response(value) and canonical(value) != canonical(event["value"]):
+                event["result"] = value.get("echo")
             elif (
                 event["f"] in RETURNING
                 or (event["f"] == TRANSACTION and is_transaction(value))
@@ -143,6 +145,11 @@ class ResultTracker:
         elif event.pop("refused", False) and canonical(value) == canonical(event["value"]):
             event["type"], event["result"] = "ok", False
         return event
+
+
+def _is_echo_response(value: Any) -> bool:
+    """Whether a value is the whole body of a response to `echo`, which Maelstrom records in place of the payload."""
+    return isinstance(value, dict) and value.get("type") == "echo_ok"
 
 
 def read_edn(path: Path) -> Iterator[tuple[int, Event]]:
@@ -294,7 +301,7 @@ def _from_map(line: int, item: Any, required: Sequence[str]) -> Event:
         "f": item.get("f"),
         "value": item.get("value"),
     }
-    for name in ("time", "key", "error", "replica"):
+    for name in ("time", "key", "error", "replica", FINAL):
         if item.get(name) is not None:
             event[name] = item[name]
     if RESULT_ENTRY in item:

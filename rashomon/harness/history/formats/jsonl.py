@@ -19,10 +19,10 @@ from pathlib import Path
 from sys import intern
 from typing import Any, Literal
 
-from msgspec import UNSET, MsgspecError, Struct, UnsetType
+from msgspec import UNSET, MsgspecError, Struct, UnsetType, field
 from msgspec.json import Decoder
 
-from rashomon.harness.history.events import HARNESS, NEMESIS, Event
+from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, Event
 from rashomon.harness.history.formats.jepsen import ResultTracker, has_keys, take_key
 from rashomon.harness.history.formats.rows import (
     Rows,
@@ -41,6 +41,7 @@ from rashomon.harness.history.formats.text import (
 )
 from rashomon.harness.history.formats.transactions import StepCollector
 from rashomon.harness.history.operations import (
+    FINAL,
     TRANSACTION,
     TXN,
     HistoryOperation,
@@ -193,6 +194,7 @@ class _EventLine(Struct, gc=False):
     time: int | UnsetType = UNSET
     index: int | UnsetType = UNSET
     error: Any = None
+    final: Any = field(default=None, name=FINAL)
 
 
 def read_operations(
@@ -215,7 +217,7 @@ def read_operations(
     operations: list[HistoryOperation] = []
     pending_operations: dict[int | str, HistoryOperation] = {}
     """The pending operation of each process."""
-    has_times = False
+    has_times = are_final = False
     latest = 0
     try:
         for position, event in enumerate(chain.from_iterable(lines)):
@@ -235,6 +237,7 @@ def read_operations(
                 if not 0 <= time <= MAX_TIME_NS:
                     return None
                 if process in (NEMESIS, HARNESS):
+                    are_final = are_final or (process == HARNESS and event.value == FINAL_READS)
                     continue
             if time < latest:
                 return None
@@ -251,7 +254,8 @@ def read_operations(
                 # Interning saves memory, since there are few distinct functions, keys and replicas.
                 operation = pending_operations[process] = HistoryOperation(
                     process, intern(f), intern(event.key), None if value is UNSET else value, None, "info", time,
-                    None, None if replica is None else intern(replica), position, position, None,
+                    None, None if replica is None else intern(replica), position, position, None, None,
+                    are_final or event.final is True,
                 )  # fmt: skip
                 operations.append(operation)
             else:
@@ -278,6 +282,7 @@ def read_operations(
         return None
     record = without_failed(operations)
     record.has_times, record.lines = has_times or not operations, line_numbers
+    record.is_from_run = are_final
     return None if latest > MAX_TIME_NS else record
 
 

@@ -1,0 +1,20 @@
+"""The violations that Maelstrom's own checkers do not report.
+
+Someone whose program passes in Maelstrom and fails here needs to know why. A checker sets `Finding.maelstrom_gap`, and
+`rashomon.harness.checkers.maelstrom_remarks` turns it into a line of the finding, but only for Maelstrom's programs and files.
+"""
+
+from __future__ import annotations
+
+from enum import Enum
+
+
+class MaelstromGap(Enum):
+    """A reason why Maelstrom lets a violation pass. The value completes the sentence "Maelstrom would let this pass: ..."."""
+
+    ONLY_LAST_READ = (
+        "it counts an element as lost only if the very last read lacks it, whichever node that read goes to"
+    )
+    UNEXPECTED_ELEMENTS = "it does not check where the elements of a read come from"
+    ONLY_FINAL_READS = "it checks only the final reads of a counter"
+    NUMBER_SPELLING = "it treats an integer and the equal floating-point number as different IDs"

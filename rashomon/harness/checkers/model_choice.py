@@ -1,0 +1,59 @@
+"""Guesses the built-in model of a history from its operations."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from rashomon.harness.checkers.models import MODELS
+from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.checkers.models.rule_model import RuleModel
+from rashomon.harness.checkers.models.traits import traits_of
+from rashomon.harness.errors import BadInput
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations
+
+Locate = Callable[[HistoryOperation], str]
+"""A function that formats the location of an operation for error messages, such as `history.edn:7`."""
+
+
+def detect_model(record: PairedOperations, locate: Locate, prefers_eventual: bool = False) -> str:
+    """Return the name of the built-in model that supports all operations in the history, or raise `BadInput` if unclear.
+
+    If both a model and its eventually consistent variant support the operations, `prefers_eventual` decides.
+    """
+    models: dict[str, type[Model]] = {name: MODELS[name] for name in MODELS.paths}
+    functions = {operation.f for operation in (*record.operations, *record.failed)}
+    names = [name for name, kind in models.items() if functions <= kind.functions.keys()]
+    for name in names:
+        if traits_of(models[name]).is_preferred_guess:
+            return name
+    for strict, eventual in eventual_variants().items():
+        if strict in names and eventual in names:
+            names.remove(strict if prefers_eventual else eventual)
+    fitting = [name for name in names if accepts_all(models[name](), record)]
+    if len(fitting) == 1 or (fitting and not any(operation.type == "ok" for operation in record.operations)):
+        return fitting[0]  # if no operation succeeded, all models give the same verdict
+    if len(names) == 1:
+        return names[0]  # validation against this model will report the malformed operation
+    listed = ", ".join(sorted(functions))
+    if names:
+        choice = " and ".join(fitting or names)
+        raise BadInput(f"the operations {listed} match the models {choice}: choose one with --model")
+    known = "; ".join(f"{name}: {', '.join(kind.functions)}" for name, kind in models.items())
+    hint = f"({known}): provide your own model with --model package.module:Class"
+    all_functions = {f for kind in models.values() for f in kind.functions}
+    foreign = [operation for operation in (*record.operations, *record.failed) if operation.f not in all_functions]
+    if foreign:
+        first = min(foreign, key=lambda operation: operation.began)
+        raise BadInput(f"{locate(first)}: no built-in model supports the operation {first.f} {hint}")
+    raise BadInput(f"no built-in model supports all of the operations {listed} {hint}")
+
+
+def eventual_variants() -> dict[str, str]:
+    """Map the name of each built-in model that has an eventually consistent variant to the name of that variant."""
+    models = (MODELS[name] for name in MODELS.paths)
+    return {model.relaxes: model.name for model in models if issubclass(model, RuleModel) and model.relaxes}
+
+
+def accepts_all(model: Model, record: PairedOperations) -> bool:
+    """Return whether every operation that may have taken effect is well-formed for the model."""
+    return all(model.problem(operation) is None for operation in record.operations)

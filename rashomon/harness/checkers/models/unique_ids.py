@@ -1,0 +1,69 @@
+"""The `unique-ids` model and its checker."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Hashable, Sequence
+
+from rashomon.harness.checkers.describe import returned, via, who
+from rashomon.harness.checkers.limits import Budget
+from rashomon.harness.checkers.maelstrom_gaps import MaelstromGap
+from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel
+from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.rule_checker import RuleChecker
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations
+from rashomon.harness.history.values import canonical, describe_unexpected_value, show
+
+
+class UniqueIds(RuleModel):
+    """A generator that never returns the same ID twice. An ID can be any JSON value.
+
+    Two IDs are the same if they are equal as JSON: 1 and 1.0 are the same number, but differ from true and from "1". The
+    order of an object's keys does not matter. Each key of the history is a separate generator.
+    """
+
+    name = "unique-ids"
+    functions = {"generate": "returns an ID that no other operation returns"}
+
+    def problem(self, operation: HistoryOperation) -> str | None:
+        if operation.f == "generate" and operation.value is not None:
+            return describe_unexpected_value(operation.f, operation.value)
+        return super().problem(operation)
+
+    def check(self, record: PairedOperations, budget: Budget) -> CheckResult:
+        generated = [operation for operation in record.operations if operation.type == "ok"]
+        operations_by_id: dict[tuple[str, Hashable], list[HistoryOperation]] = defaultdict(list)
+        for operation in budget.checking(generated):
+            operations_by_id[operation.key, canonical(operation.result)].append(operation)
+        duplicates = [operations for operations in operations_by_id.values() if len(operations) > 1]
+        statistics = {"ids": len(operations_by_id), "duplicate_ids": len(duplicates)}
+        if not duplicates:
+            sentence = f"{len(generated):,} of {len(generated):,} IDs are unique"
+            return CheckResult(self.name, "valid", sentence, statistics=statistics)
+        duplicates.sort(key=lambda operations: operations[1].began)
+        verb = "was" if len(duplicates) == 1 else "were"
+        sentence = f"{len(duplicates):,} of {len(operations_by_id):,} IDs {verb} generated more than once"
+        findings = list(map(self._explain, duplicates[:MAX_FINDINGS]))
+        return CheckResult(self.name, "violation", sentence, findings, statistics)
+
+    def _explain(self, operations: Sequence[HistoryOperation]) -> Finding:
+        """Return the finding for operations that all returned the same ID. The first two are its proof."""
+        proof = operations[:2]
+        spellings = [json.dumps(operation.result, sort_keys=True) for operation in operations]
+        times = "twice" if len(operations) == 2 else f"{len(operations):,} times"
+        lines = [
+            f"The ID {show(proof[0].result)} was generated {times}.",
+            *(f"{who(call)} received {show(call.result)}{via(call)} at {returned(call)}." for call in proof),
+            "JSON has only one type of number, so these IDs are equal." if spellings[0] != spellings[1] else "",
+        ]
+        gap = MaelstromGap.NUMBER_SPELLING if len(set(spellings)) == len(spellings) else None
+        return self.finding("duplicate id", lines, proof, gap=gap)
+
+
+class UniqueIdsChecker(RuleChecker):
+    """Checks that no two successful `generate` operations returned the same ID."""
+
+    name = UniqueIds.name
+    question = "Was every ID generated only once?"
+    model = UniqueIds

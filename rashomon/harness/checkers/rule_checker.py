@@ -1,0 +1,58 @@
+"""Checks a history against a `RuleModel`, both in runs and in files that `check` reads."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import ClassVar
+
+from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits
+from rashomon.harness.checkers.limits import Budget, Stopped
+from rashomon.harness.checkers.models.rule_model import RuleModel
+from rashomon.harness.checkers.result import CheckResult, RejectedOperation
+from rashomon.harness.history.events import BadHistory, Event
+from rashomon.harness.history.operations import PairedOperations, pair_events
+
+
+class RuleChecker(Checker):
+    """The base class of checkers that apply a rule model to a run. A subclass sets `name`, `question` and `model`."""
+
+    model: ClassVar[type[RuleModel]]
+    """The model to apply, regardless of the model that the workload names."""
+
+    def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
+        return check_run_by_rules(history, self.model(), options.limits)
+
+
+def check_run_by_rules(history: Sequence[Event], model: RuleModel, limits: Limits) -> CheckResult:
+    """Check the events of a run. The verdict is `unknown` if they are malformed, or do not match the model."""
+    try:
+        record = pair_events(history)
+    except BadHistory as error:
+        return CheckResult(model.name, "unknown", f"the history is malformed: {error}")
+    for operation in record.operations:
+        if (problem := model.problem(operation)) is not None:
+            sentence = f"the operation at event {operation.index} cannot be checked: {problem}"
+            return CheckResult(model.name, "unknown", sentence, rejected=RejectedOperation(operation.f, problem))
+    record.is_from_run = True
+    return check_by_rules(record, model, limits)
+
+
+def check_by_rules(record: PairedOperations, model: RuleModel, limits: Limits) -> CheckResult:
+    """Check operations that were validated with `model.problem`, and add the counts of their outcomes to the statistics."""
+    succeeded = sum(operation.type == "ok" for operation in record.operations)
+    counts = {
+        "operations": len(record.operations) + len(record.failed),
+        "ok": succeeded,
+        "crashed": len(record.operations) - succeeded,
+        "failed": len(record.failed),
+    }
+    if not succeeded:
+        return CheckResult(
+            model.name, "unknown", "there is nothing to check: no operation succeeded", statistics=counts
+        )
+    try:
+        result = model.check(record, Budget(limits))
+    except Stopped as stopped:
+        result = CheckResult(model.name, "unknown", f"{stopped.sentence}: {stopped.hint}")
+    return replace(result, statistics=counts | result.statistics)
