@@ -73,6 +73,7 @@ KINDS = {
     "rw-register": transactions("strict-serializable", "txn", "w", 12, 11),
 }
 KIND_OF_WORKLOAD = {"list-append": "list-append", "rw-register": "rw-register", "bank": "list-append"}
+KIND_OF_WORKLOAD |= {"txn-list-append": "list-append", "txn-rw-register": "rw-register"}
 
 
 @dataclass(frozen=True)
@@ -359,7 +360,5 @@ def test_the_matrix_has_every_format() -> None:
 
 
 def test_the_matrix_has_every_kind_of_history() -> None:
-    assert {name for name in WORKLOADS.paths if WORKLOADS[name].machine in ("", "transactions")} == set(
-        KIND_OF_WORKLOAD
-    )
+    assert {name for name in WORKLOADS.paths if WORKLOADS[name].has_transactions()} == set(KIND_OF_WORKLOAD)
     assert set(KINDS) == {*MODELS.paths, *KIND_OF_WORKLOAD.values()}

@@ -13,7 +13,7 @@ from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.history.operations import count_operations
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.workloads import WORKLOADS
+from rashomon.harness.workloads import WORKLOADS, default_candidates
 from rashomon.node.machine import Machine
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocol import Protocol
@@ -32,10 +32,13 @@ def machine_of(workload: str) -> type[Machine]:
 
 
 def carried() -> Iterator[tuple[str, str]]:
-    """Yield each protocol with each workload whose state machine it can replicate."""
+    """Yield each protocol with each workload whose state machine it can replicate.
+
+    Workloads that run only if they are named are variants of the others, so only `raft` runs them.
+    """
     for name in PROTOCOLS:
         protocol: type[Protocol] = PROTOCOLS[name]
-        for workload in WORKLOADS:
+        for workload in WORKLOADS if name == "raft" else default_candidates():
             if WORKLOADS[workload].machine and protocol.unsupported_reason(machine_of(workload)) is None:
                 yield name, workload
 

@@ -1,6 +1,7 @@
 """Every workload against every standard way in which a store is broken: the verdict is never `valid`.
 
-A new workload is tested here as soon as it is registered. If it cannot observe a break, list that with the reason.
+A new workload with a state machine is tested here as soon as it is registered.
+If it cannot observe a break, list that with the reason.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.checkers.result import worst
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.workloads import WORKLOADS
+from rashomon.harness.workloads import WORKLOADS, default_candidates
 from tests.support.broken_stores import (
     BROKEN_STORES,
     AppliesWritesAgainLater,
@@ -28,12 +29,14 @@ UNOBSERVABLE = {
     ("auction", AppliesWritesAgainLater): "the auction house rejects a repeated operation",
     ("causal", AppliesWritesTwice): _OVERWRITE,
     ("causal", AppliesWritesAgainLater): "causal consistency lets the earlier of two concurrent writes win",
+    ("lin-kv", AppliesWritesTwice): _OVERWRITE,
     ("lock", AppliesWritesTwice): "a held lock is not granted again, and a free one is not released",
     ("mailbox", AppliesWritesTwice): "a mailbox holds each message once",
     ("mailbox", AppliesWritesAgainLater): "a mailbox holds each message once, and none is ever deleted",
     ("register", AppliesWritesTwice): _OVERWRITE,
     ("rw-register", AppliesWritesTwice): _OVERWRITE,
     ("set", AppliesWritesTwice): "adding or removing an element again at once changes nothing",
+    ("txn-rw-register", AppliesWritesTwice): _OVERWRITE,
     ("write-once", AppliesWritesTwice): "the register rejects every write after the first",
     ("write-once", AppliesWritesAgainLater): "the register rejects every write after the first",
 }
@@ -53,7 +56,7 @@ def check_store(tmp_path, store, workload, rate=100, more=""):
 
 @pytest.mark.long
 @pytest.mark.parametrize("store", [Correct, *BROKEN_STORES], ids=lambda store: store.__name__)
-@pytest.mark.parametrize("workload", WORKLOADS.paths)
+@pytest.mark.parametrize("workload", [name for name in WORKLOADS.paths if WORKLOADS[name].machine])
 def test_a_broken_store_is_a_violation_and_a_correct_one_is_valid(tmp_path, workload, store):
     expected = "valid" if store is Correct or (workload, store) in UNOBSERVABLE else "violation"
     results = check_store(tmp_path, store, workload)
@@ -67,7 +70,7 @@ def test_every_exception_names_a_workload_that_exists():
 @pytest.mark.long
 @pytest.mark.parametrize("level", ["read-uncommitted", "read-committed", "serializable"])
 @pytest.mark.parametrize("store", [ForgetsOnRestart, DropsWrites], ids=lambda store: store.__name__)
-@pytest.mark.parametrize("workload", [name for name in WORKLOADS.paths if WORKLOADS[name].has_transactions()])
+@pytest.mark.parametrize("workload", [name for name in default_candidates() if WORKLOADS[name].has_transactions()])
 def test_a_lost_write_is_a_violation_at_every_level(tmp_path, workload, store, level):
     results = check_store(tmp_path, store, workload, more=f"checks: {{options: {{isolation: {{level: {level}}}}}}}")
     (result,) = [result for result in results if result.checker == "isolation"]

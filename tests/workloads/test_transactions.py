@@ -77,7 +77,7 @@ def test_no_value_is_written_twice_to_a_key(name: str) -> None:
     workload = make(name, **({} if name == "bank" else {"steps": 9, "keys": 2}))
     written = Counter(
         (key, value)
-        for process in (0, 1, 7)
+        for process in (0, 1, 8)
         for number in range(300)
         for f, key, value in workload.plan(process, number)["value"]
         if f != "r"

@@ -27,7 +27,7 @@ from rashomon.node.protocols import PROTOCOLS
 from tests.support.brute import operation as history_operation
 from tests.support.snapshots import message_matches
 
-KEYED = [name for name in WORKLOADS if not WORKLOADS[name].has_transactions()]
+KEYED = [name for name in WORKLOADS if WORKLOADS[name].machine and not WORKLOADS[name].has_transactions()]
 """The workloads whose operations have one key each."""
 LEFT_ALONE = {"causal": {"cas"}}
 """Functions that the workload leaves out on purpose."""
@@ -42,7 +42,8 @@ def make(name: str, seed: int = 1, clients: int = 6) -> Workload:
 def test_a_workload_names_only_registered_parts(name: str) -> None:
     workload = make(name)
     assert workload.name == name and workload.summary.endswith(".")
-    assert workload.machine in MACHINES and workload.model in MODELS
+    assert workload.model in MODELS
+    assert workload.machine in MACHINES or set(workload.client_functions) <= set(MODELS[workload.model].functions)
     assert set(workload.checkers) <= set(CHECKERS)
 
 
@@ -79,10 +80,10 @@ def test_a_plan_follows_from_seed_process_and_number_alone(name: str) -> None:
     for place, process in reversed(list(enumerate((0, 3, 13)))):
         for number in reversed(range(40)):
             assert same.plan(process, number) == forward[place][number]
-    assert [other.plan(0, number) for number in range(40)] != forward[0]
+    assert [other.plan(0, number) for number in range(40)] != forward[0] or name == "unique-ids"  # it has no arguments
 
 
-@pytest.mark.parametrize("name", WORKLOADS)
+@pytest.mark.parametrize("name", [name for name in WORKLOADS if WORKLOADS[name].machine])
 def test_machine_and_model_know_every_operation_and_agree_on_a_life(name: str) -> None:
     """Six processes take turns on one state machine without faults."""
     workload, rng = make(name), random.Random(name)

@@ -8,6 +8,7 @@ from copy import deepcopy
 from typing import Any, Literal, NoReturn
 
 from rashomon.harness.api.session import ClusterSession, wait_for
+from rashomon.harness.campaign.defaults import functions_of
 from rashomon.harness.engine.interactive import InteractivePhases
 from rashomon.harness.errors import BadInput, OperationFailed
 from rashomon.harness.history.operations import TRANSACTION
@@ -119,12 +120,15 @@ class ClusterClient:
 
     def _validate(self, operation: Operation, phases: InteractivePhases) -> None:
         spec, f = self._session.spec, operation["f"]
-        machine: type[Machine] = MACHINES[spec.machine] if spec.machine else Transactions
-        if f not in machine.functions:
+        functions = [*MACHINES[spec.machine].functions] if spec.machine else functions_of(spec.workload.name)
+        if f not in functions:
             raise BadInput(
-                f"the workload {spec.workload.name} has no function {f!r}: use {', '.join(machine.functions)}, or "
+                f"the workload {spec.workload.name} has no function {f!r}: use {', '.join(functions)}, or "
                 "pass another `workload` to `rashomon.cluster`"
             )
+        if not spec.machine and f != TRANSACTION:
+            return  # there is no state machine that could validate the arguments
+        machine: type[Machine] = MACHINES[spec.machine] if spec.machine else Transactions
         if problem := machine().problem(operation) or phases.cluster.system.unsupported_reason(machine, [f]):
             raise BadInput(problem)
 

@@ -16,7 +16,7 @@ from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.spec import ChecksSpec, ClientsSpec, FaultChoice, Named, RunSpec
 from rashomon.harness.systems.system import System
-from rashomon.harness.workloads import WORKLOADS
+from rashomon.harness.workloads import WORKLOADS, default_candidates
 from rashomon.harness.workloads.workload import Workload
 from rashomon.node.machines import MACHINES
 from rashomon.node.registry import UnknownName
@@ -73,7 +73,7 @@ def default_workload(system: System, machine: str | None) -> Named:
 
     If an external system's client lacks the methods for that workload, return the workload that best fits the client.
     """
-    names = [name for name in WORKLOADS.paths if WORKLOADS[name].machine == machine] if machine else []
+    names = [name for name in default_candidates() if WORKLOADS[name].machine == machine] if machine else []
     default = names[0] if names else "register"
     methods = getattr(system, "methods", None)
     if methods is None or can_serve(system, default, methods):
@@ -104,13 +104,13 @@ def _workloads_by_fit(system: System, methods: Set[str]) -> list[str]:
         # Ties go to `list-append`, because it detects more anomalies than `bank`.
         return len(functions & methods), -len(functions - methods), name == "list-append"
 
-    return sorted((name for name in WORKLOADS.paths if can_serve(system, name, methods)), key=fit, reverse=True)
+    return sorted((name for name in default_candidates() if can_serve(system, name, methods)), key=fit, reverse=True)
 
 
 def functions_of(workload: str) -> Sequence[str]:
     """Return the names of all functions that a system needs in order to support every operation of the workload."""
     machine = WORKLOADS[workload].machine
-    return [*MACHINES[machine].functions] if machine else [TRANSACTION]
+    return [*MACHINES[machine].functions] if machine else WORKLOADS[workload].client_functions or [TRANSACTION]
 
 
 def can_serve(system: System, workload: str, methods: Set[str]) -> bool:
@@ -199,6 +199,14 @@ def _complete_checks(case: RunSpec, system: System) -> ChecksSpec:
     """Return the checker settings, with the options `level` and `leader_role` defaulting to those of the system."""
     options = dict(case.checks.options)
     level = system.isolation_level(case.system.options)
+    workload_class: type[Workload] = WORKLOADS[case.workload.name]
+    stated = workload_class.Options.model_validate(case.workload.options)
+    for name, defaults in workload_class.checker_options(stated, level).items():
+        given = options.get(name, {})
+        # A reason belongs to its level.
+        options[name] = {
+            key: value for key, value in defaults.items() if key != "reason" or "level" not in given
+        } | given
     for name in checker_names(case):
         fields = getattr(CHECKERS[name].Options, "model_fields", {})
         if level and "level" in fields and "level" not in options.get(name, {}):

@@ -27,8 +27,9 @@ from rashomon.harness.history.values import show
 from rashomon.harness.sources import short_name, source_of
 from rashomon.harness.spec import ChecksSpec, FaultChoice, Named, RunSpec, ScenarioFault, ScenarioOperation, Trigger
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.maelstrom.clients import CLIENTS
 from rashomon.harness.systems.system import System
-from rashomon.harness.workloads import WORKLOADS
+from rashomon.harness.workloads import WORKLOADS, default_candidates
 from rashomon.harness.workloads.workload import Workload
 from rashomon.harness.yaml_document import explain, validation_error
 from rashomon.node.bugs import with_bugs
@@ -292,7 +293,7 @@ def _nearest_workloads(methods: Set[str]) -> list[str]:
     result is `register`. If several workloads need the same methods, only the first is listed.
     """
     nearest: dict[frozenset[str], str] = {}
-    for name in ["register", *WORKLOADS.paths]:
+    for name in ["register", *default_candidates()]:
         nearest.setdefault(frozenset(_required_functions(name)), name)
     known = {needed: name for needed, name in nearest.items() if needed & methods} or {frozenset(): "register"}
     min_missing = min(len(needed - methods) for needed in known)
@@ -333,15 +334,18 @@ def _check_machine(case: RunSpec, system: System, *key_path: str | int) -> None:
     """Reject a system that does not support the workload's state machine, or a function that the clients call."""
     if not case.machine:
         if system.needs_state_machine:
+            methods = [f"`{function}`" for function in WORKLOADS[case.workload.name].client_functions]
+            programs = ", or a program that speaks Maelstrom's protocol" * (case.workload.name in CLIENTS)
             sentence = (
                 f"{short_name(case.system.name)} cannot run the workload {case.workload.name!r}, which has no state machine: "
-                "this workload needs an external system whose client has `transaction(steps)`"
+                f"this workload needs an external system whose client has {_join_names(methods) or '`transaction(steps)`'}"
+                f"{programs}"
             )
             raise validation_error(sentence, *key_path)
         return
     machine = MACHINES[case.machine]
     if reason := system.unsupported_reason(machine):
-        machines = {name: WORKLOADS[name].machine for name in WORKLOADS.paths}
+        machines = {name: WORKLOADS[name].machine for name in default_candidates()}
         others = [
             name
             for name, machine_name in machines.items()
@@ -393,7 +397,7 @@ def _check_trigger(case: RunSpec, system: System, trigger: Trigger | None, *key_
 
 
 def _check_operation(case: RunSpec, system: System, operation: ScenarioOperation, *key_path: str | int) -> None:
-    functions = MACHINES[case.machine].functions if case.machine else {TRANSACTION: ""}
+    functions = MACHINES[case.machine].functions if case.machine else functions_of(case.workload.name)
     if operation.replica not in case.replica_names:
         raise validation_error(unknown_name("replica", operation.replica, case.replica_names), *key_path, "replica")
     if operation.f not in functions:

@@ -106,7 +106,7 @@ class PatientFinalReads:
         """Add a note to the history if the final reads skip keys of a transactional workload, since lost writes there
         would go unnoticed.
         """
-        if not self._workload.has_transactions():
+        if not self._workload.has_transactions() or not self._workload.requires_durability:
             return
         read = {key for final in operations for key in keys_of(final.operation)}
         if left_out := sum(key not in read for key in keys):

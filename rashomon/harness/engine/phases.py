@@ -3,6 +3,7 @@
     working        clients send operations while the nemesis injects and heals faults
     healing        all faults are healed while the clients keep working
     recovering     the run waits for an operation to succeed that was sent after the healing
+    quiet period   only for eventually consistent workloads: the clients stop, and the replicas get time to converge
     final reads    the clients stop, and new clients read the data that the cluster has kept (`final_reads.py`)
 
 If the cluster does not recover, the final reads are skipped or tried only briefly. A run that is interrupted or stopped
@@ -56,8 +57,8 @@ class ProgressDisplay(Protocol):
     def phase(self, name: str) -> None:
         """Show that a phase begins.
 
-        `name` is `setting up`, `working`, `healing`, `recovering`, `final reads`, `repeating final reads`, `stopping`,
-        `checking` or `reporting`.
+        `name` is `setting up`, `working`, `healing`, `recovering`, `quiet period`, `final reads`, `repeating final reads`,
+        `stopping`, `checking` or `reporting`.
         """
 
     def tick(self, outcomes: Mapping[str, int], faults: Sequence[str], seconds_left: float) -> None:
@@ -173,6 +174,8 @@ class Phases:
         self._history.note(WORK_OVER)
         if self._stall is not None:
             self._record_stall(*self._stall)
+        if recovered and not self._must_end():
+            self._stay_quiet()
         if recovered and not self._must_end():
             self._run_final_reads()
         self._stop_monitoring()
@@ -311,6 +314,11 @@ class Phases:
             advice = "raise `clients.concurrency`" if clients.replica is None else "choose another `clients.mode`"
             return f"no client sent requests to the other replicas: {advice}"
         return None
+
+    def _stay_quiet(self) -> None:
+        if seconds := self._workload.quiet_seconds:
+            show_phase(self._progress, "quiet period")
+            self._runtime.wait(seconds, None, self._tick)
 
     def _run_final_reads(self) -> None:
         show_phase(self._progress, "final reads")

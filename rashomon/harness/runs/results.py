@@ -36,6 +36,7 @@ from rashomon.harness.runs.checked_clients import has_passed
 from rashomon.harness.runs.evidence_summary import CRASH, LEADER, NETWORK, caveats, summarize_evidence
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.workloads import WORKLOADS
 
 _log = logging.getLogger(__name__)
 
@@ -220,9 +221,11 @@ class RunRecord:
             early = "the run ended early, and " if self.interrupted else ""
             minimum = self.spec.minimum_operations
             return "unknown", f"{early}only {succeeded} operations succeeded, but a verdict needs at least {minimum}"
+        workload = WORKLOADS.trusted(self.spec.workload.name)
+        min_attempts = 1 if getattr(workload, "every_function_must_succeed", False) else MIN_FAILED_ATTEMPTS
         for f, counts in self.operations.by_function.items():
             tried = counts.unsuccessful
-            if self.spec.minimum_operations and not counts.ok and tried >= MIN_FAILED_ATTEMPTS:
+            if self.spec.minimum_operations and not counts.ok and tried >= min_attempts:
                 why = next((f" ({error.text})" for error in self.errors if error.f == f), "")
                 return "unknown", f"none of {tried:,} {f} operations succeeded{why}, so the run proves little"
         if not decisive:

@@ -28,7 +28,7 @@ from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, SQL_LEV
 from rashomon.harness.systems.software import DRIVERS, Software, require_software
 from rashomon.harness.systems.system import SystemOptions
 from rashomon.harness.systems.table_keeper import TableKeeper
-from rashomon.harness.workloads import WORKLOADS
+from rashomon.harness.workloads import WORKLOADS, default_candidates
 
 _log = logging.getLogger(__name__)
 
@@ -108,7 +108,7 @@ class DatabaseSystem(ExternalSystem):
     def problem_of_workload(self, workload: str) -> str | None:
         if WORKLOADS[workload].has_transactions():
             return None
-        *others, last = sorted(name for name in WORKLOADS.paths if WORKLOADS[name].has_transactions())
+        *others, last = sorted(name for name in default_candidates() if WORKLOADS[name].has_transactions())
         return f"a database URL works only with the transaction workloads {', '.join(others)} and {last}, not with {workload}"
 
     @property

@@ -11,21 +11,35 @@ WORKLOADS = Registry(
     {
         "auction": "rashomon.harness.workloads.auction:Auction",
         "bank": "rashomon.harness.workloads.bank:Bank",
+        "broadcast": "rashomon.harness.workloads.maelstrom.sets:Broadcast",
         "causal": "rashomon.harness.workloads.causal:Causal",
         "counter": "rashomon.harness.workloads.counter:Counter",
+        "echo": "rashomon.harness.workloads.maelstrom.stateless:Echo",
+        "g-counter": "rashomon.harness.workloads.maelstrom.counters:GrowOnlyCounter",
+        "g-set": "rashomon.harness.workloads.maelstrom.sets:GrowOnlySet",
+        "lin-kv": "rashomon.harness.workloads.maelstrom.key_value:LinearizableKeyValue",
         "list-append": "rashomon.harness.workloads.transactions:ListAppend",
         "lock": "rashomon.harness.workloads.lock:Lock",
         "log": "rashomon.harness.workloads.log:Log",
         "mailbox": "rashomon.harness.workloads.mailbox:Mailbox",
+        "pn-counter": "rashomon.harness.workloads.maelstrom.counters:PnCounter",
         "queue": "rashomon.harness.workloads.queue:Queue",
         "register": "rashomon.harness.workloads.register:Register",
         "rw-register": "rashomon.harness.workloads.transactions:RwRegister",
         "set": "rashomon.harness.workloads.set:Set",
+        "txn-list-append": "rashomon.harness.workloads.maelstrom.transactions:TxnListAppend",
+        "txn-rw-register": "rashomon.harness.workloads.maelstrom.transactions:TxnRwRegister",
+        "unique-ids": "rashomon.harness.workloads.maelstrom.stateless:UniqueIds",
         "write-once": "rashomon.harness.workloads.write_once:WriteOnce",
     },
     groups=("rashomon.workloads",),
 )
 """The built-in workloads by name. A campaign names any other workload as `package.module:Class`."""
+
+
+def default_candidates() -> list[str]:
+    """Return the built-in workloads that may be chosen or suggested for a system whose campaign does not name them."""
+    return [name for name in WORKLOADS.paths if not WORKLOADS[name].only_if_named]
 
 
 def make_workload(spec: RunSpec) -> Workload:

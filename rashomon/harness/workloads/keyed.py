@@ -146,8 +146,12 @@ class KeyedWorkload(Workload):
         ):
             returns = random_share_for(self.seed, "return", group, round)
             visited = int(returns / _REVISIT_FRACTION * round) if returns < _REVISIT_FRACTION else round
-            return f"{self.key_prefix}{group}.r{visited}"
-        return f"{self.key_prefix}{group}.{self.epoch(process, number)}"
+            return self.key_name(group, visited, True)
+        return self.key_name(group, self.epoch(process, number), False)
+
+    def key_name(self, group: int, index: int, is_resting: bool) -> str:
+        """Return the name of a group's busy or resting key with this index."""
+        return f"{self.key_prefix}{group}.{'r' * is_resting}{index}"
 
     def is_resting(self, key: str) -> bool:
         """Return whether the key is a resting key, which clients visit only briefly."""
@@ -163,15 +167,15 @@ class KeyedWorkload(Workload):
         return epoch + number // self.options.operations_per_key
 
     def group(self, client: int) -> int:
-        return client * self._groups // self.clients
+        return client * self.group_count // self.clients
 
     def members(self, group: int) -> range:
         """Return the clients of a group. Their numbers are consecutive, so that they start at different replicas."""
-        clients, groups = self.clients, self._groups
+        clients, groups = self.clients, self.group_count
         return range(-(-group * clients // groups), -(-(group + 1) * clients // groups))
 
     @functools.cached_property
-    def _groups(self) -> int:
+    def group_count(self) -> int:
         return max(1, self.clients // self.options.processes_per_key)
 
     def number(self, process: int, number: int) -> int:

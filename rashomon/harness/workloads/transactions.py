@@ -137,14 +137,22 @@ class TransactionWorkload(Workload):
 
     def plan(self, process: int, number: int) -> Operation:
         rng = shared_rng_for(self.seed, process, number)
-        first_value = process * _VALUES_PER_PROCESS + number * _VALUES_PER_TRANSACTION
+        first_value = self.first_value(process, number)
         writes: Counter[int] = Counter()
         steps: list[Step] = []
         for f, slot in self.steps(rng, rng.random() < self.options.read_only):
             writes[slot] += f != "r"
             value = None if f == "r" else self.value(first_value + writes[slot], steps)
-            steps.append([f, f"{self.key_prefix}{slot}_{self.epoch(slot, number)}", value])
+            steps.append([f, self.key_name(slot, self.epoch(slot, number)), value])
         return {"f": TRANSACTION, "key": "", "value": steps}
+
+    def first_value(self, process: int, number: int) -> int:
+        """Return the integer above which the values of transaction `number` of the process begin."""
+        return process * _VALUES_PER_PROCESS + number * _VALUES_PER_TRANSACTION
+
+    def transaction_number(self, value: int) -> int:
+        """Return the `number` of the transaction that wrote a value."""
+        return abs(value) % _VALUES_PER_PROCESS // _VALUES_PER_TRANSACTION
 
     def value(self, unique: int, before: Sequence[Step]) -> Any:
         """Return the value that a step writes. `unique` is unique among the writes to the key, and `before` holds the
@@ -158,10 +166,10 @@ class TransactionWorkload(Workload):
             return planned
 
         def latest(key: str) -> str:
-            slot, epoch = self._parse(key)
+            slot, epoch = self.parse_key(key)
             if slot == self.options.keys:  # a resting key
                 return key
-            return f"{self.key_prefix}{slot}_{max(epoch, self.epoch(slot, memory[_HIGHEST_SEEN]))}"
+            return self.key_name(slot, max(epoch, self.epoch(slot, memory[_HIGHEST_SEEN])))
 
         return {**planned, "value": [[f, latest(key), value] for f, key, value in planned["value"]]}
 
@@ -169,11 +177,10 @@ class TransactionWorkload(Workload):
         for f, _, value in result:
             newest = value[-1] if isinstance(value, list) and value else value
             if f == "r" and type(newest) is int:
-                number = abs(newest) % _VALUES_PER_PROCESS // _VALUES_PER_TRANSACTION
-                memory[_HIGHEST_SEEN] = max(number, memory.get(_HIGHEST_SEEN, 0))
+                memory[_HIGHEST_SEEN] = max(self.transaction_number(newest), memory.get(_HIGHEST_SEEN, 0))
 
     def planned_part(self, operation: Operation) -> Any:
-        return [(f, self._parse(key)[0], value) for f, key, value in operation["value"]]
+        return [(f, self.parse_key(key)[0], value) for f, key, value in operation["value"]]
 
     def asks_any_replica(self, operation: Operation) -> bool:
         return self.options.read_replicas and all(f == "r" for f, _, _ in operation["value"])
@@ -248,7 +255,11 @@ class TransactionWorkload(Workload):
         keys = self.choose_keys(rng, rng.randint(2, _MAX_READ_KEYS))
         return [("r", slot) for slot in dict.fromkeys(keys)]
 
-    def _parse(self, key: str) -> tuple[int, int]:
+    def key_name(self, slot: int, epoch: int) -> str:
+        return f"{self.key_prefix}{slot}_{epoch}"
+
+    def parse_key(self, key: str) -> tuple[int, int]:
+        """Return the slot and the epoch from which `key_name` made a key."""
         slot, _, epoch = key.removeprefix(self.key_prefix).partition("_")
         return int(slot), int(epoch)
 

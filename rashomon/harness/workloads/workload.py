@@ -123,8 +123,10 @@ class Workload(ABC):
     """One sentence that describes the workload in `rashomon list workloads`."""
     machine: ClassVar[str]
     """The state machine that built-in replicas run for this workload, as a name or `module:Class`. An empty string
-    means a transactional workload that only external systems can run.
+    means that built-in protocols cannot run the workload. Its operations are then `client_functions`, or else transactions.
     """
+    client_functions: ClassVar[tuple[str, ...]] = ()
+    """The functions of the operations, if the workload has neither a state machine nor transactions."""
     model: ClassVar[str]
     """The model against which the `linearizable` checker verifies the history, or an empty string if there is no model."""
     checkers: ClassVar[tuple[str, ...]]
@@ -135,6 +137,10 @@ class Workload(ABC):
     """The options that have an effect only with `clients: {mode: leader}`. A campaign that enables such an option in
     another mode gets a warning.
     """
+    only_if_named: ClassVar[bool] = False
+    """Whether the workload runs only if a campaign names it, and is never chosen because it fits a client's methods."""
+    every_function_must_succeed: ClassVar[bool] = False
+    """Whether a run is `unknown` if no call of some function succeeded, however few calls there were."""
     traits: ClassVar[WorkloadTraits] = WorkloadTraits()
     """The option values that `rashomon explore` randomizes. Subclasses do not inherit traits."""
 
@@ -166,7 +172,26 @@ class Workload(ABC):
     @classmethod
     def has_transactions(cls) -> bool:
         """Return whether the workload's operations are transactions."""
-        return cls.machine in ("", Transactions.name)
+        return cls.machine == Transactions.name or not (cls.machine or cls.client_functions)
+
+    @classmethod
+    def checker_options(cls, options: Any, system_level: str | None) -> Mapping[str, Mapping[str, Any]]:
+        """Return default options for checkers, by the checker's name. A campaign's `checks.options` take precedence.
+
+        `options` has the workload options that the campaign states. `system_level` is the isolation level that the system
+        promises, if any.
+        """
+        return {}
+
+    @property
+    def quiet_seconds(self) -> float:
+        """The time without requests and faults that the replicas get before the final reads."""
+        return 0.0
+
+    @property
+    def requires_durability(self) -> bool:
+        """Whether the final reads should cover every key, because losing an acknowledged write is a violation."""
+        return True
 
     @classmethod
     def is_read(cls, operation: Operation) -> bool:

@@ -61,6 +61,11 @@ class IsolationOptions(LevelOptions):
         description="A clause that explains in the output why this level is required. It is filled in automatically if the "
         "level comes from the system's option `isolation`.",
     )
+    durability: bool = Field(
+        default=True,
+        description="Whether an acknowledged write that the final reads miss is a violation at every level. It is false for "
+        "workloads that promise only an isolation level.",
+    )
 
 
 class Isolation(Checker):
@@ -77,10 +82,10 @@ class Isolation(Checker):
     traits = CheckerTraits(shown_by_final_reads=("lost write",))
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
-        level = self.options.level
+        level, durability = self.options.level, getattr(self.options, "durability", True)
         try:
             result = check_list(history, level or STRONGEST, options.limits, is_run=True)
-            missing = find_missing_writes(history)
+            missing = find_missing_writes(history) if durability else []
         except (BadInput, BadHistory) as error:
             return CheckResult(self.name, "unknown", str(error))
         for finding in (*result.findings, *result.allowed):
@@ -88,7 +93,7 @@ class Isolation(Checker):
                 operation.update(_as_recorded(history, operation["index"] - 1))
         result = _with_missing_writes(result, missing, silent_replicas(history))
         reason = (self.options.reason or "the campaign specifies that level") if level else _NO_LEVEL_NAMED
-        requirement = RequiredLevel.from_name(level).describe(reason, is_run=True)
+        requirement = RequiredLevel.from_name(level).describe(reason, is_run=durability)
         return replace(
             result,
             sentence=f"{result.sentence}; {requirement}",

@@ -1,0 +1,64 @@
+"""The `lin-kv` workload, a variant of `register` with integer keys and a few small values."""
+
+from __future__ import annotations
+
+from pydantic import Field
+
+from rashomon.faults.randomness import random_share_for
+from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload, choose_by_weight
+from rashomon.harness.workloads.workload import WorkloadTraits
+from rashomon.node.machine import Operation
+
+_WEIGHT = "The weight of {} in the operation mix."
+
+
+class LinearizableKeyValueOptions(KeyedOptions):
+    read: float = Field(default=3.0, ge=0, le=1e6, description=_WEIGHT.format("reads"))
+    write: float = Field(default=1.0, gt=0, le=1e6, description=_WEIGHT.format("writes"))
+    cas: float = Field(default=2.0, ge=0, le=1e6, description=_WEIGHT.format("compare-and-set operations"))
+    odd_values: float = Field(
+        default=0.0,
+        ge=0,
+        le=1,
+        description="The fraction (0 to 1) of written values that are edge cases, as in `register`.",
+    )
+    values: int = Field(
+        default=5, ge=2, le=1_000_000_000, description="The number of different values. They are the integers from 0."
+    )
+
+
+class LinearizableKeyValue(KeyedWorkload):
+    """Clients read, write and compare-and-set registers, as in `register`. Keys are integers, and values are 0 to 4.
+
+    A compare-and-set expects a random value, so most of them are rejected. A rejection and a read of a missing key are results,
+    and must be linearizable too.
+    """
+
+    name = "lin-kv"
+    summary = "Like register, with Maelstrom's keys, values and mix of operations."
+    machine = "kv"
+    model = "register"
+    checkers = ("linearizable", "availability", "faults")
+    only_if_named = True
+    every_function_must_succeed = True
+    Options = LinearizableKeyValueOptions
+    traits = WorkloadTraits(option_values={"processes_per_key": (2, 3, 5), "operations_per_key": (20, 100, 100)})
+    options: LinearizableKeyValueOptions
+
+    def plan(self, process: int, number: int) -> Operation:
+        key, options, rng = self.key(process, number), self.options, self.rng(process, number)
+        f = choose_by_weight(rng, {"read": options.read, "write": options.write, "cas": options.cas})
+        if f == "read":
+            return self.final_operation(key)
+        expected, value = rng.randrange(options.values), self.value(process, number)
+        return {"f": f, "key": key, "value": [expected, value] if f == "cas" else value}
+
+    def number(self, process: int, number: int) -> int:
+        """Return the integer that an operation writes. Unlike in other workloads, it is not unique."""
+        return int(random_share_for(self.seed, "value", process, number) * self.options.values)
+
+    def key_name(self, group: int, index: int, is_resting: bool) -> str:
+        return str((2 * index + is_resting) * self.group_count + group)
+
+    def final_operation(self, key: str) -> Operation:
+        return {"f": "read", "key": key, "value": None}
