@@ -16,8 +16,12 @@ MAX_DOCKER_REPLICAS = 9
 class ClusterKind:
     """The capabilities of one kind of cluster, which a campaign selects with the key `cluster`."""
 
+    is_simulated: bool = False
+    """Whether the simulator executes the run, with the settings under `simulation`."""
+    runs_programs: bool = False
+    """Whether the simulated replicas are programs that speak Maelstrom's protocol. Their internal state is not visible."""
     has_virtual_time: bool = False
-    """Whether the simulator executes the run, with the settings under `simulation`. Otherwise it takes wall-clock time."""
+    """Whether time passes only in the simulator. Otherwise a run takes wall-clock time."""
     is_deterministic: bool = False
     """Whether a run repeats exactly, so that it can be shrunk, traced afterwards, and executed on another machine."""
     controls_messages: bool = False
@@ -37,11 +41,17 @@ class ClusterKind:
     max_replicas: int | None = None
     """The maximum number of replicas in this kind of cluster, or None if there is no limit."""
 
+    @property
+    def simulates_protocol(self) -> bool:
+        """Whether the simulator runs a `Protocol` class, and so checks its invariants and tests its liveness."""
+        return self.is_simulated and not self.runs_programs
+
 
 CLUSTER_KINDS = {
     "local": ClusterKind(can_lose_unsynced_writes=True, runs_on_this_machine=True),
     "docker": ClusterKind(needs_docker=True, max_replicas=MAX_DOCKER_REPLICAS),
     "simulated": ClusterKind(
+        is_simulated=True,
         has_virtual_time=True,
         is_deterministic=True,
         controls_messages=True,
@@ -50,3 +60,15 @@ CLUSTER_KINDS = {
         reports_protocol_events=True,
     ),
 }
+
+
+def program_cluster_kind(has_virtual_time: bool) -> ClusterKind:
+    """Return the capabilities of a simulated cluster whose replicas are programs. Only virtual time makes its runs repeat."""
+    return ClusterKind(
+        is_simulated=True,
+        runs_programs=True,
+        has_virtual_time=has_virtual_time,
+        is_deterministic=has_virtual_time,
+        controls_messages=True,
+        reports_protocol_events=True,
+    )

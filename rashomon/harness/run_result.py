@@ -14,6 +14,7 @@ from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.error_counts import ErrorCount
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.message_counts import MessageCounts
 from rashomon.harness.history.operations import OperationCounts
 from rashomon.harness.spec import Named, SystemSpec
 
@@ -176,6 +177,8 @@ class RunResult:
     """How long each phase of the run took, in seconds."""
     operations: OperationCounts = field(default_factory=OperationCounts)
     """The number of operations with each outcome, in total and per function."""
+    messages: MessageCounts | None = None
+    """The number of messages that programs and their clients sent. None for other systems."""
     client_errors: list[ErrorCount] = field(default_factory=list)
     """The 20 most frequent kinds of errors that operations ended with, and how often each occurred."""
     log_warnings: list[LogWarning] = field(default_factory=list)

@@ -6,16 +6,23 @@
 from __future__ import annotations
 
 import hashlib
+import os
+import shutil
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import Any
 
 import yaml
 
+from rashomon.faults.cluster_kinds import CLUSTER_KINDS, ClusterKind, program_cluster_kind
 from rashomon.harness.database_url import is_database_url, normalize, short_url
 from rashomon.harness.errors import BadInput
 from rashomon.node.registry import find_code
+
+MAELSTROM = "maelstrom"
+"""The name of the system whose replicas are programs that speak Maelstrom's protocol."""
 
 
 class CodeSource:
@@ -25,6 +32,8 @@ class CodeSource:
     """Whether the code is outside Rashomon, so that a run must record its path and checksum."""
     is_python_class = True
     """Whether the code is found on Python's import path."""
+    only_cluster: str | None = None
+    """The kind of cluster that a campaign gets by default, if a system from this source supports no other."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -49,6 +58,91 @@ class CodeSource:
         are missing.
         """
         return find_code(self.name)
+
+    def locate_options(self, options: Mapping[str, Any], directory: Path) -> Mapping[str, Any]:
+        """Return a system's options with the paths in them made absolute, resolved against `directory`."""
+        return options
+
+    def describe(self, options: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
+        """Return the name and the options that identify a system with these options in the name of a case."""
+        return self.short_name, options
+
+    def command(self, options: Mapping[str, Any]) -> list[str]:
+        """Return the command line that a system's options name, or an empty list if they name none."""
+        return []
+
+    def cluster_kind(self, cluster: str, options: Mapping[str, Any]) -> ClusterKind:
+        """Return the capabilities that a kind of cluster has when it runs a system with these options."""
+        return CLUSTER_KINDS.get(cluster, ClusterKind())
+
+
+class ProgramSource(CodeSource):
+    """The source of a program that speaks Maelstrom's protocol. The system's options `bin` and `args` name its files."""
+
+    is_python_class = False
+    only_cluster = "simulated"
+
+    def find(self) -> None:
+        return None
+
+    def locate_options(self, options: Mapping[str, Any], directory: Path) -> Mapping[str, Any]:
+        """See `CodeSource.locate_options`. Each node has a working directory of its own, where relative paths would fail.
+
+        Symbolic links are not resolved, because a program may depend on its name, as the Python of a virtual environment does.
+        """
+        located, program, arguments = dict(options), options.get("bin"), options.get("args")
+        if program and isinstance(program, str):
+            path = _absolute(directory, program)
+            on_path = None if "/" in program or "\0" in program or _is_file(path) else shutil.which(program)
+            located["bin"] = str(path if on_path is None else _absolute(Path(), on_path))
+        if isinstance(arguments, list):
+            located["args"] = [_locate_argument(argument, directory) for argument in arguments]
+        return located
+
+    def describe(self, options: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
+        words = [Path(word).name if Path(word).is_absolute() else word for word in self.command(options)]
+        shown = {name: value for name, value in options.items() if name not in ("bin", "args")}
+        return " ".join(" ".join(words).split())[:80] or self.name, shown
+
+    def command(self, options: Mapping[str, Any]) -> list[str]:
+        program, arguments = options.get("bin"), options.get("args")
+        return [str(word) for word in (program, *(arguments if isinstance(arguments, list) else ()))] if program else []
+
+    def cluster_kind(self, cluster: str, options: Mapping[str, Any]) -> ClusterKind:
+        return program_cluster_kind(has_virtual_time=options.get("clock") == "virtual")
+
+
+def _locate_argument(argument: Any, directory: Path) -> Any:
+    """Make an argument absolute if it names a file. A directory must look like a path, because `test` may be just a word."""
+    if not isinstance(argument, str) or Path(argument).is_absolute():
+        return argument
+    path = _absolute(directory, argument)
+    looks_like_path = "/" in argument or argument in (".", "..")
+    with suppress(OSError):
+        if path.is_file() or (looks_like_path and path.is_dir()):
+            return str(path)
+    return argument
+
+
+def _absolute(directory: Path, name: str) -> Path:
+    path = Path(name).expanduser() if name.startswith("~/") else directory / name
+    return Path(os.path.normpath(path.absolute()))
+
+
+def _is_file(path: Path) -> bool:
+    with suppress(OSError):  # an argument may be too long to be a file name
+        return path.is_file()
+    return False
+
+
+def hash_command(command: list[str]) -> str:
+    """Return the SHA-256 of a program's file and of the files that its arguments name. Unreadable files are left out."""
+    digest = hashlib.sha256()
+    for path in map(Path, command):
+        if path.is_absolute() and _is_file(path):
+            with suppress(OSError), path.open("rb") as file:
+                digest.update(hashlib.file_digest(file, "sha256").digest())
+    return digest.hexdigest()
 
 
 class PythonSource(CodeSource):
@@ -107,6 +201,8 @@ class DatabaseSource(CodeSource):
 
 def source_of(name: str) -> CodeSource:
     """Return the source of a system, fault, workload, checker, state machine or bug."""
+    if name == MAELSTROM:
+        return ProgramSource(name)
     if is_database_url(name):
         return DatabaseSource(name)
     if is_description_path(name):

@@ -23,18 +23,23 @@ from pydantic import (
 )
 from pydantic_core import PydanticCustomError
 
-from rashomon.faults.cluster_kinds import CLUSTER_KINDS, ClusterKind
+from rashomon.faults.cluster_kinds import ClusterKind
 from rashomon.harness.fault_catalog import FAULTS, trigger_problem
 from rashomon.harness.files import write_atomically
 from rashomon.harness.point_spec import PointSpec
 from rashomon.harness.require_spec import RequireSpec
-from rashomon.harness.sources import short_name, source_of
+from rashomon.harness.sources import hash_command, source_of
 from rashomon.node.protocol import SERVER, SPARE
 from rashomon.node.registry import unknown_name
 
 FORMAT = 2
 """The format version of a run's files, as stored in `run.yaml`. A `run.yaml` without a version has format 1."""
 MAX_SCENARIO_OPERATIONS = 100_000
+MAX_REPLICAS = 25
+MAX_PROGRAM_REPLICAS = 100
+"""The maximum number of replicas that are programs, which need no ports or proxies."""
+
+ReplicaName = Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]{0,39}$")]
 
 
 class Spec(BaseModel):
@@ -71,9 +76,18 @@ class SystemSpec(Named):
     )
 
     def __str__(self) -> str:
-        details = [f"{name}={value}" for name, value in self.options.items()] + self.bugs
-        name = short_name(self.name)
+        name, options = source_of(self.name).describe(self.options)
+        details = [f"{option}={value}" for option, value in options.items()] + self.bugs
         return f"{name}({', '.join(details)})" if details else name
+
+    @property
+    def command(self) -> list[str]:
+        """The command line of a program that speaks Maelstrom's protocol. Empty for any other system."""
+        return source_of(self.name).command(self.options)
+
+    def cluster_kind(self, cluster: str) -> ClusterKind:
+        """Return the capabilities that a kind of cluster has with this system, such as whether runs repeat exactly."""
+        return source_of(self.name).cluster_kind(cluster, self.options)
 
 
 class FaultChoice(Spec):
@@ -277,7 +291,7 @@ class ExtensibleSpec(Spec):
 class ClientsSpec(ExtensibleSpec):
     """The number of clients, and how they send operations."""
 
-    added = ("bursts_at",)
+    added = ("bursts_at", "idle")
 
     concurrency: int = Field(
         default=10,
@@ -314,11 +328,16 @@ class ClientsSpec(ExtensibleSpec):
         "thirds of the clients send three seconds' worth of operations within half a second, to the replica that they are "
         "using. This loads a leader that has just been partitioned. Requires `rate_per_second`.",
     )
+    idle: bool = Field(
+        default=False,
+        description="Whether the clients send no operations before the final reads, to show what the replicas do on their "
+        "own. Such a run finds little more than crashes.",
+    )
 
     @field_validator("mode")
     @classmethod
     def _check_mode(cls, mode: str) -> str:
-        if mode not in ("leader", "pinned") and not re.fullmatch(r"n[1-9]\d?", mode):
+        if mode not in ("leader", "pinned") and not re.fullmatch(r"n(0|[1-9]\d?)", mode):
             sentence = unknown_name("mode of clients:", mode, ["leader", "pinned", "n1"])
             raise PydanticCustomError("problem", "{sentence}", {"sentence": str(sentence)})
         return mode
@@ -331,7 +350,7 @@ class ClientsSpec(ExtensibleSpec):
     @property
     def min_replicas(self) -> int:
         """The smallest cluster size that includes the replica named in `mode`. It is 1 if `mode` names no replica."""
-        return 1 if self.replica is None else int(self.replica[1:])
+        return 1 if self.replica is None else max(1, int(self.replica[1:]))
 
     def reach_all_replicas(self, replicas: int) -> bool:
         """Return whether the clients eventually try every replica of a cluster of this size while operations keep failing."""
@@ -678,14 +697,22 @@ class CodeFile(Spec):
     path: str = Field(description="The absolute path of the Python file or system description.")
     sha256: str = Field(
         description="The SHA-256 digest of the file. It also covers the enclosing packages of a Python file, or the client and "
-        "compose files of a system description."
+        "compose files of a system description, or the files that a program's arguments name."
     )
 
 
 class RunSpec(ExtensibleSpec):
     """The complete specification of a run, with everything that is needed to repeat it. It is stored as `run.yaml`."""
 
-    added = ("parts", "patient_final_reads", "expected_anomalies", "tolerated_anomalies", "require", "interactive")
+    added = (
+        "names",
+        "parts",
+        "patient_final_reads",
+        "expected_anomalies",
+        "tolerated_anomalies",
+        "require",
+        "interactive",
+    )
 
     campaign: str = Field(description="The name of the campaign that the run belongs to.")
     case: str = Field(
@@ -702,11 +729,17 @@ class RunSpec(ExtensibleSpec):
     replicas: int = Field(
         default=5,
         ge=1,
-        le=25,
-        description="The number of replicas, which are named `n1`, `n2` and so on. The limit is 25, or 9 in containers. With "
+        le=MAX_PROGRAM_REPLICAS,
+        description="The number of replicas, which are named `n1`, `n2` and so on. The limit is 25, or 9 in containers. The "
+        "system `maelstrom` can have 100 replicas, which are named from `n0`. With "
         "more than about 15 local replicas, raise the system's timeouts. A campaign can also give the numbers of servers "
         "and spares, such as `{server: 3, spare: 2}`, where spare replicas can join the cluster later. If a system "
         "description fixes the number of replicas, that number is the default.",
+    )
+    names: tuple[ReplicaName, ...] = Field(
+        default=(),
+        description="The names of the replicas, such as `[n1, n2, n3]`, which also sets their number. Only for the system "
+        "`maelstrom`.",
     )
     parts: dict[str, Annotated[int, Field(ge=1)]] = Field(
         default_factory=dict,
@@ -811,16 +844,20 @@ class RunSpec(ExtensibleSpec):
 
     @property
     def cluster_kind(self) -> ClusterKind:
-        return CLUSTER_KINDS[self.cluster]
+        return self.system.cluster_kind(self.cluster)
 
     @property
     def replica_names(self) -> tuple[str, ...]:
-        return tuple(f"n{number}" for number in range(1, self.replicas + 1))
+        if not self.names:
+            return tuple(f"n{number}" for number in range(1, self.replicas + 1))
+        # An exploration can choose more replicas than the campaign names.
+        spare_names = (f"n{number}" for number in range(len(self.names), 2 * self.replicas))
+        return tuple(dict.fromkeys((*self.names, *spare_names)))[: self.replicas]
 
     @property
     def part_by_replica(self) -> dict[str, str]:
         """Maps each replica's name to its part of the cluster, such as `server` or `spare`."""
-        return assign_parts(self.replicas, self.parts)
+        return dict(zip(self.replica_names, assign_parts(self.replicas, self.parts).values(), strict=True))
 
     @property
     def initial_members(self) -> tuple[str, ...]:
@@ -855,4 +892,6 @@ class RunSpec(ExtensibleSpec):
             for name, source in sources.items()
             if source is not None
         }
+        if command := self.system.command:
+            code[self.system.name] = CodeFile(path=command[0], sha256=hash_command(command))
         write_atomically(path, self.model_copy(update={"code": code}).as_yaml())

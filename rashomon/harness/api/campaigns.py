@@ -13,7 +13,6 @@ from typing import Any, Literal, get_args
 from rashomon.harness.api.machine import public_errors, require_abilities, using_machine
 from rashomon.harness.campaign.case_names import matching_cases, without_seed
 from rashomon.harness.campaign.load import (
-    MAX_REPLICAS,
     Overrides,
     builtin_campaigns,
     find_campaign,
@@ -30,7 +29,7 @@ from rashomon.harness.runs.campaign_results import CampaignResults
 from rashomon.harness.runs.client_check import ClientCheck, ClientVerdict
 from rashomon.harness.runs.harness_log import only_to_files
 from rashomon.harness.sources import importable
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec import MAX_PROGRAM_REPLICAS, RunSpec
 from rashomon.harness.yaml_document import DocumentError
 
 _log = logging.getLogger(__name__)
@@ -115,8 +114,8 @@ def make_overrides(
         raise BadInput(f"cluster={_quote(cluster)}: give one of {', '.join(map(repr, get_args(ClusterName)))}")
     if duration_seconds is not None and not (type(duration_seconds) in (int, float) and 0 < duration_seconds <= 86_400):
         raise BadInput(f"duration_seconds={duration_seconds!r}: give a number greater than 0, and at most 86400")
-    if replicas is not None and (type(replicas) is not int or not 1 <= replicas <= MAX_REPLICAS):
-        raise BadInput(f"replicas={replicas!r}: give an integer from 1 to {MAX_REPLICAS}")
+    if replicas is not None and (type(replicas) is not int or not 1 <= replicas <= MAX_PROGRAM_REPLICAS):
+        raise BadInput(f"replicas={replicas!r}: give an integer from 1 to {MAX_PROGRAM_REPLICAS}")
     return Overrides(cluster=cluster, seed=seed, duration_seconds=duration_seconds, replicas=replicas)
 
 

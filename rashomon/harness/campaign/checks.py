@@ -24,7 +24,7 @@ from rashomon.node.protocols import PROTOCOLS
 
 def default_checkers(spec: RunSpec) -> tuple[str, ...]:
     """Return the names of the default checkers of a run: the workload's checkers and those for this kind of cluster."""
-    cluster_checkers = SIMULATION_CHECKERS if spec.cluster_kind.has_virtual_time else (Liveness.name,)
+    cluster_checkers = SIMULATION_CHECKERS if spec.cluster_kind.simulates_protocol else (Liveness.name,)
     return (*WORKLOADS[spec.workload.name].checkers, *cluster_checkers)
 
 
@@ -36,7 +36,7 @@ def checker_names(spec: RunSpec) -> tuple[str, ...]:
     doubtful. If the case has limits, `requirements` comes last, so that other violations are reported first.
     """
     names = tuple(spec.checks.checkers) or default_checkers(spec)
-    has_external_client = not spec.cluster_kind.has_virtual_time and spec.system.name not in PROTOCOLS.paths
+    has_external_client = not spec.cluster_kind.is_simulated and spec.system.name not in PROTOCOLS.paths
     always = (Liveness.name, ClientErrors.name) if has_external_client else (Liveness.name,)
     names = (*names, *(name for name in always if name not in names))
     return (*(name for name in names if name != REQUIREMENTS), REQUIREMENTS) if spec.require else names
@@ -65,7 +65,7 @@ def check_options(spec: RunSpec, limits: Limits | None = None) -> CheckOptions:
     """
     workload = WORKLOADS[spec.workload.name]
     model = workload.model
-    tests_liveness = spec.cluster_kind.has_virtual_time and spec.simulation.liveness_seconds > 0
+    tests_liveness = spec.cluster_kind.simulates_protocol and spec.simulation.liveness_seconds > 0
     return CheckOptions(
         limits=limits or Limits(spec.checks.time_limit_seconds, spec.checks.memory_limit_mb),
         model=MODELS[model]() if model else None,

@@ -26,7 +26,7 @@ _Chosen = TypeVar("_Chosen", Named, FaultChoice)
 
 def complete_case(case: RunSpec, system: System) -> RunSpec:
     """Return the case with all defaults filled in for its system, workload, faults, clients and checkers."""
-    case = case.model_copy(update={"system": _complete(case.system, system.Options)})
+    case = system.with_defaults(case).model_copy(update={"system": _complete(case.system, system.Options)})
     streams = [
         stream.model_copy(
             update={"choices": [_complete(choice, FAULTS[choice.fault].Options) for choice in stream.choices]}
@@ -74,7 +74,7 @@ def default_workload(system: System, machine: str | None) -> Named:
     If an external system's client lacks the methods for that workload, return the workload that best fits the client.
     """
     names = [name for name in default_candidates() if WORKLOADS[name].machine == machine] if machine else []
-    default = names[0] if names else "register"
+    default = names[0] if names else system.default_workload
     methods = getattr(system, "methods", None)
     if methods is None or can_serve(system, default, methods):
         return Named(name=default)

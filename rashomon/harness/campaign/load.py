@@ -84,6 +84,8 @@ from rashomon.harness.history.values import show
 from rashomon.harness.require_spec import RequireSpec
 from rashomon.harness.sources import is_description_path, short_name, source_of
 from rashomon.harness.spec import (
+    MAX_PROGRAM_REPLICAS,
+    MAX_REPLICAS,
     ChecksSpec,
     ClientsSpec,
     ExploreSpec,
@@ -91,6 +93,7 @@ from rashomon.harness.spec import (
     FaultStream,
     Named,
     NemesisSpec,
+    ReplicaName,
     RunSpec,
     ScenarioSpec,
     SimulationSpec,
@@ -113,7 +116,6 @@ BUILTIN_CAMPAIGNS = Path(rashomon.__file__).parent / "campaigns"
 LATEST = "latest"
 """The name of the symbolic link in the results directory that points to the newest run."""
 MAX_CASES = 10_000
-MAX_REPLICAS = 25
 _SYSTEM_DESCRIPTION_KEYS = ("run", "http", "client", "compose", "addresses")
 _SCHEDULE = ("every_seconds", "first_seconds", "at_seconds", "trigger")
 _TIMING = (*_SCHEDULE, "for_seconds", "weight")
@@ -219,14 +221,25 @@ def _parse_stream(item: Any, delay: float = 0.0) -> FaultStream:
         return _parse_mix(item)
     choice, schedule = _parse_choice(item)
     trigger = schedule.get("trigger", {"log": ""})
-    if not isinstance(trigger, dict) or not {"log", "file"} & trigger.keys():
+    if not isinstance(trigger, dict) or not {"log", "file", "event", "kind"} & trigger.keys():
         raise validation_error(
-            'a trigger is `{log: "a part of a line"}` or `{file: "*.dump", is: replaced}`', "trigger"
+            'a trigger is `{log: "a part of a line"}` or `{file: "*.dump", is: replaced}`, or on a simulated cluster '
+            "`{event: send, kind: vote}`",
+            "trigger",
         )
+    if "trigger" in schedule and not {"log", "file"} & trigger.keys():
+        return _make_triggered_stream(choice, schedule)
     every = schedule.get("every_seconds", 6.0)
     if not {"first_seconds", "trigger"} & schedule.keys() and isinstance(every, int | float):
         schedule["first_seconds"] = round(2.0 + every * delay, 3)
     return _make_stream([choice], schedule)
+
+
+def _make_triggered_stream(choice: FaultChoice, schedule: Mapping[str, Any]) -> FaultStream:
+    """Return the stream of a fault that only the messages or records of simulated replicas trigger."""
+    if times := sorted(schedule.keys() - {"trigger"}):
+        raise validation_error(f"`trigger` and `{times[0]}` exclude each other: keep one")
+    return _make_stream([choice], schedule).model_copy(update={"every_seconds": None})
 
 
 def _parse_mix(content: Mapping[str, Any]) -> FaultStream:
@@ -299,7 +312,8 @@ class _CampaignEntry(BaseModel):
             default_factory=list,
             validate_default=True,
             description="The systems to test (required). Each item is the name of a built-in protocol or system, the path of a "
-            "system description, `package.module:Class`, a database URL, or `$NAME` for a URL in an environment variable. An "
+            "system description, `package.module:Class`, `maelstrom` for a program, a database URL, "
+            "or `$NAME` for a URL in an environment variable. An "
             "item can have options and seeded bugs, as in `primary-backup: {replication: async, bugs: [NAME]}`. Every "
             "combination of `systems`, `workloads`, `faults` and `seeds` is a case.",
         )
@@ -327,7 +341,8 @@ class _CampaignEntry(BaseModel):
     expect: Annotated[Expectation, PlainValidator(parse_expectation)] = Expectation()
     until_violation: bool = False
     cluster: Literal["local", "docker", "simulated"] = "local"
-    replicas: int = Field(default=5, ge=1, le=MAX_REPLICAS)
+    replicas: int = Field(default=5, ge=1, le=MAX_PROGRAM_REPLICAS)
+    names: list[ReplicaName] = Field(default=[], max_length=MAX_PROGRAM_REPLICAS)
     machine: str | None = None
     duration_seconds: float = Field(default=20.0, gt=0, le=86_400)
     recovery_seconds: float = Field(default=60.0, gt=0, le=3_600)
@@ -629,9 +644,12 @@ def locate_system(name: str, directory: Path) -> str:
 def _locate_systems(entry: dict[str, Any], directory: Path) -> dict[str, Any]:
     """Return the campaign entry with each external system named by the absolute path of its description."""
 
+    def locate_options(name: Any, options: Any) -> Any:
+        return source_of(str(name)).locate_options(options, directory) if isinstance(options, dict) else options
+
     def locate(item: Any) -> Any:
         if isinstance(item, dict):
-            return {locate(name): options for name, options in item.items()}
+            return {locate(name): locate_options(name, options) for name, options in item.items()}
         return locate_system(item, directory) if isinstance(item, str) else item
 
     systems = entry.get("systems")
@@ -669,6 +687,7 @@ def _make_cases(
         check_client(system, workload, stated_workload is not None, "systems", system_number)
         name = ", ".join([str(named), workload.name, nemesis.name])
         given = dict(shared, campaign=campaign, case=name, seed=entry.seeds[0], replicas=replicas, machine=machine)
+        given["cluster"] = _cluster_of(entry, named)
         stated = RunSpec.model_validate(dict(given, system=named, workload=workload, nemesis=nemesis))
         case = complete_case(stated, system)
         check_fit(case, system, system_number, nemesis_number)
@@ -693,8 +712,8 @@ def _check_entry(entry: _CampaignEntry, own_keys: Mapping[str, Any]) -> None:
         )
         raise validation_error(sentence, "replicas")
     for number, (named, system) in enumerate(entry.systems):
-        if entry.cluster not in system.clusters:
-            sentence = f"{named.name} cannot run on a {entry.cluster} cluster: use `cluster: {system.clusters[0]}`"
+        if (cluster := _cluster_of(entry, named)) not in system.clusters:
+            sentence = f"{named.name} cannot run on a {cluster} cluster: use `cluster: {system.clusters[0]}`"
             raise validation_error(sentence, "systems", number)
     if entry.scenario is not None and {"faults", "scenario"} <= set(own_keys):
         raise validation_error("a scenario has its own faults: remove `faults`", "faults")
@@ -703,11 +722,20 @@ def _check_entry(entry: _CampaignEntry, own_keys: Mapping[str, Any]) -> None:
     check_checker_options(entry.checks, "checks", "options")
 
 
+def _cluster_of(entry: _CampaignEntry, named: SystemSpec) -> str:
+    only_cluster = source_of(named.name).only_cluster
+    return entry.cluster if only_cluster is None or "cluster" in entry.model_fields_set else only_cluster
+
+
 def _count_replicas(entry: _CampaignEntry, named: SystemSpec, system: System, *key_path: str | int) -> int:
     """Return the number of replicas of a case. If the system fixes that number, the campaign must not contradict it.
 
     A single replica is always allowed, because `rashomon check-client` uses just one.
     """
+    if entry.names and "replicas" not in entry.model_fields_set:
+        return len(entry.names)
+    if 0 < len(entry.names) < entry.replicas:
+        raise validation_error(f"`names` lists {len(entry.names)} of {entry.replicas} replicas: name them all", "names")
     number = system.replicas
     if number is None or entry.replicas == 1:
         return entry.replicas

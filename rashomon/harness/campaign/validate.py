@@ -14,14 +14,16 @@ from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
+from rashomon.faults.cluster import CLIENT
 from rashomon.faults.fault import Fault
+from rashomon.faults.targets import TARGETS
 from rashomon.harness.campaign.check_traits import explored_targets_problem, traits_problem
 from rashomon.harness.campaign.defaults import called_functions, can_serve, functions_of, workload_options
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker
 from rashomon.harness.checkers.options import CheckerOptions
 from rashomon.harness.clusters.capabilities import run_context, uses_network_namespaces
-from rashomon.harness.fault_catalog import FAULTS, trigger_problem
+from rashomon.harness.fault_catalog import FAULTS, fault_traits, trigger_problem
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.values import show
 from rashomon.harness.sources import short_name, source_of
@@ -35,7 +37,7 @@ from rashomon.harness.yaml_document import explain, validation_error
 from rashomon.node.bugs import with_bugs
 from rashomon.node.machine import Machine
 from rashomon.node.machines import MACHINES
-from rashomon.node.protocol import SPARE
+from rashomon.node.protocol import SERVER, SPARE
 from rashomon.node.protocol_checks import class_problem
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import UnknownName, unknown_name
@@ -62,6 +64,7 @@ def check_case(case: RunSpec) -> None:
     for checker in case.checks.checkers:
         find_class(CHECKERS, Checker, checker)
     check_checker_options(case.checks)
+    _check_replicas(case, system)
     _check_clients(case)
     _check_machine(case, system)
     for stream in case.nemesis.streams:
@@ -80,6 +83,7 @@ def check_fit(case: RunSpec, system: System, system_number: int, nemesis_number:
     `system_number` and `nemesis_number` are indexes into the campaign's `systems` and `faults`, used to locate the
     error.
     """
+    _check_replicas(case, system, "systems", system_number)
     _check_clients(case, "clients", "mode")
     _check_parts(case, system)
     _check_places(case)
@@ -101,6 +105,24 @@ def check_fit(case: RunSpec, system: System, system_number: int, nemesis_number:
         _find_fault(name, "explore", "triggers")  # imports a user's fault, which `ExploreSpec` could not check
         if problem := trigger_problem(name, events):
             raise validation_error(problem, "explore", "triggers")
+
+
+def _check_replicas(case: RunSpec, system: System, *key_path: str | int) -> None:
+    """Reject a number of replicas, or names for them, that the system does not support, and a program that cannot start."""
+    if case.replicas > system.max_replicas:
+        raise validation_error(f"{case.replicas} replicas are too many: the limit is {system.max_replicas}", "replicas")
+    if case.names and not system.accepts_replica_names:
+        sentence = f"the replicas of {short_name(case.system.name)} are always named n1, n2 and so on: remove `names`"
+        raise validation_error(sentence, "names")
+    for name in case.names:
+        if case.names.count(name) > 1:
+            raise validation_error(f"two replicas are named {name!r}: give each replica its own name", "names")
+        if name in (CLIENT, SERVER, *TARGETS):
+            raise validation_error(
+                f"{name!r} can't name a replica, because it is reserved: use names such as n1", "names"
+            )
+    if problem := system.problem_of_case(case):
+        raise validation_error(problem, *key_path)
 
 
 def _check_parts(case: RunSpec, system: System) -> None:
@@ -365,7 +387,8 @@ def _check_machine(case: RunSpec, system: System, *key_path: str | int) -> None:
 
 def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFault, *key_path: str | int) -> None:
     """Reject a fault that this cluster does not support, or whose target does not exist in it."""
-    if problem := system.problem_of_faults:
+    traits = fault_traits(choice.fault)
+    if problem := system.problem_of_faults or system.problem_of_fault(case, choice.fault, traits, choice.options):
         raise validation_error(problem, *key_path)
     parts, hits_packets = case.part_by_replica if case.parts else {}, uses_network_namespaces(case.cluster, system)
     context = run_context(case.cluster, case.replica_names, system, short_name(case.system.name), parts, hits_packets)

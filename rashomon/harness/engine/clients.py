@@ -72,6 +72,8 @@ class Clients:
         if scenario is not None:
             return [*scenario_clients(scenario, self._context, order)]
         spec = self._spec
+        if spec.idle:
+            return []
         pace = Pace(self._context.seed, spec.concurrency, spec.rate_per_second, spec.bursts_at)
         return [WorkloadClient(self._context, process, pace) for process in range(spec.concurrency)]
 

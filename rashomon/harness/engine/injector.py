@@ -22,6 +22,7 @@ from rashomon.harness.workloads.client_process import Sleep, Task, Wait
 
 REPEAT_SECONDS = 0.3
 """The delay before an inconclusive measurement of a fault's effect is repeated."""
+_START_POLL_SECONDS = 0.02
 MAX_HEALING_PROOF_SECONDS = 3.0
 """The time limit for repeating an inconclusive measurement of whether a fault was healed."""
 
@@ -146,6 +147,7 @@ class Injector:
             self._listener.links_healed(planned)
         evidence = Evidence(None, "not measured: the fault was not fully injected")
         problem = injection and (yield from self._run_steps(fault.finish_healing(self._faults, injection), Sleep))
+        yield from self._wait_for_starts(injection.targets if injection else ())
         applied = self._history.now()
         if problem:
             evidence = Evidence(None, f"not fully healed: {problem}")
@@ -188,6 +190,12 @@ class Injector:
         message = _error_message(error)
         self.record("fail", function, planned, error=message)
         return StepResult(Evidence(None, f"not measured: {message}"), message)
+
+    def _wait_for_starts(self, replicas: Sequence[str]) -> Task[None]:
+        """Wait for restarted replicas. A cluster whose `restart` cannot wait for the replica provides `is_starting`."""
+        is_starting = getattr(self._cluster, "is_starting", None)
+        while is_starting is not None and any(map(is_starting, replicas)):
+            yield Sleep(_START_POLL_SECONDS)
 
     def _packets_hit(self) -> PacketsHit | None:
         try:

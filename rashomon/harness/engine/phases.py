@@ -163,7 +163,9 @@ class Phases:
         self.nemesis.start(triggered)
         self._work()
         self._heal()
-        if self._spec.scenario is None:
+        if self._spec.clients.idle:
+            recovered = True  # no operation can show it
+        elif self._spec.scenario is None:
             recovered = not self._must_end() and self._await_recovery()
             if recovered and self._spec.require.longest_wait_seconds:
                 self._await_last_failover()
@@ -224,7 +226,7 @@ class Phases:
         show_phase(self._progress, "recovering")
         healed_at, limit_seconds = self._history.now(), self._spec.recovery_seconds
         # The simulator checks liveness itself, in `after_healing`.
-        liveness_checked = self._spec.cluster_kind.has_virtual_time
+        liveness_checked = self._spec.cluster_kind.simulates_protocol
         client_timeout_seconds = self._spec.clients.timeout_seconds
         pings, tasks = LinkPings(self._cluster, self._runtime.now, client_timeout_seconds), self._runtime.tasks()
         if not liveness_checked:

@@ -63,7 +63,7 @@ class NodeProcess(ABC):
     def advance(self, now_ns: int) -> int | None:
         """Let the program catch up with the time `now_ns`, and deliver its output to the functions in `Launch`.
 
-        In virtual time, this runs the program until all its threads wait, and returns the time of the earliest timeout, which is
+        In virtual time, this runs the program until all its threads wait, and returns the time of its next timeout, which is
         later than `now_ns`. The caller must call this method again at that time, and after each `send` and `resume`. The result
         is None if the program waits only for input, is paused, or has exited. It is always None in real time.
 
@@ -86,6 +86,14 @@ class NodeProcess(ABC):
     @abstractmethod
     def kill(self) -> None:
         """End the program and all its child processes, wait for them, and release all resources. Can be called repeatedly."""
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether `pause` has taken effect. Only meaningful between `pause` and `resume`."""
+        return True
+
+    def close_input(self) -> None:  # noqa: B027
+        """Close the program's standard input, so that it exits and prints any output that it has not flushed."""
 
     def set_clock(self, now_ns: int, offset_seconds: float, rate: float) -> None:
         """Shift the program's wall clock by `offset_seconds` from the true time, and let all its clocks run at `rate` times the

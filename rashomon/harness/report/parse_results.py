@@ -14,6 +14,7 @@ from typing import Any, get_args
 
 from rashomon.harness.checkers.error_counts import ErrorCount
 from rashomon.harness.checkers.result import CheckResult, Finding, Omission, Verdict
+from rashomon.harness.history.message_counts import MessageCounts
 from rashomon.harness.history.operations import OperationCounts, OutcomeTotals
 from rashomon.harness.report.text import as_dictionaries, as_dictionary, as_integer, as_list, as_number, value_text
 from rashomon.harness.run_result import Durations, FaultCounts, LogWarning, RunResult, SurvivingWrite
@@ -72,6 +73,7 @@ def parse_results(directory: Path, stored: Mapping[str, Any], spec: Mapping[str,
         checks=checks,
         findings_total=max(_count(stored, "findings_total"), sum(len(check.findings) for check in checks)),
         faults=_faults(as_dictionary(stored.get("faults"))),
+        messages=_messages(as_dictionary(stored.get("messages"))),
         audit=_texts(stored.get("audit")),
         notes=_texts(stored.get("notes")),
         replay=_text(stored.get("replay")),
@@ -178,6 +180,10 @@ def _faults(counts: Mapping[str, Any]) -> FaultCounts | None:
     if as_integer(counts.get("injected")) is None:
         return None
     return FaultCounts(*(_count(counts, count.name) for count in fields(FaultCounts)))
+
+
+def _messages(counts: Mapping[str, Any]) -> MessageCounts | None:
+    return MessageCounts(*(_count(counts, count.name) for count in fields(MessageCounts))) if counts else None
 
 
 def _surviving_write(kept: Mapping[str, Any]) -> SurvivingWrite | None:

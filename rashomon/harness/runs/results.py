@@ -29,6 +29,7 @@ from rashomon.harness.errors import RunFailed
 from rashomon.harness.files import write_atomically
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, Event, SavedHistory
 from rashomon.harness.history.faults import RecordedInjection, find_injections
+from rashomon.harness.history.message_counts import MessageCounts, message_counts
 from rashomon.harness.history.operations import OperationCounts, count_operations
 from rashomon.harness.report.log_summary import new_warnings
 from rashomon.harness.run_result import Durations, FaultCounts, LogWarning, RunResult, SurvivingWrite
@@ -57,6 +58,7 @@ class RunRecord:
     operations: OperationCounts = field(default_factory=OperationCounts)
     errors: list[ErrorCount] = field(default_factory=list)
     """The kinds of errors that operations ended with, the most frequent first."""
+    messages: MessageCounts | None = None
     log_warnings: list[LogWarning] = field(default_factory=list)
     injections: list[RecordedInjection] = field(default_factory=list)
     evidence_summary: str | None = None
@@ -116,6 +118,7 @@ class RunRecord:
                 successes.append(event["time"])
         self.evidence_summary = self._summarize_evidence(successes, non_client_events)
         self.caveats = caveats(history)
+        self.messages = message_counts(non_client_events)
         self.has_final_reads = final_reads_begin(non_client_events) is not None
         self.injections = find_injections(non_client_events)
         if self.injections and Availability.name not in checker_names(self.spec):
@@ -167,6 +170,7 @@ class RunRecord:
             started=self.started.isoformat(timespec="milliseconds"),
             seconds=Durations(**self.seconds),
             operations=self.operations,
+            messages=self.messages,
             client_errors=self.errors[:_MAX_ERROR_KINDS],
             log_warnings=self.log_warnings,
             checks=self.checks,
@@ -199,7 +203,7 @@ class RunRecord:
         network, tried = spec.simulation, set()
         if network.lost or network.duplicated or network.late or network.overtaking or spec.scenario:
             tried.add(NETWORK)
-        if spec.cluster_kind.has_virtual_time and network.liveness_seconds:  # the liveness test kills replicas
+        if spec.cluster_kind.simulates_protocol and network.liveness_seconds:  # the liveness test kills replicas
             tried |= {CRASH, LEADER}
         return summarize_evidence(successes, non_client_events, leader_role, tried)
 

@@ -152,7 +152,7 @@ class _Run:
         with self._keep_failure():
             workload = self._workload()
             checkers, options = self._checkers()
-            if self.spec.cluster_kind.has_virtual_time:
+            if self.spec.cluster_kind.is_simulated:
                 simulated = SimulatedRun(self._record, self.progress, self.interrupt, self._simulate)
                 simulated.execute()
             else:

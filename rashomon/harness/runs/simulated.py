@@ -6,7 +6,7 @@ import threading
 from collections.abc import Callable
 
 from rashomon.harness.checkers.result import worst
-from rashomon.harness.engine.phases import ProgressDisplay
+from rashomon.harness.engine.phases import ProgressDisplay, show_phase
 from rashomon.harness.report.trace_file import MAX_TRACED_OPERATIONS
 from rashomon.harness.run_result import SurvivingWrite
 from rashomon.harness.runs.results import RunRecord
@@ -37,6 +37,11 @@ class SimulatedRun:
         self._simulate = simulate
 
     def execute(self) -> None:
+        if not self.spec.cluster_kind.is_deterministic:  # the run cannot be repeated, so it is recorded as it happens
+            show_phase(self.progress, "setting up")
+            recorded = simulate(self.spec, progress=self.progress, interrupt=self.interrupt, directory=self.directory)
+            self._record.seconds.update(recorded.seconds)
+            return
         simulated = self._simulate(self.spec, self.progress, self.interrupt)
         write_result(self.directory, simulated)
         self._record.seconds.update(simulated.seconds)
@@ -52,7 +57,7 @@ class SimulatedRun:
         also determines which replicas preserved a write (see `rashomon.harness.runs.surviving_write`).
         """
         record, scenario = self._record, self.spec.scenario
-        if self.interrupt.is_set():
+        if self.interrupt.is_set() or not self.spec.cluster_kind.is_deterministic:
             return
         ends = [finding.prefix_end for check in record.checks for finding in check.findings]
         is_short_scenario = scenario is not None and len(scenario.operations) <= MAX_TRACED_OPERATIONS

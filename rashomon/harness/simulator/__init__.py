@@ -9,11 +9,15 @@ seed.
 
 Each module imports only modules that are listed below it.
 
-    run             `simulate`: sets a cluster up, runs the phases, and checks liveness after the faults are healed
+    run             `simulate`; for a protocol, also checks liveness after the faults are healed
+    programs/       hosts programs that speak Maelstrom's protocol as the replicas, in place of a protocol
+    simulation      the course of every run: setup, phases, and result
+    recording       the history of a run
     last_request    the final liveness check: a lone client must get a response after messages were lost
     triggers        injects a fault when a replica sends, receives or persists something
     runtime         resumes the tasks of the clients and the nemesis on virtual time
-    cluster         creates the replicas; faults kill, pause and measure them through it
+    cluster         creates a protocol's replicas; faults kill, pause and measure them through it
+    base_cluster    the part of a cluster that protocols and programs share
     requests        carries a client's request to a replica, and times it out
     replica         hosts one protocol: mailbox, timers, syncs, and the effects of a crash
     isolated_copy   asks a copy of a replica how it would respond if it were cut off

@@ -1,4 +1,4 @@
-"""The simulator's implementation of `rashomon.faults.cluster.Cluster`, the interface that faults use.
+"""The simulated cluster of a protocol. Implements `rashomon.faults.cluster.Cluster`, the interface that faults use.
 
 Changes take effect immediately. Measurements observe the simulated state instead of echoing the settings: a ping
 travels over the same links as messages, and clocks and disks are read.
@@ -6,27 +6,22 @@ travels over the same links as messages, and clocks and disks are read.
 
 from __future__ import annotations
 
-from collections.abc import Generator, Mapping
+from collections.abc import Generator
 from contextlib import suppress
 from typing import Any, Literal, cast
 
 from rashomon.faults.cluster import (
-    CLIENT,
     ClockReading,
     ClusterError,
-    DeliveryStats,
     DiskProbe,
     DiskState,
-    Link,
     MemberChange,
-    PacketFaults,
-    Ping,
     ReplicaState,
     WipeResult,
 )
 from rashomon.faults.targets import latest_members
+from rashomon.harness.simulator.base_cluster import BaseCluster
 from rashomon.harness.simulator.event_loop import SECOND
-from rashomon.harness.simulator.network import VirtualNetwork
 from rashomon.harness.simulator.replica import SimulatedReplica
 from rashomon.harness.simulator.requests import RequestSender
 from rashomon.harness.simulator.world import World
@@ -80,12 +75,13 @@ class _MembershipChangeClient:
             self._change.outcome = "failed"
 
 
-class SimulatedCluster:
+class SimulatedCluster(BaseCluster):
     """Creates the replicas of a `World`, without starting them, and lets faults control and measure them."""
 
+    world: World
+
     def __init__(self, world: World, client_timeout_seconds: float) -> None:
-        self.world = world
-        self.replicas: tuple[str, ...] = tuple(world.parts)
+        super().__init__(world)
         self.hosts: dict[str, SimulatedReplica] = {}
         for name in self.replicas:
             self.hosts[name] = SimulatedReplica(world, name, self.hosts)
@@ -95,15 +91,11 @@ class SimulatedCluster:
             lambda name, query, at: self.hosts[name].replies_when_isolated(query, at),
         )
         self.requests = RequestSender(world, self.hosts, client_timeout_seconds)
-        self.network: VirtualNetwork = world.network
         self.roles = world.protocol.roles
-        self.leader_role: str | None = world.protocol.leader_role
+        self.leader_role = world.protocol.leader_role
         self._sync_ms = world.settings.sync_ms
-        self._reported_deaths = dict.fromkeys(self.replicas, 0)
-        self.changes_members: bool = world.protocol.changes_members
-        self.recognizes_repetitions: bool = world.protocol.recognizes_repetitions
-        self.known_members = world.first_members
-        """The cluster's members, as of the last call of `members`."""
+        self.changes_members = world.protocol.changes_members
+        self.recognizes_repetitions = world.protocol.recognizes_repetitions
 
     def state(self, replica: str) -> ReplicaState:
         return self.hosts[replica].state
@@ -115,11 +107,6 @@ class SimulatedCluster:
         status = cast(dict[str, Any], target.status(copy))
         status["host"] = {"role_seconds": (target.world.loop.now - target.role_since_ns) / SECOND}
         return status
-
-    def ping(self, link: Link, timeout_seconds: float) -> Ping:
-        if link.source != CLIENT and (state := self.state(link.source)) != "up":
-            return Ping(link, "unprobed", 0.0, f"{link.source} is {state}")
-        return self.network.ping(link, timeout_seconds, self.state(link.target))
 
     def kill(self, replica: str) -> None:
         self.hosts[replica].kill()
@@ -156,12 +143,6 @@ class SimulatedCluster:
         target.wipe(is_newcomer=self.changes_members and not unnoticed)
         return WipeResult(before, target.disk.size_bytes)
 
-    def lose_unsynced(self, replica: str) -> None:
-        """Do nothing, because a simulated disk already loses its unsynced data whenever the replica is killed."""
-
-    def part(self, replica: str) -> str:
-        return self.world.parts[replica]
-
     def members(self) -> tuple[str, ...]:
         if self.changes_members:
             statuses = (dict(target.status()) for target in self.hosts.values() if target.state == "up")
@@ -179,19 +160,6 @@ class SimulatedCluster:
         _MembershipChangeClient(self, change, request_until_confirmed(change, [*members, *others]), timeout_seconds)
         return change
 
-    @property
-    def baseline_packet_faults(self) -> PacketFaults:
-        return self.network.baseline_packet_faults
-
-    def set_packet_faults(self, changes: Mapping[Link, PacketFaults]) -> None:
-        self.network.set_packet_faults(changes)
-
-    def probe_delivery(self, link: Link, messages: int) -> DeliveryStats:
-        return self.network.probe_delivery(link, messages)
-
-    def packets_hit(self) -> None:
-        """Return None, because a simulated network has no packet counters. The trace records the fate of each message."""
-
     def set_disk(self, replica: str, disk: DiskState) -> None:
         self.hosts[replica].disk.state = disk
 
@@ -199,10 +167,5 @@ class SimulatedCluster:
         disk = self.hosts[replica].disk
         return DiskProbe(disk.outcome, (self._sync_ms + disk.state.slow_ms) / 1000)
 
-    def deaths(self) -> list[Death]:
-        """Return the deaths of replicas since the last call, not counting kills by faults."""
-        unreported = []
-        for name, replica in self.hosts.items():
-            unreported += replica.deaths[self._reported_deaths[name] :]
-            self._reported_deaths[name] = len(replica.deaths)
-        return unreported
+    def all_deaths(self, replica: str) -> list[Death]:
+        return self.hosts[replica].deaths

@@ -133,13 +133,14 @@ class LinkDirection:
     """One direction of a link."""
 
     __slots__ = (
-        "condition", "delay_ns", "duplicated", "free_at", "late", "late_ns", "latest", "link",
+        "condition", "delay_ns", "duplicated", "free_at", "jitter_ns", "late", "late_ns", "latest", "link",
         "lost", "message_types", "name", "packet_faults", "reliable", "source", "stream", "target",
     )  # fmt: skip
 
     def __init__(self, link: Link, stream: Literal["requests", "responses"], settings: SimulationSpec) -> None:
         self.link = link
         self.delay_ns = round((settings.delay_ms + settings.distance_ms(link.source, link.target)) * MILLISECOND)
+        self.jitter_ns = round(settings.jitter_ms * MILLISECOND)
         self.stream = stream
         ends = (link.source, link.target) if stream == "requests" else (link.target, link.source)
         self.source, self.target = ends
@@ -159,6 +160,9 @@ class LinkDirection:
         """The arrival time of the last message that is delivered in order."""
         self.free_at = 0
         """The time at which a bandwidth-limited link will have transmitted everything that was sent so far."""
+
+    def set_delay(self, delay_ns: int, jitter_ns: int) -> None:
+        self.delay_ns, self.jitter_ns = delay_ns, jitter_ns
 
 
 class VirtualNetwork:
@@ -190,7 +194,6 @@ class VirtualNetwork:
         self._conditions = dict.fromkeys(all_links(replicas), CLEAR)
         self.requests = {link: LinkDirection(link, "requests", settings) for link in self._conditions}
         self.responses = {link: LinkDirection(link, "responses", settings) for link in self._conditions}
-        self._jitter_ns = round(settings.jitter_ms * MILLISECOND)
         self._exponential = settings.distribution == "exponential"
         self._overtaking = settings.overtaking
         self._uneven_ms = settings.uneven_ms
@@ -244,10 +247,11 @@ class VirtualNetwork:
 
     def set_delay(self, delay_ms: float, jitter_ms: float) -> None:
         """Replace `delay_ms` and `jitter_ms` of the settings, for the messages that are sent from now on."""
-        self._jitter_ns = round(jitter_ms * MILLISECOND)
+        jitter_ns = round(jitter_ms * MILLISECOND)
         for link, direction in self.requests.items():
             delay_ns = round((delay_ms + self._settings.distance_ms(link.source, link.target)) * MILLISECOND)
-            direction.delay_ns = self.responses[link].delay_ns = delay_ns
+            direction.set_delay(delay_ns, jitter_ns)
+            self.responses[link].set_delay(delay_ns, jitter_ns)
 
     def lose_messages(self, share: float, *reason: str | int) -> None:
         """Lose the fraction `share` of the messages between replicas, until `stop_baseline_faults` is called.
@@ -306,7 +310,7 @@ class VirtualNetwork:
         for direction in (self.requests[link], self.responses[link]):
             pings = direction.message_types.get(_PING) or self._add_type(direction, _PING)
             pings.sent += 1
-            elapsed_ns += direction.delay_ns + int(self._jitter_ns * pings.next_random())
+            elapsed_ns += direction.delay_ns + int(direction.jitter_ns * pings.next_random())
             mode = direction.condition.mode
             if mode is Mode.REFUSE:
                 return Ping(link, "refused", elapsed_ns / SECOND)
@@ -335,9 +339,9 @@ class VirtualNetwork:
         jitter_roll, loss_roll, late_roll, order_roll = next_random(), next_random(), next_random(), next_random()
         if self._exponential:
             jitter = -math.log(1.0 - jitter_roll)
-            delay = direction.delay_ns + int(self._jitter_ns * (jitter if jitter < _MAX_JITTER else _MAX_JITTER))
+            delay = direction.delay_ns + int(direction.jitter_ns * (jitter if jitter < _MAX_JITTER else _MAX_JITTER))
         else:
-            delay = direction.delay_ns + int(self._jitter_ns * jitter_roll)
+            delay = direction.delay_ns + int(direction.jitter_ns * jitter_roll)
         delay += message_type.extra_ns
         delivery: Delivery = "on time" if direction.reliable else self._delivery(direction, loss_roll, late_roll)
         if self._needs_names or delivery != "on time" or direction.condition is not CLEAR:
@@ -396,10 +400,10 @@ class VirtualNetwork:
                 self._loop.call_at(arrival, self.deliver_old_copies, direction.target)
             message_type.sent_at = self._loop.now
             if delivery == "on time" and self._old_copies_rng.random() < self._old_copies_share:
-                step = None if self._trace is None else self._trace.steps[-1]
+                step = None if self._trace is None else self._trace.last_step()
                 self._keep_copy(_OldCopy(direction, kind, name, text, deliver, arguments, arrival, step))
         if self._repeats_old_responses and self.begun and direction.link.source != CLIENT and delivery == "on time":
-            step = None if self._trace is None else self._trace.steps[-1]
+            step = None if self._trace is None else self._trace.last_step()
             self._track_request_ids(_OldCopy(direction, kind, name, text, deliver, arguments, arrival, step))
         if delivery == "duplicated":
             self._loop.call_at(arrival + late_ns, self._arrive_named, direction, name, text, deliver, arguments)
@@ -551,7 +555,7 @@ class VirtualNetwork:
         if step_kind == "deliver":
             replica, peer = peer, replica
         time_ns = self._loop.now - self.began_ns
-        self._trace.add(time_ns, step_kind, replica, peer=peer, key=name, message=decode(text), **more)
+        self._trace.add_message(time_ns, step_kind, replica, peer, name, text, more)
 
 
 def _parse_override(text: str) -> Override:

@@ -6,42 +6,39 @@
 The spec alone determines the run. No file, thread, real clock or outside random number affects it. The run has the
 usual phases (`rashomon.harness.engine.phases`), and a liveness test after the faults are healed: a randomly chosen
 majority must keep serving requests while the other replicas are down or cut off.
+
+If the replicas are programs, `rashomon.harness.simulator.programs` hosts them. In real time, such a run does not repeat.
 """
 
 from __future__ import annotations
 
 import gc
-import json
 import threading
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
-from itertools import pairwise
+from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from rashomon.faults.cluster import CLIENT, Condition, Mode
 from rashomon.faults.parallel import sequentially
 from rashomon.faults.randomness import rng_for
-from rashomon.faults.schedule import PlannedInjection
 from rashomon.harness.checkers.invariants import BROKEN_INVARIANT, INVARIANTS_KEPT
 from rashomon.harness.checkers.liveness import PROGRESS, STALLED, observation
-from rashomon.harness.engine.monitor import SAMPLE_SECONDS, Sample, monitor_replicas
-from rashomon.harness.engine.phases import Phases, ProgressDisplay
+from rashomon.harness.engine.monitor import SAMPLE_SECONDS
+from rashomon.harness.engine.phases import ProgressDisplay
 from rashomon.harness.errors import RashomonError, RunFailed
-from rashomon.harness.history.events import HARNESS, Event
 from rashomon.harness.invariants.invariants import CATCHES_UP
 from rashomon.harness.invariants.observations import InvariantViolation
 from rashomon.harness.simulator.cluster import SimulatedCluster
-from rashomon.harness.simulator.event_loop import SECOND, TooManyEvents
+from rashomon.harness.simulator.event_loop import SECOND
 from rashomon.harness.simulator.last_request import send_last_requests
-from rashomon.harness.simulator.runtime import EventLoopStopped, SimulatedRuntime
+from rashomon.harness.simulator.recording import InMemoryHistory, write_lines
+from rashomon.harness.simulator.simulation import RunControls, Simulation, Stalled
+from rashomon.harness.simulator.simulation import SimulationResult as SimulationResult
 from rashomon.harness.simulator.trace import Step, Trace
-from rashomon.harness.simulator.triggers import Triggers
 from rashomon.harness.simulator.world import ProtocolBug, World
 from rashomon.harness.spec import RunSpec
-from rashomon.harness.workloads import make_workload
 from rashomon.harness.workloads.pacing import first_unused_process
 from rashomon.node.protocol import SERVER, SPARE
 from rashomon.node.protocol_checks import exception_in_user_code
@@ -60,51 +57,6 @@ _IMPAIRED = {
 """Maps each value of `SimulationSpec.minority` to the phrase that describes the impaired replicas in messages."""
 
 
-@dataclass(frozen=True)
-class Stalled:
-    """A liveness violation: no operation succeeded although a majority was up and connected, or a lone client got no
-    response.
-    """
-
-    sentence: str
-    """The description of the stall, such as `no progress for 60 s with n1, n2, n3 connected`."""
-    time_ns: int
-    """The time at which the run began to wait for progress."""
-    replicas: tuple[str, ...]
-
-
-@dataclass
-class SimulationResult:
-    """The results of a simulated run. Times are in nanoseconds of virtual time since the run began."""
-
-    events: list[Event]
-    """The events of the run's history."""
-    statuses: list[Sample]
-    """The sampled statuses of the replicas, as stored in `statuses.jsonl`."""
-    invariant_violations: list[InvariantViolation]
-    detector_wrong: str | None
-    """A description of the first time that the failure detector suspected a live replica, or None if it never did."""
-    stalled: Stalled | None
-    trace: list[Step] | None
-    """The steps of the run (at most the last 500,000), or None if tracing was not requested."""
-    logs: dict[str, list[str]]
-    """The lines that each replica has logged."""
-    coverage: dict[str, Counter[str]]
-    """Counters of the run's activity.
-
-    `sent`, `lost`, `late` and `duplicated` count messages by type. `replicas` counts starts (`lives`), exits that were
-    not kills (`deaths`), and handled messages and timers (`handled`). `elections` counts leader changes.
-    """
-    injections: list[PlannedInjection]
-    virtual_seconds: float
-    """The run's total duration in virtual time, including the setup."""
-    loop_events: int
-    seconds: dict[str, float | None]
-    """The duration of `setup`, `work` and `recovery`, as in results.json."""
-    dropped_faults: Sequence[Step] = ()
-    """The faults in the part of a long run that `trace` no longer contains. See `Trace.dropped_faults`."""
-
-
 def simulate(
     spec: RunSpec,
     *,
@@ -115,6 +67,7 @@ def simulate(
     until_ns: int | None = None,
     progress: ProgressDisplay | None = None,
     interrupt: threading.Event | None = None,
+    directory: Path | None = None,
 ) -> SimulationResult:
     """Run the spec on a simulated cluster.
 
@@ -122,11 +75,32 @@ def simulate(
     run ends early at the first invariant violation if `stop_at_violation` is set, at the time `until_ns`, or when
     `interrupt` is set. None of these options changes anything else about the run.
 
+    A run of programs writes its history, statuses, logs and trace to `directory` as they happen, if that is given. The
+    result then has no logs.
+
     Raises `BadInput` if the spec cannot be simulated, and `RunFailed` if the cluster does not start.
     """
+    controls = RunControls(
+        trace=trace,
+        stop_at_violation=stop_at_violation,
+        statuses=statuses,
+        sample_seconds=sample_seconds,
+        until_ns=until_ns,
+        progress=progress,
+        interrupt=interrupt,
+    )
     with _attribute_protocol_bugs(spec), sequentially(), _rare_garbage_collection():
-        # The simulation is not stored in a variable, so that it can be freed as soon as it returns.
-        return _Simulation(spec, trace, stop_at_violation, progress, interrupt, statuses, sample_seconds).run(until_ns)
+        if not spec.cluster_kind.runs_programs:
+            return _simulate_protocol(spec, controls)
+        from rashomon.harness.simulator.programs.run import simulate_programs  # cannot be imported on Windows
+
+        return simulate_programs(spec, controls, directory)
+
+
+def _simulate_protocol(spec: RunSpec, controls: RunControls) -> SimulationResult:
+    simulation = _ProtocolSimulation(spec, controls)
+    simulation.run()
+    return simulation.result()
 
 
 @contextmanager
@@ -154,122 +128,52 @@ def _rare_garbage_collection() -> Iterator[None]:
         gc.set_threshold(*before)
 
 
-class _InMemoryHistory:
-    """The history of a simulated run, in memory; see `rashomon.harness.history.events.HistoryWriter`."""
+class _ProtocolSimulation(Simulation):
+    """A run of a protocol. It checks the protocol's invariants, and tests its liveness after the faults are healed."""
 
-    error: str | None = None
+    world: World
+    cluster: SimulatedCluster
 
-    def __init__(self, world: World) -> None:
-        self.events: list[Event] = []
-        self._world = world
-
-    def now(self) -> int:
-        return self._world.time_ns if self._world.begun else 0
-
-    def append(self, event: Event) -> Event:
-        stamped = {"index": len(self.events), "time": self.now(), **event}
-        self.events.append(stamped)
-        return stamped
-
-    def note(self, text: str) -> Event:
-        return self.append({"type": "info", "process": HARNESS, "f": "note", "value": text})
-
-    def recorded(self) -> list[Event]:
-        return self.events
-
-    def note_observation(self, f: str, text: str, replicas: Sequence[str] = (), **more: Any) -> None:
-        """Append an event that only a simulation can observe, such as an invariant violation. See
-        `rashomon.harness.checkers.invariants`.
-        """
-        self.append({**observation(f, text, replicas), **more})
-
-
-class _Simulation:
-    def __init__(
-        self,
-        spec: RunSpec,
-        trace: bool,
-        stop_at_violation: bool,
-        progress: ProgressDisplay | None,
-        interrupt: threading.Event | None,
-        statuses: bool,
-        sample_seconds: float,
-    ) -> None:
-        self.spec = spec
-        self.world = World.from_spec(spec, trace=Trace() if trace else None, stop_at_violation=stop_at_violation)
-        self.world.on_violation = self._on_violation
-        self.cluster = SimulatedCluster(self.world, spec.clients.timeout_seconds)
-        self.history = _InMemoryHistory(self.world)
-        self.runtime = SimulatedRuntime(self.world.loop, self.cluster.requests.send, interrupt)
-        self.samples: list[Sample] = []
+    def __init__(self, spec: RunSpec, controls: RunControls) -> None:
+        trace = Trace() if controls.trace else None
+        world = World.from_spec(spec, trace=trace, stop_at_violation=controls.stop_at_violation)
+        world.on_violation = self._on_violation
+        cluster = SimulatedCluster(world, spec.clients.timeout_seconds)
         self.stalled: Stalled | None = None
-        self.setup_seconds: float | None = None
-        monitoring = monitor_replicas(
-            self.cluster, self.history, self.samples.extend if statuses else None, sample_seconds
-        )
-        self.workload = make_workload(spec)
-        self.phases = Phases(
-            spec,
-            self.workload,
-            self.cluster,
-            self.history,
-            self.runtime,
-            monitoring,
-            progress,
-            after_healing=self._test_liveness,
-        )
-        self.triggers = Triggers(
-            spec.nemesis.streams if spec.scenario is None else (), spec.duration_seconds, spec.seed
+        super().__init__(spec, controls, cluster, InMemoryHistory(world), cluster.requests.send)
+
+    def after_healing(self) -> None:
+        self._test_liveness()
+
+    def after_phases(self) -> None:
+        self._wait_for_laggards()
+        self._test_last_requests()
+        self.world.end_run()
+        self.history.note_observation(INVARIANTS_KEPT, self.world.invariants.summary(self.spec.system.name))
+
+    def result(self) -> SimulationResult:
+        self.world.monitor.raise_if_buggy()
+        invariants = self.world.invariants
+        return replace(
+            super().result(),
+            invariant_violations=list(invariants.violations),
+            detector_wrong=invariants.detector_wrong,
+            stalled=self.stalled,
         )
 
-    def run(self, until_ns: int | None) -> SimulationResult:
-        world, loop = self.world, self.world.loop
-        try:
-            self._set_up()
-            if until_ns is not None:
-                loop.call_later(until_ns, loop.stop)
-            if self.triggers:
-                world.on_replica_event = self._on_replica_event
-            self.phases.run()
-            self._wait_for_laggards()
-            self._test_last_requests()
-            world.end_run()
-            self.history.note_observation(INVARIANTS_KEPT, world.invariants.summary(self.spec.system.name))
-        except EventLoopStopped:
-            pass
-        except TooManyEvents as error:
-            raise RunFailed(str(error)) from error
-        if world.protocol_bug is not None:
-            raise world.protocol_bug
-        world.monitor.raise_if_buggy()
-        return SimulationResult(
-            events=self.history.events,
-            statuses=self.samples,
-            invariant_violations=list(world.invariants.violations),
-            detector_wrong=world.invariants.detector_wrong,
-            stalled=self.stalled,
-            trace=None if world.trace is None else list(world.trace.steps),
-            logs={name: self._log(replica.log_lines) for name, replica in self.cluster.hosts.items()},
-            coverage=self._coverage(),
-            injections=self.phases.nemesis.plan,
-            virtual_seconds=loop.now / SECOND,
-            loop_events=loop.events,
-            seconds={"setup": self.setup_seconds, **self.phases.seconds},
-            dropped_faults=() if world.trace is None else world.trace.dropped_faults(),
-        )
+    def logs(self) -> dict[str, list[str]]:
+        return {name: self._log(replica.log_lines) for name, replica in self.cluster.hosts.items()}
 
     def _log(self, lines: Iterable[tuple[int, str]]) -> list[str]:
         """Prefix each log line with its time on the history's clock. Times during the setup are negative."""
         return [f"{(time - self.world.began_ns) / SECOND:.6f} {text}" for time, text in lines]
 
-    def _set_up(self) -> None:
+    def start_replicas(self) -> None:
         """Start all replicas. If the protocol has a leader, wait until a replica becomes the leader."""
         for replica in self.cluster.hosts.values():
             replica.start()
         if not self.runtime.run_loop(MAX_SETUP_SECONDS, self._is_healthy, every_ms=20):
             raise RunFailed(self._setup_failure())
-        self.setup_seconds = self.runtime.now()
-        self.world.begin()
 
     def _setup_failure(self) -> str:
         """Return the error message for a cluster that did not start."""
@@ -285,16 +189,6 @@ class _Simulation:
         statuses = [self.cluster.status(replica) for replica in self.cluster.replicas]
         leader_role = self.cluster.leader_role
         return None not in statuses and leader_role in (None, *(status["role"] for status in statuses if status))
-
-    def _on_replica_event(self, event: str, kind: str, replica: str, peer: str) -> None:
-        """Inject the faults that this event triggers."""
-        if not self.triggers.has_any_for(event, kind):
-            return
-        nemesis = self.phases.nemesis
-        for planned in self.triggers.injections_for(
-            event, kind, replica, peer, self.world.time_ns, len(nemesis.plan) + 1
-        ):
-            nemesis.inject_now(planned)
 
     def _on_violation(self, violation: InvariantViolation) -> None:
         early = {} if self.world.begun else {"early": True}
@@ -457,27 +351,19 @@ class _Simulation:
         operations = (event for event in self.history.events if isinstance(event["process"], int))
         return set(replicas) <= {event["replica"] for event in operations if event["time"] >= since_ns}
 
-    def _coverage(self) -> dict[str, Counter[str]]:
+    def replica_counts(self) -> Counter[str]:
         replicas = self.cluster.hosts.values()
-        counts = Counter(
+        return Counter(
             lives=sum(replica.incarnation for replica in replicas),
             deaths=sum(len(replica.deaths) for replica in replicas),
             handled=sum(replica.handled for replica in replicas),
         )
-        leaders = [
-            sample["replica"] for sample in self.samples if sample["role"] == self.cluster.leader_role is not None
-        ]
-        elections = sum(leader != before for before, leader in pairwise(leaders))
-        return {**self.world.network.counts(), "replicas": counts, "elections": Counter(seen=elections)}
-
-
-_encode = json.JSONEncoder(separators=(",", ":")).encode
 
 
 def write_result(directory: Path, result: SimulationResult) -> None:
     """Write the history, statuses and logs to the run directory, in the same files as a run on a real cluster."""
-    _write_lines(directory / "history.jsonl", result.events)
-    _write_lines(directory / "statuses.jsonl", result.statuses)
+    write_lines(directory / "history.jsonl", result.events)
+    write_lines(directory / "statuses.jsonl", result.statuses)
     logs = directory / "logs"
     logs.mkdir(exist_ok=True)
     for replica, lines in result.logs.items():
@@ -486,9 +372,4 @@ def write_result(directory: Path, result: SimulationResult) -> None:
 
 def write_trace(directory: Path, steps: Iterable[Step]) -> None:
     """Write `trace.jsonl`; see `rashomon.harness.simulator.trace`."""
-    _write_lines(directory / "trace.jsonl", steps)
-
-
-def _write_lines(path: Path, values: Iterable[Any]) -> None:
-    with path.open("w", encoding="utf-8") as file:
-        file.writelines(f"{_encode(value)}\n" for value in values)
+    write_lines(directory / "trace.jsonl", steps)

@@ -23,16 +23,26 @@ Only the last 500,000 steps (`MAX_STEPS`) of a run are kept. `trace.jsonl` has o
 - `start`, `kill`, `die`: the replica's `incarnation` starts, is killed, or exits unexpectedly for the reason `why`.
 - `pause`, `resume`, `clock`, `wipe`: a fault changes the replica's state.
 - `broken`: the protocol's `invariant` is violated, as `text` describes.
+- `dropped`: the first step of a trace of programs whose first `count` steps were not kept.
+
+If the replicas are programs, `message` is the body of the message, and a `replica` or `peer` can be a service such as `lin-kv`.
 """
 
 from __future__ import annotations
 
+import json
 from collections import deque
+from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
+
+from rashomon.node.codec import decode, encode
 
 Step = dict[str, Any]
 
 MAX_STEPS = 500_000  # a longer run keeps only its last steps
+MAX_MESSAGE_BYTES = 128 * 2**20  # the total size of the messages in the steps that a `CompactTrace` keeps
+DROPPED = "dropped"
 
 
 class Trace:
@@ -49,6 +59,24 @@ class Trace:
             self._drop(self.steps[0])
         self.steps.append({"time": time_ns, "what": step_kind, "replica": replica, **more})
 
+    def add_message(
+        self, time_ns: int, step_kind: str, replica: str, peer: str, key: str, text: bytes, more: Step
+    ) -> None:
+        """Add a `send` or `deliver` step for the encoded message `text`."""
+        self.add(time_ns, step_kind, replica, peer=peer, key=key, message=decode(text), **more)
+
+    def last_step(self) -> Step:
+        """Return a mapping through which fields can be added to the last step, now or later."""
+        return self.steps[-1]
+
+    def shift(self, offset_ns: int) -> None:
+        """Add an offset to the times of all steps so far."""
+        for step in self.steps:
+            step["time"] += offset_ns
+
+    def all_steps(self) -> list[Step]:
+        return list(self.steps)
+
     def dropped_faults(self) -> list[Step]:
         """Return the steps before `steps` that a scenario needs in order to repeat the run.
 
@@ -63,6 +91,63 @@ class Trace:
                 self._dropped_faults += self._last_dropped
             self._last_dropped = []
         self._last_dropped.append(step)
+
+
+_Entry = tuple[int, str, str, str, str, bytes, Step | None]
+"""A step of a `CompactTrace`: its time, kind, replica, peer, key, encoded message, and other fields."""
+
+
+class CompactTrace(Trace):
+    """A trace that keeps messages encoded, so that it is cheap enough to record during a run in real time.
+
+    Programs can send large messages, so the size of the messages is limited as well as the number of steps.
+    """
+
+    def __init__(self, max_steps: int = MAX_STEPS, max_bytes: int = MAX_MESSAGE_BYTES) -> None:
+        super().__init__(0)
+        self._entries: deque[_Entry] = deque()
+        self._max_entries = max_steps - 1  # leaves room for the step `dropped`
+        self._bytes_left = max_bytes
+        self._dropped = 0
+
+    def add(self, time_ns: int, step_kind: str, replica: str, **more: Any) -> None:
+        self.add_message(time_ns, step_kind, replica, "", "", b"", more)
+
+    def add_message(
+        self, time_ns: int, step_kind: str, replica: str, peer: str, key: str, text: bytes, more: Step
+    ) -> None:
+        entries = self._entries
+        entries.append((time_ns, step_kind, replica, peer, key, text, more or None))
+        self._bytes_left -= len(text)
+        while len(entries) > self._max_entries or (self._bytes_left < 0 and len(entries) > 1):
+            self._bytes_left += len(entries.popleft()[5])
+            self._dropped += 1
+
+    def last_step(self) -> Step:
+        more = self._entries[-1][6] or {}
+        self._entries[-1] = (*self._entries[-1][:6], more)
+        return more
+
+    def shift(self, offset_ns: int) -> None:
+        self._entries = deque((entry[0] + offset_ns, *entry[1:]) for entry in self._entries)
+
+    def all_steps(self) -> list[Step]:
+        return [json.loads(line.decode("utf-8", "replace")) for line in self._lines()]
+
+    def save(self, path: Path) -> None:
+        with path.open("wb") as file:
+            file.writelines(self._lines())
+
+    def _lines(self) -> Iterator[bytes]:
+        if self._dropped:
+            yield encode({"time": self._entries[0][0], "what": DROPPED, "replica": "", "count": self._dropped}) + b"\n"
+        for time_ns, step_kind, replica, peer, key, text, more in self._entries:
+            if not text:
+                yield encode({"time": time_ns, "what": step_kind, "replica": replica, **(more or {})}) + b"\n"
+                continue
+            step = {"time": time_ns, "what": step_kind, "replica": replica, "peer": peer, "key": key}
+            # A carriage return is white space in JSON, but would end the line for a reader.
+            yield b'%b,"message":%b}\n' % (encode(step | more if more else step)[:-1], text.replace(b"\r", b" "))
 
 
 def _is_fault(step: Step) -> bool:

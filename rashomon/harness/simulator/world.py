@@ -45,8 +45,59 @@ class ProtocolBug(RashomonError):
     """
 
 
-class World:
-    """Everything that the replicas of one simulated run share."""
+class BaseWorld:
+    """The time, the network and the trace of one simulated run, whether its replicas are protocols or programs."""
+
+    def __init__(
+        self,
+        loop: EventLoop,
+        parts: Mapping[str, str],
+        seed: int,
+        settings: SimulationSpec,
+        overrides: DeliveryOverrides | None = None,
+        trace: Trace | None = None,
+    ) -> None:
+        """`parts` maps each replica's name to its purpose, such as `server`."""
+        self.seed = seed
+        self.settings = settings
+        self.parts = dict(parts)
+        self.first_members = tuple(name for name, part in parts.items() if part != SPARE)
+        self.loop = loop
+        self.trace = trace
+        self.begun = False
+        self.began_ns = 0
+        """The virtual time at which the setup ended and the run began. Times in the history and the trace are relative
+        to it.
+        """
+        self.protocol_bug: ProtocolBug | None = None
+        """The first error that `fail` raised, or None."""
+        self.on_replica_event: OnReplicaEvent | None = None
+        self.network = VirtualNetwork(loop, seed, settings, tuple(parts), overrides, trace)
+
+    @property
+    def time_ns(self) -> int:
+        """The nanoseconds of virtual time since the run began. It is negative during the setup."""
+        return self.loop.now - self.began_ns
+
+    def begin(self) -> None:
+        """Mark the end of the setup and the start of the run, which becomes time 0 in the history and the trace."""
+        self.begun = self.network.begun = True
+        self.began_ns = self.network.began_ns = self.loop.now
+        if self.trace is not None:
+            self.trace.shift(-self.began_ns)
+
+    def fail(self, error: ProtocolBug) -> NoReturn:
+        """Stop the run because of a bug in the user's protocol or program.
+
+        The error is also stored, because the nemesis would catch it and record it as a failed fault injection.
+        """
+        self.protocol_bug = self.protocol_bug or error
+        self.loop.stop()
+        raise self.protocol_bug
+
+
+class World(BaseWorld):
+    """Everything that the replicas of a protocol share in one simulated run."""
 
     def __init__(
         self,
@@ -69,22 +120,10 @@ class World:
 
         With `allows_partitions`, some reads are also tested on an isolated copy of their replica: see `is_read_tried`.
         """
-        self.seed = seed
-        self.settings = settings
-        self.parts = dict(parts)
-        self.first_members = tuple(name for name, part in parts.items() if part != SPARE)
-        self.loop = EventLoop(MAX_EVENTS)
-        self.trace = trace
+        super().__init__(EventLoop(MAX_EVENTS), parts, seed, settings, overrides, trace)
         self.traces_roles = trace is not None and traces_roles
         """Whether the trace has each change of role. This needs a status after every turn, which is slow for a long run."""
-        self.begun = False
-        self.began_ns = 0
-        """The virtual time at which the setup ended and the run began. Times in the history and the trace are relative
-        to it.
-        """
         self.protocol = protocol
-        self.protocol_bug: ProtocolBug | None = None
-        """The first error that `fail_protocol` raised, or None."""
         self._options = options
         self.needs_all = self.protocol.needs_all(self._options)
         self._machine = machine
@@ -95,7 +134,6 @@ class World:
             self._machine.is_query, self._machine.weakly_durable, lambda name, peer: self._silence(name, peer)
         )
         self.on_violation: Callable[[InvariantViolation], None] = lambda violation: None
-        self.on_replica_event: OnReplicaEvent | None = None
         self.on_turn: Callable[[Protocol], None] | None = None
         """An optional callback that runs after a protocol has handled a batch of events, before their records are synced."""
         self.on_crash: Callable[[Exception], None] = lambda error: None
@@ -125,7 +163,6 @@ class World:
         )
         names = tuple(parts)
         self.monitor = InvariantMonitor(protocol, machine, options, names, self.invariants, model, self.first_members)
-        self.network = VirtualNetwork(self.loop, seed, settings, names, overrides, trace)
 
     @classmethod
     def from_spec(cls, spec: RunSpec, *, trace: Trace | None = None, stop_at_violation: bool = False) -> World:
@@ -153,19 +190,6 @@ class World:
         self._silence = silence
         self.monitor.use_clocks(clock, replies_when_isolated)
 
-    @property
-    def time_ns(self) -> int:
-        """The nanoseconds of virtual time since the run began. It is negative during the setup."""
-        return self.loop.now - self.began_ns
-
-    def begin(self) -> None:
-        """Mark the end of the setup and the start of the run, which becomes time 0 in the history and the trace."""
-        self.begun = self.network.begun = True
-        self.began_ns = self.network.began_ns = self.loop.now
-        if self.trace is not None:
-            for step in self.trace.steps:
-                step["time"] -= self.began_ns
-
     # ---- for replicas
 
     def is_read_tried(self, operation: Operation) -> bool:
@@ -183,13 +207,7 @@ class World:
         return self._reads in _TRIED_READS
 
     def fail_protocol(self, message: str) -> NoReturn:
-        """Stop the run because of a bug in the user's protocol.
-
-        The error is also stored, because the nemesis would catch it and record it as a failed fault injection.
-        """
-        self.protocol_bug = self.protocol_bug or ProtocolBug(message)
-        self.loop.stop()
-        raise self.protocol_bug
+        self.fail(ProtocolBug(message))
 
     def note_late_success(self, token: int) -> None:
         if token > self._unwatched_requests:

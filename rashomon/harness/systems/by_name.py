@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from rashomon.harness.database_url import is_database_url
-from rashomon.harness.sources import is_description_path
+from rashomon.harness.sources import MAELSTROM, is_description_path
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 from rashomon.harness.systems.external import load_external_system
 from rashomon.harness.systems.system import System
@@ -17,7 +17,7 @@ def make_system(
     name: str, options: Mapping[str, Any] | None = None, machine: str = "kv", bugs: Sequence[str] = ()
 ) -> System:
     """Return the system called `name`: a built-in protocol, a `Protocol` or `System` given as `package.module:Class`,
-    the path of a system description (a YAML file), or a database URL.
+    the path of a system description (a YAML file), a database URL, or `maelstrom`.
 
     Raises `rashomon.node.registry.UnknownName` for an unknown name, and pydantic's `ValidationError` for invalid
     options.
@@ -30,6 +30,10 @@ def make_system(
 
 
 def _find_class(name: str) -> Any:
+    if name == MAELSTROM:
+        from rashomon.harness.systems.maelstrom.system import Maelstrom
+
+        return Maelstrom
     if is_database_url(name):
         from rashomon.harness.systems.database import load_database  # imports the workloads
 

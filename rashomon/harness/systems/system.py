@@ -28,6 +28,8 @@ from typing import Any, ClassVar, Literal, Protocol
 from pydantic import BaseModel, ConfigDict
 
 from rashomon.faults.cluster import ClockReading, ClusterError, Ping, WipeResult
+from rashomon.faults.traits import FaultTraits
+from rashomon.harness.spec import MAX_REPLICAS, RunSpec
 from rashomon.harness.systems.client import Client, Connect
 from rashomon.harness.systems.software import Software
 from rashomon.node.machine import Machine
@@ -190,6 +192,12 @@ class System(ABC):
     """
     replicas: ClassVar[int | None] = None
     """The number of replicas, if the system supports only one cluster size. None if the campaign chooses the size."""
+    max_replicas: ClassVar[int] = MAX_REPLICAS
+    """The largest number of replicas that a campaign may choose."""
+    accepts_replica_names: ClassVar[bool] = False
+    """Whether a campaign may name the replicas with the key `names`."""
+    default_workload: ClassVar[str] = "register"
+    """The workload of a campaign that names none."""
     has_clocks: ClassVar[bool] = False
     """Whether the system implements `set_clock` and `clock`, which clock skew faults need."""
     records_syncs: ClassVar[bool] = False
@@ -303,6 +311,18 @@ class System(ABC):
 
     def problem_of_workload(self, workload: str) -> str | None:
         """Return why the system cannot run the workload with this name, regardless of its client, or None."""
+        return None
+
+    def with_defaults(self, case: RunSpec) -> RunSpec:
+        """Return a case of a campaign with the defaults that are specific to this system."""
+        return case
+
+    def problem_of_case(self, case: RunSpec) -> str | None:
+        """Return why the system cannot run with the options and replicas of a case, or None."""
+        return None
+
+    def problem_of_fault(self, case: RunSpec, name: str, traits: FaultTraits, options: Mapping[str, Any]) -> str | None:
+        """Return why a fault cannot affect the system in this case and what to use instead, or None."""
         return None
 
     @property

@@ -1,0 +1,205 @@
+"""The clients of programs: turns each operation into requests, matches the responses, and sets up a node that has started.
+
+The process N of the history is the client `cN`. Each client numbers its requests from 1.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator, Mapping
+from dataclasses import dataclass
+from functools import partial
+
+from rashomon.faults.cluster import Mode
+from rashomon.harness.history.operation_errors import REFUSED, no_response
+from rashomon.harness.simulator.event_loop import SECOND
+from rashomon.harness.simulator.programs import mistakes
+from rashomon.harness.simulator.programs.messages import decode_body, encode_json
+from rashomon.harness.simulator.programs.node import Node
+from rashomon.harness.simulator.programs.router import HOP_NS, Router
+from rashomon.harness.simulator.world import BaseWorld
+from rashomon.harness.spec import RunSpec
+from rashomon.harness.systems.maelstrom.clients import CLIENTS
+from rashomon.harness.systems.maelstrom.clients.client import TIMEOUT, Body, MalformedResponse, WorkloadClient
+from rashomon.harness.systems.maelstrom.system import MaelstromOptions
+from rashomon.node.machine import Operation
+from rashomon.node.protocol import Outcome
+
+
+@dataclass(slots=True)
+class _OperationInProgress:
+    node: Node
+    process: str
+    number: int
+    operation: Operation
+    steps: Generator[Body, Body, Outcome]
+    on_outcome: Callable[[Outcome], None]
+    request_type: str = ""
+    """The type of the latest request."""
+    requests: int = 0
+    arrived: int = 0
+    """The `msg_id` of the latest request that has reached the node."""
+
+
+@dataclass(slots=True)
+class SetupRequest:
+    """A request that a node must respond to before it gets operations."""
+
+    node: Node
+    incarnation: int
+    type: str
+    line: bytes
+    later: list[Body]
+    """The setup requests that follow this one."""
+
+
+class ProgramClients:
+    """All clients of a run. Every operation gets exactly one outcome."""
+
+    def __init__(
+        self, world: BaseWorld, router: Router, nodes: Mapping[str, Node], spec: RunSpec, options: MaelstromOptions
+    ) -> None:
+        self.pending_setups: dict[tuple[str, int], SetupRequest] = {}
+        """The setup requests that have no response yet, by client and `msg_id`."""
+        self.responsive_nodes: set[str] = set()
+        """The nodes that have responded to an operation in time."""
+        self._world = world
+        self._router = router
+        self._nodes = nodes
+        self._make_client: Callable[[str], WorkloadClient] = lambda node: CLIENTS[spec.workload.name](
+            node, list(nodes), options.topology
+        )
+        self._timeout_ns = round(spec.clients.timeout_seconds * SECOND)
+        self._timeout_error = no_response(spec.clients.timeout_seconds)
+        self._workload_clients: dict[tuple[str, str], WorkloadClient] = {}
+        self._last_ids: dict[str, int] = {}
+        self._pending: dict[tuple[str, int], _OperationInProgress] = {}
+        self._held: dict[str, list[tuple[tuple[str, int], bytes]]] = {name: [] for name in nodes}
+        """The requests that wait for each node to finish its setup."""
+
+    def _next_id(self, client: str) -> int:
+        if client not in self._last_ids:
+            self._router.add_client(client, f"p{client[1:]}", partial(self._on_response, client))
+        self._last_ids[client] = msg_id = self._last_ids.get(client, 0) + 1
+        return msg_id
+
+    # ---- setting up a node
+
+    def set_up(self, node: Node) -> None:
+        """Send `init` to a node that has just started, followed by the workload's setup requests."""
+        self._held[node.name].clear()
+        self.pending_setups = {key: setup for key, setup in self.pending_setups.items() if setup.node is not node}
+        init = {"type": "init", "node_id": node.name, "node_ids": list(self._nodes)}
+        self._send_setup(node, [init, *self._make_client(node.name).setup_requests()])
+
+    def _send_setup(self, node: Node, requests: list[Body]) -> None:
+        if not requests:
+            node.is_ready = True
+            held, self._held[node.name] = self._held[node.name], []
+            for key, line in held:
+                if key in self._pending:
+                    node.receive(line)
+            return
+        client = f"c{list(self._nodes).index(node.name)}"
+        msg_id = self._next_id(client)
+        line = self._router.setup_line(client, node.name, encode_json({**requests[0], "msg_id": msg_id}))
+        setup = SetupRequest(node, node.incarnation, requests[0]["type"], line.rstrip(), requests[1:])
+        self.pending_setups[client, msg_id] = setup
+        node.receive(line)
+
+    def _continue_setup(self, setup: SetupRequest) -> None:
+        if setup.incarnation == setup.node.incarnation and setup.node.process is not None:
+            self._send_setup(setup.node, setup.later)
+
+    # ---- operations
+
+    def send(
+        self, replica: str, process: str, number: int, operation: Operation, on_outcome: Callable[[Outcome], None]
+    ) -> None:
+        """Perform an operation without retrying. `process` is the client's name in the engine, such as `p3`."""
+        client = self._workload_clients.get((process, replica))
+        if client is None:
+            client = self._workload_clients[process, replica] = self._make_client(replica)
+        steps = client.execute(operation)
+        self._resume(_OperationInProgress(self._nodes[replica], process, number, operation, steps, on_outcome), None)
+
+    def _resume(self, progress: _OperationInProgress, response: Body | None) -> None:
+        """Give the workload's client a response, and send its next request or report its outcome."""
+        try:
+            request = next(progress.steps) if response is None else progress.steps.send(response)
+        except StopIteration as end:
+            self._finish(progress, end.value, response)
+            return
+        client = f"c{progress.process[1:]}"
+        key = client, self._next_id(client)
+        self._pending[key] = progress
+        progress.request_type = request["type"]
+        progress.requests += 1
+        body = encode_json({**request, "msg_id": key[1]})
+        mode = self._router.send_request(client, progress.node.name, body, partial(self._arrive, progress, key))
+        if mode is Mode.REFUSE and progress.requests == 1:
+            del self._pending[key]
+            self._world.loop.call_later(HOP_NS, progress.on_outcome, Outcome.fail(REFUSED))
+        else:
+            self._world.loop.call_later(self._timeout_ns, self._time_out, key)
+
+    def _finish(self, progress: _OperationInProgress, outcome: Outcome, response: Body | None) -> None:
+        if response is None:  # the operation needed no request
+            self._world.loop.call_later(HOP_NS, progress.on_outcome, outcome)
+            return
+        if response is not TIMEOUT:
+            if self._world.trace is not None:
+                traced = {"result": outcome.result} if outcome.type == "ok" else {"error": outcome.error}
+                details = {"client": progress.process, "sequence": progress.number}
+                progress.node.add_step("reply", **details, outcome={"type": outcome.type, **traced})
+        elif outcome.type != "ok":
+            outcome = Outcome(outcome.type, error=self._timeout_error)
+        progress.on_outcome(outcome)
+
+    def _arrive(self, progress: _OperationInProgress, key: tuple[str, int], line: bytes) -> None:
+        """Deliver a request to its node. Duplicates are dropped, as in TCP, because an operation must happen at most once."""
+        node = progress.node
+        if progress.arrived >= key[1]:
+            return
+        if not progress.arrived and node.process is not None:
+            node.add_step("request", client=progress.process, sequence=progress.number, operation=progress.operation)
+        progress.arrived = key[1]
+        if node.is_ready:
+            node.allow_response()
+            node.receive(line)
+        elif node.process is not None:
+            self._held[node.name].append((key, line))
+
+    def _time_out(self, key: tuple[str, int]) -> None:
+        if (progress := self._pending.pop(key, None)) is not None:
+            self._resume(progress, TIMEOUT)
+
+    # ---- responses
+
+    def _on_response(self, client: str, sender: str, line: bytes, text: bytes) -> None:
+        """Validate a message that the node `sender` printed for a client, and send it on its way."""
+        response = decode_body(sender, line, text)
+        msg_id = response.get("in_reply_to")
+        if msg_id is None:
+            raise mistakes.missing_in_reply_to(sender, line, client)
+        if type(msg_id) is not int or not 1 <= msg_id <= self._last_ids[client]:
+            raise mistakes.wrong_in_reply_to(sender, line, client)
+        setup = self.pending_setups.pop((client, msg_id), None)
+        if setup is None:
+            self._router.send_response(
+                sender, client, text, partial(self._receive, (client, msg_id), sender, line, response)
+            )
+        elif response.get("type") == f"{setup.type}_ok":
+            self._world.loop.call_later(HOP_NS, self._continue_setup, setup)
+        else:
+            raise mistakes.failed_setup(sender, line, setup.type)
+
+    def _receive(self, key: tuple[str, int], sender: str, line: bytes, response: Body) -> None:
+        progress = self._pending.pop(key, None)
+        if progress is None:  # the request has timed out, or already has a response
+            return
+        self.responsive_nodes.add(sender)
+        request_type = progress.request_type
+        try:
+            self._resume(progress, response)
+        except MalformedResponse as error:
+            raise mistakes.malformed_response(sender, line, request_type, mistakes.printable(str(error))) from None

@@ -1,0 +1,80 @@
+"""Provides the event loop, the working directories and the processes of a run, for each kind of clock."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from abc import ABC, abstractmethod
+from collections.abc import Mapping
+from contextlib import ExitStack
+from pathlib import Path
+
+from rashomon.harness.clusters.guard import start_guard
+from rashomon.harness.clusters.process_ids import allow_open_files
+from rashomon.harness.clusters.records import ClusterRecord
+from rashomon.harness.node_processes.process import Launch, NodeProcess
+from rashomon.harness.node_processes.real_time import RealTimeProcess
+from rashomon.harness.simulator.event_loop import EventLoop
+from rashomon.harness.simulator.programs.paced_loop import PacedLoop
+from rashomon.harness.spec import RunSpec
+from rashomon.harness.systems.builtin_replicas import python_path
+
+_FILES_PER_NODE = 4  # three pipes and a log
+_OTHER_FILES = 128
+
+
+class Hosting(ABC):
+    """The part of a run that depends on which clock the programs see."""
+
+    loop: EventLoop
+    directory: Path
+    """A private directory for the nodes' working directories. It is removed after the run."""
+    environment: Mapping[str, str]
+
+    @abstractmethod
+    def start(self, node: str, launch: Launch) -> NodeProcess:
+        """Start a program. Raises `OSError`."""
+
+    @property
+    def skipped_ns(self) -> int:
+        """The real time for which the clock of the run has stopped because the harness was behind."""
+        return 0
+
+
+class _RealTimeHosting(Hosting):
+    """Runs programs as ordinary processes. A guard process stops them if the harness is killed."""
+
+    loop: PacedLoop
+
+    def __init__(self, spec: RunSpec, cleanup: ExitStack) -> None:
+        self.loop = PacedLoop()
+        cleanup.callback(self.loop.selector.close)
+        self._record = ClusterRecord.begin(spec.cluster, title=str(spec.system))
+        cleanup.callback(self._record.remove)
+        cleanup.callback(_dismiss, start_guard(self._record, {**os.environ, "PYTHONPATH": python_path()}))
+        self.directory = self._record.data
+        self.environment = {**os.environ, **self._record.mark}
+
+    def start(self, node: str, launch: Launch) -> NodeProcess:
+        process = RealTimeProcess(launch, self.loop.now, self.loop.selector)
+        try:
+            self._record.add_process(node, process.pid)
+        except BaseException:
+            process.kill()
+            raise
+        return process
+
+    @property
+    def skipped_ns(self) -> int:
+        return self.loop.skipped_ns
+
+
+def open_hosting(spec: RunSpec, cleanup: ExitStack) -> Hosting:
+    """Return the hosting for a run. `cleanup` releases its resources."""
+    allow_open_files(_OTHER_FILES + _FILES_PER_NODE * spec.replicas)
+    return _RealTimeHosting(spec, cleanup)
+
+
+def _dismiss(guard: subprocess.Popen[bytes]) -> None:
+    guard.kill()
+    guard.communicate()

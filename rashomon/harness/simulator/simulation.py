@@ -1,0 +1,190 @@
+"""The course of a simulated run, which is the same for protocols and for programs: setup, phases, and result."""
+
+from __future__ import annotations
+
+import threading
+from abc import ABC, abstractmethod
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+
+from rashomon.faults.schedule import PlannedInjection
+from rashomon.harness.engine.monitor import Sample, monitor_replicas
+from rashomon.harness.engine.phases import Phases, ProgressDisplay
+from rashomon.harness.errors import RunFailed
+from rashomon.harness.history.events import Event
+from rashomon.harness.invariants.observations import InvariantViolation
+from rashomon.harness.simulator.base_cluster import BaseCluster
+from rashomon.harness.simulator.event_loop import SECOND, TooManyEvents
+from rashomon.harness.simulator.recording import InMemoryHistory
+from rashomon.harness.simulator.runtime import EventLoopStopped, SendOperation, SimulatedRuntime
+from rashomon.harness.simulator.trace import Step
+from rashomon.harness.simulator.triggers import Triggers
+from rashomon.harness.spec import RunSpec
+from rashomon.harness.workloads import make_workload
+
+
+@dataclass(frozen=True)
+class Stalled:
+    """A liveness violation: no operation succeeded although a majority was up and connected, or a lone client got no
+    response.
+    """
+
+    sentence: str
+    """The description of the stall, such as `no progress for 60 s with n1, n2, n3 connected`."""
+    time_ns: int
+    """The time at which the run began to wait for progress."""
+    replicas: tuple[str, ...]
+
+
+@dataclass
+class SimulationResult:
+    """The results of a simulated run. Times are in nanoseconds of virtual time since the run began."""
+
+    events: list[Event]
+    """The events of the run's history."""
+    statuses: list[Sample]
+    """The sampled statuses of the replicas, as stored in `statuses.jsonl`."""
+    invariant_violations: list[InvariantViolation]
+    detector_wrong: str | None
+    """A description of the first time that the failure detector suspected a live replica, or None if it never did."""
+    stalled: Stalled | None
+    trace: list[Step] | None
+    """The steps of the run (at most the last 500,000), or None if tracing was not requested."""
+    logs: dict[str, list[str]]
+    """The lines that each replica has logged."""
+    coverage: dict[str, Counter[str]]
+    """Counters of the run's activity.
+
+    `sent`, `lost`, `late` and `duplicated` count messages by type. `replicas` counts starts (`lives`), exits that were
+    not kills (`deaths`), and handled messages and timers (`handled`). `elections` counts leader changes.
+    """
+    injections: list[PlannedInjection]
+    virtual_seconds: float
+    """The run's total duration in virtual time, including the setup."""
+    loop_events: int
+    seconds: dict[str, float | None]
+    """The duration of `setup`, `work` and `recovery`, as in results.json."""
+    dropped_faults: Sequence[Step] = ()
+    """The faults in the part of a long run that `trace` no longer contains. See `Trace.dropped_faults`."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class RunControls:
+    """What a run records, and when it ends early. `rashomon.harness.simulator.run.simulate` describes the fields."""
+
+    trace: bool
+    stop_at_violation: bool
+    statuses: bool
+    sample_seconds: float
+    until_ns: int | None
+    progress: ProgressDisplay | None
+    interrupt: threading.Event | None
+
+
+class Simulation(ABC):
+    """One run on a simulated cluster. A subclass starts the replicas, and adds the checks that suit them."""
+
+    def __init__(
+        self, spec: RunSpec, controls: RunControls, cluster: BaseCluster, history: InMemoryHistory, send: SendOperation
+    ) -> None:
+        self.spec = spec
+        self.controls = controls
+        self.world = cluster.world
+        self.cluster = cluster
+        self.history = history
+        self.runtime = SimulatedRuntime(self.world.loop, send, controls.interrupt)
+        self.samples: list[Sample] = []
+        self.setup_seconds: float | None = None
+        monitoring = monitor_replicas(
+            cluster, history, self.samples.extend if controls.statuses else None, controls.sample_seconds
+        )
+        self.workload = make_workload(spec)
+        self.phases = Phases(
+            spec,
+            self.workload,
+            cluster,
+            history,
+            self.runtime,
+            monitoring,
+            controls.progress,
+            after_healing=self.after_healing,
+        )
+        self.triggers = Triggers(
+            spec.nemesis.streams if spec.scenario is None else (), spec.duration_seconds, spec.seed
+        )
+
+    @abstractmethod
+    def start_replicas(self) -> None:
+        """Start all replicas, and run the event loop until they are ready for clients."""
+
+    def after_healing(self) -> None:  # noqa: B027
+        """Called when the faults are healed, while the clients are still working."""
+
+    @abstractmethod
+    def after_phases(self) -> None:
+        """Make the last checks of a run that was not stopped early."""
+
+    @abstractmethod
+    def logs(self) -> dict[str, list[str]]:
+        """Return the log lines of each replica, with their times."""
+
+    @abstractmethod
+    def replica_counts(self) -> Counter[str]:
+        """Return the counter `replicas` of `SimulationResult.coverage`."""
+
+    def run(self) -> None:
+        world, loop = self.world, self.world.loop
+        try:
+            self.start_replicas()
+            self.setup_seconds = self.runtime.now()
+            world.begin()
+            if self.controls.until_ns is not None:
+                loop.call_later(self.controls.until_ns, loop.stop)
+            if self.triggers:
+                world.on_replica_event = self._on_replica_event
+            self.phases.run()
+            self.after_phases()
+        except EventLoopStopped:
+            pass
+        except TooManyEvents as error:
+            raise RunFailed(str(error)) from error
+        if world.protocol_bug is not None:
+            raise world.protocol_bug
+
+    def result(self) -> SimulationResult:
+        world = self.world
+        trace = world.trace if self.controls.trace else None
+        return SimulationResult(
+            events=self.history.events,
+            statuses=self.samples,
+            invariant_violations=[],
+            detector_wrong=None,
+            stalled=None,
+            trace=None if trace is None else trace.all_steps(),
+            logs=self.logs(),
+            coverage=self._coverage(),
+            injections=self.phases.nemesis.plan,
+            virtual_seconds=world.loop.now / SECOND,
+            loop_events=world.loop.events,
+            seconds={"setup": self.setup_seconds, **self.phases.seconds},
+            dropped_faults=() if trace is None else trace.dropped_faults(),
+        )
+
+    def _on_replica_event(self, event: str, kind: str, replica: str, peer: str) -> None:
+        """Inject the faults that this event triggers."""
+        if not self.triggers.has_any_for(event, kind):
+            return
+        nemesis = self.phases.nemesis
+        for planned in self.triggers.injections_for(
+            event, kind, replica, peer, self.world.time_ns, len(nemesis.plan) + 1
+        ):
+            nemesis.inject_now(planned)
+
+    def _coverage(self) -> dict[str, Counter[str]]:
+        leaders = [
+            sample["replica"] for sample in self.samples if sample["role"] == self.cluster.leader_role is not None
+        ]
+        elections = sum(leader != before for before, leader in pairwise(leaders))
+        return {**self.world.network.counts(), "replicas": self.replica_counts(), "elections": Counter(seen=elections)}
