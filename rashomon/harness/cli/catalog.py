@@ -86,8 +86,10 @@ def _workloads() -> Iterator[Entry]:
 
 def _systems() -> Iterator[Entry]:
     from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, load_external_system  # slow to import
+    from rashomon.harness.systems.maelstrom.system import Maelstrom
 
     yield from _entries(PROTOCOLS, describe_protocol)
+    yield Maelstrom().title_for_people, Maelstrom.summary, Maelstrom.Options
     for path in sorted(BUILTIN_SYSTEMS_DIRECTORY.glob("*.yaml")):
         system = load_external_system(str(path))
         yield path.stem, system.description.description, system.Options

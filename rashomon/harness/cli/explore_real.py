@@ -296,7 +296,10 @@ def _print_summary(out: Console, search: Search, directory: Path, campaign: Path
         )
     tried = sum(event.tried > 0 for event in state.moments)
     kinds = counted(len(state.moments), "kind")
-    out.print(f"The search found {kinds} of log lines and file changes, and used {tried} of them to trigger faults.")
+    if any(plan.subject.system.can_be_watched for plan in search.plans):
+        out.print(
+            f"The search found {kinds} of log lines and file changes, and used {tried} of them to trigger faults."
+        )
     out.print(f"The next invocation resumes from {directory / STATE}", markup=False, soft_wrap=True)
 
 

@@ -16,7 +16,6 @@ import click
 from rich.console import Console
 from rich.markup import escape
 
-from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.checkers.finding_lines import describe_kind, is_invariant
 from rashomon.harness.checkers.invariants import ReportedViolations
 from rashomon.harness.cli.case import exit_code, print_network, run_case
@@ -29,7 +28,7 @@ from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.ordering_from_simulation import adapt_to_cluster
-from rashomon.harness.runs.replay import check_replayable, compare_runs, read_spec
+from rashomon.harness.runs.replay import check_replayable, compare_runs, describe_changed_program, read_spec
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec import RunSpec
 
@@ -51,7 +50,7 @@ def replay_command(
 
     A simulated run repeats byte for byte. If an earlier version of Rashomon recorded it, the replay counts as the same
     if the clients observed the same results. Real clusters are not deterministic: messages may arrive in a different
-    order, and the verdict may differ.
+    order, and the verdict may differ. The same holds for a program that runs in real time.
 
     Examples:
 
@@ -66,6 +65,8 @@ def replay_command(
     """
     with json_output("replay", print_json) as fields:
         check_replayable(run_directory, trust)
+        if changed := describe_changed_program(read_spec(run_directory)):
+            console().print(changed, markup=False)
         with interruptible() as interrupt:
             if times is None:
                 sys.exit(replay_run(run_directory, cluster, results, interrupt, fields))
@@ -112,7 +113,7 @@ def replay_several_times(
     """Repeat a run `times` times, and print how many ended in a violation. Returns the exit code."""
     spec, out, fields = read_spec(directory), console(), {} if fields is None else fields
     cluster = cluster or spec.cluster
-    if not CLUSTER_KINDS[cluster].is_deterministic:
+    if not spec.system.cluster_kind(cluster).is_deterministic:
         _print_limits(out, directory, spec)
     spec = adapt_to_cluster(spec, cluster)
     print_network(out, [spec])

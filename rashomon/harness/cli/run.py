@@ -33,7 +33,7 @@ from rashomon.harness.errors import (
 )
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.sources import source_of
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec import MAX_PROGRAM_REPLICAS, RunSpec
 from rashomon.harness.systems.by_name import make_system
 
 
@@ -43,7 +43,12 @@ from rashomon.harness.systems.by_name import make_system
 @click.option("--seed", type=click.IntRange(min=0), metavar="N", help="Run every case once, with this random seed.")
 @click.option("--duration", type=SECONDS, metavar="SECONDS",
               help="How long clients send operations and faults are injected in each case.")  # fmt: skip
-@click.option("--replicas", type=click.IntRange(1, 25), metavar="N", help="The number of replicas in each cluster.")
+@click.option(
+    "--replicas",
+    type=click.IntRange(1, MAX_PROGRAM_REPLICAS),
+    metavar="N",
+    help="The number of replicas in each cluster.",
+)
 @only_option
 @executor_option
 @results_option
@@ -124,7 +129,7 @@ def _rerun_command(campaign: Path, overrides: Overrides, result: RunResult) -> s
 
 def _is_external(case: RunSpec) -> bool:
     """Return whether the case tests something other than a built-in protocol."""
-    return source_of(case.system.name).is_external
+    return source_of(case.system.name).is_external or case.cluster_kind.runs_programs
 
 
 def _print_next_steps(out: Console, campaign: Path, cases: Sequence[RunSpec]) -> None:
@@ -137,8 +142,8 @@ def _print_next_steps(out: Console, campaign: Path, cases: Sequence[RunSpec]) ->
     )
     name = shlex.quote(str(campaign))
     command = f"for seed in $(seq {seed} {seed + 19}); do rashomon run {name} --seed $seed || break; done"
-    if all(case.cluster_kind.is_deterministic for case in cases):
-        command = f"rashomon explore {name} --minutes 1"  # hundreds of runs, each with different faults
+    if all(case.cluster_kind.is_simulated for case in cases):
+        command = f"rashomon explore {name} --minutes {1 if cases[0].cluster_kind.has_virtual_time else 10}"
     out.print(f"  {command}", markup=False, soft_wrap=True)
     targets = {
         choice.options.get("target") for case in cases for stream in case.nemesis.streams for choice in stream.choices

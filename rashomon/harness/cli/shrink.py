@@ -124,6 +124,11 @@ def shrink_run(
     If `executor` is given, it runs `searches` searches in parallel.
     """
     spec = read_spec(directory)
+    if spec.cluster_kind.runs_programs and not spec.cluster_kind.is_deterministic:
+        raise BadInput(
+            f"{directory}: the program ran in real time, so the run does not repeat exactly and can't be shrunk: use "
+            "`rashomon explore`, which reduces each finding to fewer faults and clients"
+        )
     if not spec.cluster_kind.is_deterministic:
         raise BadInput(
             f"{directory}: this run used a {spec.cluster!r} cluster, but only simulated runs can be shrunk, because only they "

@@ -8,7 +8,6 @@ from collections import Counter
 from rich.console import Console
 from rich.markup import escape
 
-from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.checkers.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.finding_lines import split_finding
 from rashomon.harness.checkers.result import Finding
@@ -98,7 +97,7 @@ def print_verdict(out: Console, result: RunResult, story: Story | None = None, w
     if findings:
         path = shlex.quote(str(result.directory))
         out.print(f"    repeat: rashomon replay {path}", markup=False, soft_wrap=True)
-        if CLUSTER_KINDS[result.cluster].is_deterministic and not result.case.endswith(" shrunk"):
+        if result.system.cluster_kind(result.cluster).is_deterministic and not result.case.endswith(" shrunk"):
             out.print(f"    shrink: rashomon shrink {path}", markup=False, soft_wrap=True)
 
 

@@ -10,7 +10,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.simulator.trace import MAX_STEPS, Step
+from rashomon.harness.simulator.trace import DROPPED, MAX_STEPS, Step
 from rashomon.node.protocol import Protocol
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import imported_class
@@ -56,7 +56,7 @@ def read_step_file(path: Path, until_ns: int | None = None, limit: int = MAX_STE
                 steps.append(step)
     except OSError:
         return None
-    return RecordedSteps(steps, is_whole=len(steps) < limit)
+    return RecordedSteps(steps, is_whole=len(steps) < limit and not (steps and steps[0]["what"] == DROPPED))
 
 
 def read_steps(directory: Path, until_ns: int | None = None) -> Sequence[Step] | None:

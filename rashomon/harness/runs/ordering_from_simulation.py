@@ -12,9 +12,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
+from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.simulator.run import simulate
+from rashomon.harness.sources import source_of
 from rashomon.harness.spec import RunSpec, ScenarioSpec, ScenarioStep
 from rashomon.node.protocols import PROTOCOLS
 
@@ -27,6 +29,8 @@ def adapt_to_cluster(spec: RunSpec, cluster: Any) -> RunSpec:
 
     A scenario that moves from the simulator to real replicas is simulated once, to record the order of its events.
     """
+    if source_of(spec.system.name).only_cluster not in (None, cluster):
+        raise BadInput(f"{spec.system.name} cannot run on a {cluster} cluster: remove --cluster")
     if spec.scenario is not None and spec.cluster_kind.has_virtual_time and not CLUSTER_KINDS[cluster].has_virtual_time:
         spec = _with_order(spec)
     return spec.model_copy(update={"cluster": cluster})

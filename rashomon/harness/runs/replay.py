@@ -7,6 +7,7 @@ exactly, so the files of two simulated runs are compared line by line (see `rash
 
 from __future__ import annotations
 
+import shlex
 import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator
@@ -27,8 +28,9 @@ from rashomon.harness.files import reject_links
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, BadHistory, Event, read_history
 from rashomon.harness.runs.compare_simulated import Label, compare_simulated
 from rashomon.harness.runs.earlier_formats import ADDED_KEYS, translate_spec
+from rashomon.harness.runs.known_commands import is_unknown_command
 from rashomon.harness.runs.known_databases import is_unknown_database
-from rashomon.harness.sources import source_of
+from rashomon.harness.sources import hash_command, source_of
 from rashomon.harness.spec import FORMAT, CodeFile, RunSpec
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.workloads import make_workload
@@ -120,12 +122,25 @@ def check_replayable(directory: Path, trust: bool) -> None:
             f"{directory}: the run logs in to {spec.system.name}, which you have not tested on this machine: check that "
             "this is your database, then add --trust"
         )
+    if not trust and is_unknown_command(spec.system.command):
+        raise BadInput(
+            f"{directory}: the run executes {shlex.join(spec.system.command)!r}, which you have not tested on this machine: "
+            "review that command, then add --trust"
+        )
     verify_custom_code(spec, directory, spec.external_code_names(), trust)
     try:
         check_case(spec)
     except ValidationError as error:
         raise BadInput(f"{directory / 'run.yaml'}: {explain(error, RunSpec)[0]}") from error
     check_requirements([spec])
+
+
+def describe_changed_program(spec: RunSpec) -> str | None:
+    """Return a sentence if the program of a stored run has changed since then, and None otherwise."""
+    recorded = spec.code.get(spec.system.name)
+    if not spec.system.command or recorded is None or recorded.sha256 == hash_command(spec.system.command):
+        return None
+    return "The program has changed since the run was recorded. The replay uses the current version."
 
 
 def verify_custom_code(spec: RunSpec, directory: Path, names: Iterable[str], trust: bool = False) -> None:

@@ -198,6 +198,8 @@ class System(ABC):
     """Whether a campaign may name the replicas with the key `names`."""
     default_workload: ClassVar[str] = "register"
     """The workload of a campaign that names none."""
+    explored_faults: ClassVar[tuple[str, ...] | None] = None
+    """The faults that `rashomon explore` tries if the campaign names none. None allows all faults."""
     has_clocks: ClassVar[bool] = False
     """Whether the system implements `set_clock` and `clock`, which clock skew faults need."""
     records_syncs: ClassVar[bool] = False

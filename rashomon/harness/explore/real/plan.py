@@ -24,6 +24,9 @@ from rashomon.harness.workloads import WORKLOADS
 
 _LIGHT_CLIENTS = {"concurrency": 10, "rate_per_second": 200}
 _HEAVY_CLIENTS = {"concurrency": 100, "rate_per_second": 1000, "timeout_seconds": 5}
+# Programs are mostly prototypes, which are not written for throughput.
+_LIGHT_PROGRAM_CLIENTS = {"concurrency": 10, "rate_per_second": 30}
+_HEAVY_PROGRAM_CLIENTS = {"concurrency": 20, "rate_per_second": 100}
 _LIMITS_EVERY = 3
 _SHORT_SECONDS = (3, 8)
 _LONG_SECONDS = (20, 26)
@@ -194,10 +197,17 @@ class Plan:
             "replicas": rng.choice(subject.replicas),
             **subject.fixed_keys,
             "duration_seconds": round(min(seconds, subject.fixed_keys.get("duration_seconds", seconds)), 2),
-            "clients": {**(_HEAVY_CLIENTS if is_heavy else _LIGHT_CLIENTS), **subject.fixed_keys.get("clients", {})},
+            "clients": {**self._load(is_heavy), **subject.fixed_keys.get("clients", {})},
             "seeds": rng.randrange(1, 1_000_000),
         }
+        if subject.networks:
+            entry["simulation"] = dict(rng.choice(subject.networks))
         return with_faults(entry, name, faults)
+
+    def _load(self, is_heavy: bool) -> Mapping[str, Any]:
+        if self.subject.cases[0].cluster_kind.runs_programs:
+            return _HEAVY_PROGRAM_CLIENTS if is_heavy else _LIGHT_PROGRAM_CLIENTS
+        return _HEAVY_CLIENTS if is_heavy else _LIGHT_CLIENTS
 
 
 def _workload_options(workload: str, rng: random.Random) -> dict[str, Any]:

@@ -30,6 +30,12 @@ shapes:
     replace: {target: leader}
   connections of clients are reset:
     reset: {links: clients, target: leader}
+  messages are lost:
+    message-loss: {}
+  messages are reordered:
+    reorder: {}
+  messages are duplicated:
+    duplicate: {}
 
 # The faults to inject when a replica changes a file or logs a line. The keys are the fields of `Reaction`.
 reactions:

@@ -24,7 +24,7 @@ from rashomon.harness.explore.saved_searches import (
 )
 from rashomon.harness.files import is_locked
 from rashomon.harness.runs.directories import campaign_directory, referenced_files
-from rashomon.harness.sources import files_of_system, short_name, source_of
+from rashomon.harness.sources import files_of_system, hash_command, short_name, source_of
 
 MAX_REGRESSIONS = 5
 """This many of the most recent findings are tried again. The number is small because a real run takes half a minute."""
@@ -62,6 +62,11 @@ def _digests(subjects: Sequence[Subject]) -> Digests:
             name, digest = os.path.relpath(file, description.parent), digest_file(file)
             if digests.setdefault(name, digest) != digest:  # two systems have different files with this name
                 digests[name] += digest
+    for system in (subject.cases[0].system for subject in subjects):
+        if system.command:
+            digests[Path(system.command[0]).name] = digests.get(Path(system.command[0]).name, "") + hash_command(
+                system.command
+            )
     return digests | digest_classes(case for subject in subjects for case in subject.cases)
 
 

@@ -60,6 +60,8 @@ def _rebuild(saved: Entry, subject: Subject, has_campaign_changed: bool) -> Entr
         "clients": clients,
         "seeds": int(saved["seeds"]),
     }
+    if saved.get("simulation") in subject.networks:
+        entry["simulation"] = saved["simulation"]
     faults = [_fault(item, subject, has_campaign_changed) for item in faults_of(saved)]
     if has_campaign_changed and not subject.can_overlap([next(iter(item)) for item in faults if "mix" not in item]):
         raise ValueError("the campaign does not combine these faults")

@@ -13,6 +13,7 @@ from rashomon.harness.campaign.defaults import distinct_workloads
 from rashomon.harness.campaign.load import campaign_entries, parse_campaign
 from rashomon.harness.clusters.power import why_no_tracing
 from rashomon.harness.errors import BadInput
+from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.spec import ExploreSpec, FaultChoice, FaultStream, RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.yaml_document import DocumentError
@@ -36,6 +37,7 @@ _NOT_KEPT = (
     "require",
 )
 _DEFAULT_REPLICAS = 3
+_NETWORKS = tuple({"delay_ms": 0, "jitter_ms": mean_ms, "overtaking": 1} for mean_ms in (0.3, 5, 50))
 
 
 class Subject:
@@ -74,12 +76,15 @@ class Subject:
                 ] = items
         self.replicas: list[Any] = self.explore.replicas or [entry.get("replicas") or self._default_replicas()]
         """The cluster sizes to choose from, as values of the campaign key `replicas`."""
+        varies_network = first.cluster_kind.is_simulated and self.explore.network and "simulation" not in entry
+        self.networks = _NETWORKS if varies_network else ()
+        """The values of the campaign key `simulation` to choose from."""
 
     def _default_replicas(self) -> int:
         """Return the default cluster size. It is 3, unless the system fixes the size or the campaign names a replica
         such as n5. A campaign with limits has the same size as in `rashomon run`.
         """
-        if self.require:
+        if self.require or "names" in self.entry:
             return self.cases[0].replicas
         try:
             return load_entry({**self.entry, "replicas": _DEFAULT_REPLICAS})[0].replicas
@@ -116,11 +121,11 @@ class Subject:
         """Return the fault with `options` and the campaign's options for it merged. Return None if the campaign does
         not list this fault, or lists it only with conflicting options.
 
-        A campaign without `faults` allows every fault. If `options` has a `for_seconds` that is longer than the
-        campaign's, it is shortened.
+        A campaign without `faults` allows the system's `explored_faults`. If `options` has a `for_seconds` that is
+        longer than the campaign's, it is shortened.
         """
         if "faults" not in self.entry:
-            return {fault: dict(options)}
+            return {fault: dict(options)} if self._is_explored_by_default(fault) else None
         for choice in [choice for case in self.cases for stream in case.nemesis.streams for choice in stream.choices]:
             stated = _stated(choice)
             fixed = {"power": False, **stated}
@@ -129,6 +134,11 @@ class Subject:
                     stated["for_seconds"] = choice.for_seconds
                 return {fault: {**options, **stated}}
         return None
+
+    def _is_explored_by_default(self, fault: str) -> bool:
+        if self.system.explored_faults is not None:
+            return fault in self.system.explored_faults
+        return fault_traits(fault).category != "message" or self.cases[0].cluster_kind.controls_messages
 
     def can_overlap(self, faults: Sequence[str]) -> bool:
         """Return whether these faults may be active at the same time. If the campaign lists faults, one case must have
@@ -185,7 +195,9 @@ def _stated(chosen: Any) -> dict[str, Any]:
 
 def _as_item(stream: FaultStream) -> FaultItem:
     schedule: dict[str, Any] = {"every_seconds": stream.every_seconds, "first_seconds": stream.first_seconds}
-    if stream.trigger is not None:
+    if stream.trigger is not None and not stream.trigger.watches_real_replicas:
+        schedule = {"trigger": stream.trigger.model_dump()}
+    elif stream.trigger is not None:
         schedule = {"trigger": stream.trigger.model_dump(exclude_defaults=True), "first_seconds": stream.first_seconds}
     elif stream.at_seconds is not None:
         schedule = {"at_seconds": stream.at_seconds}

@@ -106,7 +106,7 @@ class Story:
 def read_story(run: RunDirectory) -> Story | None:
     """Return the story of a stored run. None if the run has no scenario, and no trace that leads to a finding."""
     scenario = _scenario_of(run)
-    is_simulated = run.results.cluster in CLUSTER_KINDS and CLUSTER_KINDS[run.results.cluster].has_virtual_time
+    is_simulated = run.results.cluster in CLUSTER_KINDS and CLUSTER_KINDS[run.results.cluster].is_simulated
     path = run.path / (TRACE_FILE if is_simulated else SENT_MESSAGES_FILE)
     if scenario is not None:
         return _StoryReader(run, scenario, read_step_file(path), is_simulated).whole_story()
@@ -141,6 +141,8 @@ class _StoryReader:
             for part, size in as_dictionary(run.spec.get("parts")).items()
         }
         self.parts = assign_parts(min(run.results.replicas or 0, _MAX_REPLICAS), sizes)
+        if isinstance(names := run.spec.get("names"), list):
+            self.parts = dict(zip(map(str, names), self.parts.values(), strict=False))
 
     def whole_story(self) -> Story:
         events = self._events(0, None)

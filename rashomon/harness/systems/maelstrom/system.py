@@ -78,6 +78,9 @@ class Maelstrom(System):
     max_replicas = MAX_PROGRAM_REPLICAS
     accepts_replica_names = True
     default_workload = "echo"
+    # Few programs claim to survive kills, duplicated messages or skewed clocks.
+    explored_faults = ("partition", "pause", "message-loss", "reorder")
+    summary = "Any program that speaks Maelstrom's protocol: JSON lines on standard input and standard output."
 
     @property
     def title_for_people(self) -> str:
