@@ -13,7 +13,7 @@ The checker searches for an execution that satisfies the level's definition:
 - read-committed: Each read sees the state after some earlier transaction. Once a transaction has written a key, it sees
   the state just before itself, plus its own writes so far.
 - read-uncommitted: The writes to all keys follow one order of the transactions, and every value that is read was
-  written.
+  written. Once a transaction has written a register, another transaction's value there is a later write.
 
 `order` specifies which transactions a transaction must see: none, the earlier transactions of its process, or all
 transactions that returned before it began.
@@ -76,7 +76,7 @@ def fits(history: Sequence[Transaction], level: str, order: str, versions: Mappi
     """
     certain = [txn for txn in history if txn.type == "ok"]
     if level == "read-uncommitted":
-        before = _before(certain, order) | _numbered(certain, versions or {})
+        before = _before(certain, order) | _numbered(certain, versions or {}) | _overwritten(certain)
         return _reads_only_written_values(history) and _read_uncommitted(certain, before)
     unknown = [txn for txn in history if txn.type == "info"]
     for count in range(len(unknown) + 1):
@@ -130,6 +130,17 @@ def _numbered(history: Sequence[Transaction], versions: Mapping[int, int]) -> Pa
         for i, txn in enumerate(last)
         for j, other in enumerate(last)
         if any(version and version < (other.get(key) or 0) for key, version in txn.items())
+    )
+
+
+def _overwritten(history: Sequence[Transaction]) -> Pairs:
+    """Return which transactions wrote a register, and then read the value of which other transaction there."""
+    return frozenset(
+        (i, j)
+        for i, txn in enumerate(history)
+        for (f, key, _), (later_f, later_key, value) in combinations(txn.steps, 2)
+        for j, other in enumerate(history)
+        if i != j and (f, later_f, later_key) == ("w", "r", key) and ["w", key, value] in other.steps
     )
 
 

@@ -112,8 +112,7 @@ class Dependencies:
         edges, nodes = list_edges(self._lists, happened, nodes)
         parts = [edges, session_edges(history, happened)] if has_sessions else [edges]
         parts.append(self._registers.known_orders(happened))
-        if level:
-            parts.append(self._registers.read_edges(happened))
+        parts.append(self._registers.read_edges(happened) if level else self._registers.observed_overwrites(happened))
         if level == FIRST_WITH_CHOICES:
             parts += [self.versions.known, *extra]
         if level == READ_ATOMIC:

@@ -108,14 +108,19 @@ class Registers:
                 )
         yield from self._within_transactions()
 
-    def _within_transactions(self) -> Iterator[ContradictingSteps]:
-        """Yield reads that contradict an earlier step of the same transaction on the same key."""
+    def _steps_by_transaction_and_key(self) -> tuple[Numbers, Numbers]:
+        """Return the register steps of committed transactions, grouped by transaction and key, and the group of each."""
         history = self.history
         is_ok = history.outcome[history.step_transaction] == OK
         steps = np.flatnonzero(is_ok & np.isin(history.step_kind, (WRITE, READ_VALUE, READ_NULL)))
         groups = history.step_transaction[steps] * len(history.key_names) + history.step_key[steps]
         order = np.argsort(groups, kind="stable")
-        steps, groups = steps[order], groups[order]
+        return steps[order], groups[order]
+
+    def _within_transactions(self) -> Iterator[ContradictingSteps]:
+        """Yield reads that contradict an earlier step of the same transaction on the same key."""
+        history = self.history
+        steps, groups = self._steps_by_transaction_and_key()
         is_write, is_null = history.step_kind[steps] == WRITE, history.step_kind[steps] == READ_NULL
         values = history.step_value[steps]
         latest = previous_writes(groups, is_write)
@@ -125,6 +130,20 @@ class Registers:
         differs = (values[1:] != values[:-1]) | (is_null[1:] != is_null[:-1])
         if (changed := np.flatnonzero(is_reread & differs)).size:
             yield ContradictingSteps("read changed", (int(steps[changed[0]]), int(steps[changed[0] + 1])))
+
+    def observed_overwrites(self, happened: Flags) -> Edges:
+        """Return the ww edges from each transaction that wrote a key and then read another transaction's value there.
+
+        That value must have replaced the transaction's own write. Only read uncommitted allows such a read, and at that level
+        it is the only evidence for the order of a register's writes.
+        """
+        history = self.history
+        steps, groups = self._steps_by_transaction_and_key()
+        kinds = history.step_kind[steps]
+        reads = steps[(kinds == READ_VALUE) & (previous_writes(groups, kinds == WRITE) != NOWHERE)]
+        writes = self.sources_of(reads)
+        edges = make_edges(history.step_transaction[reads], history.step_transaction[writes], WW, writes)
+        return edges.where((writes != NOWHERE) & happened[edges.target] & (edges.source != edges.target))
 
     def read_edges(self, happened: Flags) -> Edges:
         """Return the wr edges whose source is a committed transaction."""

@@ -203,7 +203,22 @@ def _reason(history: TransactionHistory, edge: CycleEdge, source: str, target: s
         return f"{source} read {_read(history, edge)} in {key}, which {target} overwrote with {written}"
     if _is_lost(history, edge):
         return f"reads of {key} contained the {_last_write(history, edge)} of {source}, but never the {written} of {target}"
+    if (own := _write_seen_overwritten(history, edge)) is not None:
+        return f"{source} wrote {own} to {key}, and then read the {written} that {target} wrote"
     return f"{target} wrote {written} to {key} after {source} wrote {_last_write(history, edge)}"
+
+
+def _write_seen_overwritten(history: TransactionHistory, edge: CycleEdge) -> str | None:
+    """Format the value that the source of a ww edge wrote before it read the target's value, or return None if it did not."""
+    own = None
+    for step in history.steps_of(edge.source):
+        if history.step_key[step] != history.step_key[edge.step]:
+            continue
+        if history.step_kind[step] == WRITE:
+            own = show(history.as_written(step)[2])
+        elif own and history.step_kind[step] == READ_VALUE and history.step_value[step] == history.step_value[edge.step]:
+            return own
+    return None
 
 
 def _is_lost(history: TransactionHistory, edge: CycleEdge) -> bool:
