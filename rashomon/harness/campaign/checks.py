@@ -79,6 +79,7 @@ def check_options(spec: RunSpec, limits: Limits | None = None) -> CheckOptions:
         clients_are_pinned=spec.clients.mode == "pinned",
         clients_reach_all_replicas=spec.replicas == 1 or spec.clients.reach_all_replicas(spec.replicas),
         liveness_test_at_seconds=spec.duration_seconds if tests_liveness else None,
+        is_maelstrom_program=spec.cluster_kind.runs_programs,
     )
 
 

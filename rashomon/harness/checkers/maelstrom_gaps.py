@@ -18,3 +18,6 @@ class MaelstromGap(Enum):
     UNEXPECTED_ELEMENTS = "it does not check where the elements of a read come from"
     ONLY_FINAL_READS = "it checks only the final reads of a counter"
     NUMBER_SPELLING = "it treats an integer and the equal floating-point number as different IDs"
+    REJECTED_REQUESTS = "it ignores reads of missing keys and rejected compare-and-sets (errors 20 and 22)"
+    WRITE_CYCLES = "it does not detect write cycles (G0) among registers at read-uncommitted"
+    OWN_WRITES = "it requires a transaction to see its own writes only at read-atomic and stronger levels"

@@ -216,7 +216,9 @@ def _write_seen_overwritten(history: TransactionHistory, edge: CycleEdge) -> str
             continue
         if history.step_kind[step] == WRITE:
             own = show(history.as_written(step)[2])
-        elif own and history.step_kind[step] == READ_VALUE and history.step_value[step] == history.step_value[edge.step]:
+        elif (
+            own and history.step_kind[step] == READ_VALUE and history.step_value[step] == history.step_value[edge.step]
+        ):
             return own
     return None
 
