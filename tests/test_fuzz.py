@@ -43,6 +43,7 @@ COUNT = int(os.environ.get("RASHOMON_FUZZ", "12"))
 FIRST_SEED = int(os.environ.get("RASHOMON_FUZZ_SEED", "0"))
 TEXT_FORMATS = ("jsonl", "edn", "jepsen-log", "csv")
 COMMANDS_WITH_EFFECT = {"serve", "up", "status", "fault", "heal", "down", "doctor", "demo", "cost", "isolation"}
+COMMANDS_WITH_EFFECT |= {"maelstrom"}  # starts programs and a server
 """They use clusters and ports, which others may need, or run for a minute."""
 
 pytestmark = pytest.mark.timeout(max(120, COUNT * 10))

@@ -67,9 +67,10 @@ def test_pages_exist_that_programs_name() -> None:
 def options_of(command: str) -> set[str]:
     module, _, attribute = COMMANDS[command][0].partition(":")
     found: Command = getattr(import_module(f"rashomon.harness.cli.{module}"), attribute)
+    parameters = [parameter for each in (found, *getattr(found, "commands", {}).values()) for parameter in each.params]
     options = {
         "--help",
-        *(option for parameter in found.params for option in (*parameter.opts, *parameter.secondary_opts)),
+        *(option for parameter in parameters for option in (*parameter.opts, *parameter.secondary_opts)),
     }
     if command == "fault":
         options |= {f"--{key}".replace("_", "-") for name in FAULTS.paths for key in FAULTS[name].Options.model_fields}

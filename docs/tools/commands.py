@@ -41,6 +41,9 @@ def _section(command: click.Command, context: click.Context) -> Iterator[str]:
     records = [option.get_help_record(context) for option in command.params if isinstance(option, click.Option)]
     if rows := [(f"`{record[0]}`", _option_help(record[1])) for record in records if record]:
         yield markdown_table(("Option", "Description"), rows)
+    if isinstance(command, click.Group):
+        for name, subcommand in command.commands.items():
+            yield from _section(subcommand, click.Context(subcommand, info_name=name, parent=context))
 
 
 def _option_help(text: str) -> str:

@@ -26,6 +26,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = {
     "init": ("init:init_command", "Create the files for testing your own system."),
     "check-client": ("check_client:check_client_command", "Look for bugs in the client of an external system."),
     "isolation": ("isolation:isolation_command", "Test which anomalies each isolation level of a database prevents."),
+    "maelstrom": ("maelstrom.commands:maelstrom_command", "Test a program that speaks Maelstrom's protocol."),
     "selftest": ("selftest:selftest_command", "Test Rashomon itself: enable each seeded bug, and see if it is found."),
     "doctor": ("doctor:doctor_command", "Check whether this machine can run clusters."),
     "serve": ("report:serve_command", "Browse, search and compare all results in a web browser."),
@@ -48,12 +49,14 @@ COMMANDS: Mapping[str, tuple[str, str]] = {
 """For each command, its `module:function` path within this package, and its summary in `rashomon --help`."""
 
 COMMAND_GROUPS: Mapping[str, tuple[str, ...]] = {
-    "Run tests": ("run", "explore", "shrink", "replay", "init", "check-client", "isolation", "selftest", "doctor"),
+    "Run tests": (
+        "run", "explore", "shrink", "replay", "init", "check-client", "isolation", "maelstrom", "selftest", "doctor",
+    ),
     "Read results": ("serve", "report", "compare"),
     "Check histories": ("check", "convert"),
     "Clusters by hand": ("up", "status", "fault", "heal", "exec", "logs", "down"),
     "Learn": ("demo", "list", "cost", "availability"),
-}
+}  # fmt: skip
 """The headings of `rashomon --help` and of the command reference, each with the names of the commands below it."""
 
 

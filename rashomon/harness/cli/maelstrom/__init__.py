@@ -1,0 +1,11 @@
+"""`rashomon maelstrom`, which accepts Maelstrom's command lines and runs them as ordinary campaigns.
+
+commands.py      the subcommands `test`, `challenge` and `serve`
+flags.py         the options of the subcommands, and the detection of typographic dashes
+settings.py      `MaelstromSettings`, the parsed options of one test
+translation.py   from the settings to a campaign
+nemesis.py       from `--nemesis` to the campaign's faults
+challenges.py    the Gossip Glomers challenges, with their command lines and goals
+execution.py     saves the campaign and runs it
+live_log.py      prints logs and messages during a run
+"""

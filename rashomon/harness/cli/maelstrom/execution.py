@@ -1,0 +1,71 @@
+"""Saves the campaign of a `rashomon maelstrom` command, and runs it as `rashomon run` would."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import click
+import yaml
+
+from rashomon.harness.campaign.load import parse_campaign
+from rashomon.harness.campaign.requirements import check_requirements
+from rashomon.harness.cli.campaign import run_campaign
+from rashomon.harness.cli.json_output import JsonFields
+from rashomon.harness.cli.maelstrom.live_log import printing_live
+from rashomon.harness.cli.options import interruptible
+from rashomon.harness.cli.terminal import console
+from rashomon.harness.errors import EXIT_AS_EXPECTED, BadInput
+from rashomon.harness.files import write_atomically
+from rashomon.harness.history.values import visible
+from rashomon.harness.runs.directories import campaign_directory, check_results_writable
+from rashomon.harness.spec import RunSpec
+from rashomon.harness.yaml_document import DocumentError
+
+CAMPAIGN_FILE = "campaign.yaml"
+_FILE_HEADER = "# The next `rashomon maelstrom` command of this kind replaces this file. Copy it before you edit it.\n"
+
+
+@dataclass(frozen=True)
+class Execution:
+    """The values of `flags.execution_options`, except `--json`."""
+
+    log_stderr: bool
+    log_net_send: bool
+    log_net_recv: bool
+    results: Path
+    dry_run: bool
+
+    def run(self, campaign: Mapping[str, Any], remarks: Sequence[str], fields: JsonFields) -> int:
+        """Run the cases of a campaign until one is not valid, and return the exit code.
+
+        `remarks` are printed first. The fields of `--json` are added to `fields`.
+        """
+        path = campaign_directory(self.results, campaign["name"]) / CAMPAIGN_FILE
+        cases = _load(campaign, path)
+        text = yaml.safe_dump(dict(campaign), sort_keys=False, default_flow_style=None, width=110)
+        for remark in remarks:
+            click.echo(f"rashomon: {visible(remark)}", err=True)
+        if self.dry_run:
+            fields["planned"] = [case.model_dump(mode="json") for case in cases]
+            click.echo(text, nl=False)
+            return EXIT_AS_EXPECTED
+        check_requirements(cases)
+        check_results_writable(self.results)
+        path.parent.mkdir(exist_ok=True)
+        fields["campaign_file"] = str(write_atomically(path, _FILE_HEADER + text))
+        with interruptible() as interrupt, printing_live(self.log_stderr, self.log_net_send, self.log_net_recv):
+            code = run_campaign(cases, self.results, interrupt, fields=fields, stops_at_unexpected=True)
+        console().print(f"As a campaign: rashomon run {shlex.quote(str(path))}", markup=False, soft_wrap=True)
+        return code
+
+
+def _load(campaign: Mapping[str, Any], path: Path) -> list[RunSpec]:
+    """Return the cases of the campaign. An error names no line, because the user did not write the file."""
+    try:
+        return parse_campaign(campaign, path)
+    except DocumentError as error:
+        raise BadInput(str(error.problem)) from error

@@ -1,0 +1,35 @@
+"""Prints the nodes' logs and messages during a run, for `--log-stderr`, `--log-net-send` and `--log-net-recv`."""
+
+from __future__ import annotations
+
+import logging
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+
+from rashomon.harness.history.values import visible
+
+_LOGGER_PREFIX = "rashomon.programs."
+
+
+class _StandardError(logging.Handler):
+    """Writes to the current `sys.stderr`, which the progress bar replaces so that lines appear above it."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        with suppress(OSError):  # a closed pipe must not end the run
+            sys.stderr.write(f"{record.name.removeprefix(_LOGGER_PREFIX):<6} {visible(record.getMessage())}\n")
+
+
+@contextmanager
+def printing_live(stderr: bool, sent: bool, delivered: bool) -> Iterator[None]:
+    """Within the block, print the selected kinds of lines to standard error as they occur."""
+    handler = _StandardError()
+    with ExitStack() as stack:
+        for name, is_selected in {"stderr": stderr, "send": sent, "recv": delivered}.items():
+            if is_selected:
+                logger = logging.getLogger(_LOGGER_PREFIX + name)
+                stack.callback(logger.setLevel, logger.level)
+                stack.callback(logger.removeHandler, handler)
+                logger.setLevel(logging.DEBUG)
+                logger.addHandler(handler)
+        yield
