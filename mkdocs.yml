@@ -80,6 +80,7 @@ nav:
   - Concepts:
       - concepts/verdicts.md
       - concepts/anomalies.md
+      - concepts/eventual-consistency.md
       - concepts/consistency-models.md
       - concepts/fault-evidence.md
       - concepts/clusters.md

@@ -15,6 +15,8 @@ CHECKERS = Registry(
         "convergent": "rashomon.harness.checkers.causal:Convergent",
         "counter": "rashomon.harness.checkers.models.counter.single_pass:CounterChecker",
         "echo": "rashomon.harness.checkers.models.echo:EchoChecker",
+        "eventual-counter": "rashomon.harness.checkers.models.eventual_counter:EventualCounterChecker",
+        "eventual-set": "rashomon.harness.checkers.models.eventual_set:EventualSetChecker",
         "faults": "rashomon.harness.checkers.fault_evidence:FaultsChecker",
         "invariants": "rashomon.harness.checkers.invariants:ReportedViolations",
         "isolation": "rashomon.harness.checkers.isolation.of_runs:Isolation",

@@ -82,6 +82,7 @@ OTHER_ANOMALIES: tuple[str, ...] = (
     "writes out of order",
     # Bank
     "wrong total",
+    "missing balance",
     # Echo and unique IDs
     "wrong echo",
     "duplicate id",

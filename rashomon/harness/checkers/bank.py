@@ -13,12 +13,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.describe import who
 from rashomon.harness.checkers.isolation.models import LEVELS, MODEL_OF
 from rashomon.harness.checkers.isolation.of_runs import Isolation, LevelOptions
+from rashomon.harness.checkers.models.bank import check_transfers, summarize_totals
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, pair_events
@@ -36,6 +38,8 @@ class Bank(Isolation):
 
     If the option `level` is weaker than `parallel-snapshot-isolation`, a wrong total is reported as an allowed anomaly
     and not as a violation.
+
+    A history of `transfer` and `read` operations is checked against the model [`bank`](models.md#bank) instead.
     """
 
     name = "bank"
@@ -44,27 +48,25 @@ class Bank(Isolation):
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
         try:
-            operations = [operation for operation in pair_events(history).operations if operation.f == TRANSACTION]
+            all_operations = pair_events(history).operations
         except BadHistory as error:
             return CheckResult(self.name, "unknown", f"the history is malformed: {error}")
+        operations = [operation for operation in all_operations if operation.f == TRANSACTION]
+        if not operations and any(operation.f == "transfer" for operation in all_operations):
+            return check_transfers(history, options.limits)
         audits = [operation for operation in operations if operation.type == "ok" and _reads_accounts(operation)]
         try:
             wrong = [operation for operation in audits if sum(map(_balance, _accounts(operation).values()))]
         except TypeError as error:
             return CheckResult(self.name, "unknown", f"an account must be a number or a list of numbers: {error}")
-        statistics = {"looks": len(audits), "wrong totals": len(wrong)}
         level = self.options.level
-        if not audits:
-            return CheckResult(self.name, "unknown", "no transaction read all accounts", statistics=statistics)
-        if not wrong:
-            sentence = f"all {len(audits):,} transactions that read the accounts saw the same total"
-            return CheckResult(self.name, "valid", sentence, statistics=statistics)
-        sentence = f"{len(wrong):,} of {len(audits):,} transactions that read the accounts saw a wrong total"
-        if level and MODEL_OF[level].level < _WEAKEST_LEVEL_WITH_CORRECT_TOTALS:
-            allowed = [_explain(wrong[0], operations)]
-            return CheckResult(self.name, "valid", f"{sentence}, which {level} allows", [], statistics, allowed=allowed)
-        findings = [_explain(operation, operations) for operation in wrong[:_MAX_FINDINGS]]
-        return CheckResult(self.name, "violation", sentence, findings, statistics)
+        is_allowed = bool(level and MODEL_OF[level].level < _WEAKEST_LEVEL_WITH_CORRECT_TOTALS)
+        findings = [_explain(operation, operations) for operation in wrong[: 1 if is_allowed else _MAX_FINDINGS]]
+        result = summarize_totals(len(audits), len(wrong), findings, {}, subject="transactions that read the accounts")
+        if wrong and is_allowed:
+            sentence = f"{result.sentence}, which {level} allows"
+            return replace(result, verdict="valid", sentence=sentence, findings=[], allowed=findings)
+        return result
 
 
 def _accounts(audit: HistoryOperation) -> dict[str, Any]:

@@ -34,10 +34,11 @@ from rashomon.harness.checkers.isolation import STRONGEST, check_file, check_lis
 from rashomon.harness.checkers.limits import SECONDS_PER_REPORT
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.maelstrom_remarks import add_maelstrom_remarks
-from rashomon.harness.checkers.model_choice import Locate, detect_model
+from rashomon.harness.checkers.model_choice import Locate, detect_model, suggest_eventual_model
 from rashomon.harness.checkers.models import MODELS, traits_by_name
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.rule_model import RuleModel, describe_missing_specification
+from rashomon.harness.checkers.models.shared.convergence import has_final_marks
 from rashomon.harness.checkers.models.traits import load_part, traits_of
 from rashomon.harness.checkers.models.user_model import guard_model, model_by_name, model_from_class
 from rashomon.harness.checkers.reading_notes import add_reading_notes, name_positions
@@ -125,14 +126,22 @@ def check(
 
         checker = strongest.Consistency(consistency)
 
-    def check_record(record: PairedOperations, name: str, locate: Locate, usual_initial: Any = None) -> Result:
+    def check_record(
+        record: PairedOperations, name: str, locate: Locate, reader: HistoryReader | None = None
+    ) -> Result:
         if _is_builtin(model):
             _lowercase_function_names(record)
             if record.is_from_rows:
                 name_of_model = model if isinstance(model, str) else getattr(model, "name", "")
                 interpret_results(record, initial, traits_by_name(name_of_model).write_may_be_rejected)
-        chosen = _choose_model(model, record, initial, usual_initial, locate)
-        if isinstance(chosen, RuleModel) and (consistency is not None or linearization):
+        is_from_maelstrom = reader is not None and _is_from_maelstrom(reader, record)
+        wants_order = consistency is not None or linearization
+        named = model
+        if model == AUTO:
+            promises_convergence = is_from_maelstrom or (not record.is_from_run and has_final_marks(record))
+            named = detect_model(record, locate, prefers_eventual=promises_convergence and not wants_order)
+        chosen = _make_model(named, initial, reader and reader.initial_value)
+        if isinstance(chosen, RuleModel) and wants_order:
             option = "--linearization" if consistency is None else "--consistency"
             raise BadInput(f"{describe_missing_specification(chosen)}: remove {option}")
         result = _run_checker(record, name, locate, chosen, checker, limits)
@@ -143,9 +152,12 @@ def check(
             doubt: str | None = load_part(traits.doubt_guess)(record, limits)
             if doubt is not None:
                 return replace(result, verdict="unknown", sentence=doubt, findings=[])
+        if model == AUTO and result.verdict == "violation" and not wants_order:
+            is_from_jepsen = reader is not None and reader.format in JEPSEN_FORMATS
+            result = suggest_eventual_model(result, record, chosen, limits, is_from_jepsen)
         if initial is None and traits.has_initial_value:
             _suggest_initial_value(result, record, type(chosen), limits)
-        return result
+        return add_maelstrom_remarks(result) if is_from_maelstrom else result
 
     if not isinstance(history, str | PathLike | HistoryReader):
         if isinstance(history, PairedOperations):
@@ -189,11 +201,9 @@ def check(
             nil_reads = sum(map(is_read_of_nil, record.operations)) if reader.format in JEPSEN_FORMATS else 0
             if nil_reads and nil_is_unknown:
                 record.operations = list(filterfalse(is_read_of_nil, record.operations))
-            result = check_record(record, str(reader.path), reader.locate, reader.initial_value)
+            result = check_record(record, str(reader.path), reader.locate, reader)
             if not record.has_times:
                 result = name_positions(result, record.lines)
-            if is_history_of_maelstrom(reader.path):
-                result = add_maelstrom_remarks(result)
             return _explain_nil(result, nil_reads, nil_is_unknown) if nil_reads else result
 
         return check_truncated_file(reader, check_opened_file) if reader.may_be_truncated else check_opened_file(True)
@@ -351,14 +361,15 @@ def _lowercase_function_names(record: PairedOperations) -> None:
             operation.f = operation.f.lower()
 
 
-def _choose_model(
-    model: Model | type[Model] | str,
-    record: PairedOperations,
-    initial: Any,
-    initial_of_format: Any,
-    locate: Locate,
-) -> Model:
-    """Return the model object for the `model` argument of `check`.
+def _is_from_maelstrom(reader: HistoryReader, record: PairedOperations) -> bool:
+    """Return whether Maelstrom wrote the file, according to the files next to it or to its function `broadcast`."""
+    if reader.format not in JEPSEN_FORMATS:
+        return False
+    return is_history_of_maelstrom(reader.path) or any(operation.f == "broadcast" for operation in record.operations)
+
+
+def _make_model(model: Model | type[Model] | str, initial: Any, initial_of_format: Any) -> Model:
+    """Return the model object for a name, a class or an object.
 
     If `initial` is None and the model has an initial value, that value is `initial_of_format`, the default of the file
     format.
@@ -366,9 +377,8 @@ def _choose_model(
     if isinstance(model, Model):
         return model
     if isinstance(model, str):
-        name = detect_model(record, locate) if model == AUTO else model
-        uses_format_default = initial is None and traits_by_name(name).has_initial_value
-        return model_by_name(name, initial_of_format if uses_format_default else initial)
+        uses_format_default = initial is None and traits_by_name(model).has_initial_value
+        return model_by_name(model, initial_of_format if uses_format_default else initial)
     if not isinstance(model, type):
         raise BadInput(f"the model must be a name, a model class or a model object, not {model!r:.80}")
     uses_format_default = initial is None and traits_of(model).has_initial_value

@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 
+from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.rule_model import RuleModel
+from rashomon.harness.checkers.models.shared.convergence import HAS_FINAL_PHASE
 from rashomon.harness.checkers.models.traits import traits_of
+from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.rule_checker import check_by_rules
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 
@@ -57,3 +62,30 @@ def eventual_variants() -> dict[str, str]:
 def accepts_all(model: Model, record: PairedOperations) -> bool:
     """Return whether every operation that may have taken effect is well-formed for the model."""
     return all(model.problem(operation) is None for operation in record.operations)
+
+
+def suggest_eventual_model(
+    result: CheckResult, record: PairedOperations, model: Model, limits: Limits, is_from_jepsen: bool
+) -> CheckResult:
+    """Reconsider a violation of a guessed model, since the service may promise only eventual consistency.
+
+    Maelstrom marks the final reads only in some of its files. For Jepsen's formats, the verdict therefore becomes `unknown` if
+    the history ends with final reads that the eventually consistent model accepts. Other histories get a warning.
+    """
+    name = eventual_variants().get(model.name)
+    variant = None if name is None else MODELS[name]()
+    if variant is None or not accepts_all(variant, record):
+        return result
+    eventual = check_by_rules(record, variant, limits)
+    if eventual.verdict == "violation":
+        return result
+    choice = f"--model {name} if stale reads are allowed"
+    if is_from_jepsen and eventual.statistics.get(HAS_FINAL_PHASE):
+        sentence = (
+            "the history is not linearizable, but its last reads are correct for an eventually consistent service: choose "
+            f"{choice}, or --model {model.name} if they are not"
+        )
+        return replace(result, verdict="unknown", sentence=sentence, findings=[], gone="")
+    if eventual.verdict == "valid":
+        result.statistics.setdefault("warning", f"the last reads are all correct: use {choice}")
+    return result

@@ -15,6 +15,12 @@ from rashomon.harness.history.values import show
 
 Verdict = Literal["valid", "violation", "unknown"]
 
+NEEDS_WHOLE_HISTORY = "needs_whole_history"
+"""The name of a statistic that is true if operations missing from a truncated file could refute the violation.
+
+For example, a later read could find a write that appears to be lost.
+"""
+
 _RANK: dict[Verdict, int] = {"valid": 0, "unknown": 1, "violation": 2}
 
 

@@ -5,15 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 
-from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.result import NEEDS_WHOLE_HISTORY, CheckResult
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import HistoryReader
 
-NEEDS_WHOLE_HISTORY = "needs_whole_history"
-"""The name of a statistic that is true if operations missing from a truncated file could refute the violation.
-
-For example, a later read could find a write that appears to be lost.
-"""
 _EXPLAINED_BY_MISSING_ROWS = ("value from nowhere", "aborted read", "lost write")
 """The transaction anomalies that could be caused by a write or read that is missing from the file.
 

@@ -19,8 +19,7 @@ from rashomon.harness.checkers.isolation.requirement import RequiredLevel
 from rashomon.harness.checkers.isolation.summary import Levels, describe_count
 from rashomon.harness.checkers.isolation.transactions import TransactionHistory
 from rashomon.harness.checkers.limits import Budget, Stopped
-from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
-from rashomon.harness.checkers.truncated_files import NEEDS_WHOLE_HISTORY
+from rashomon.harness.checkers.result import NEEDS_WHOLE_HISTORY, CheckResult, Finding, Verdict
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory
 

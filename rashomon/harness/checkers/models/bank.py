@@ -1,0 +1,136 @@
+"""The `bank` model, for the histories of Jepsen's bank test."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from decimal import Decimal
+from typing import Any
+
+from rashomon.harness.checkers.checker import Limits
+from rashomon.harness.checkers.describe import returned, via, who
+from rashomon.harness.checkers.limits import Budget
+from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel, operations_by_key
+from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.rule_checker import check_run_by_rules
+from rashomon.harness.history.events import Event
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations
+from rashomon.harness.history.values import describe_unexpected_value, show
+
+
+class BankAccounts(RuleModel):
+    """Accounts between which clients transfer money, as in Jepsen's bank test. Every read must see the same total.
+
+    The total is the initial value if one is given (`--initial 100`), and otherwise the total that most reads saw. A read must
+    return a balance for each account that it names. Negative balances are only counted, because some tests allow them.
+    """
+
+    name = "bank"
+    functions = {
+        "transfer": "moves money between two accounts; the value, such as {from, to, amount}, is not checked",
+        "read": "returns the balances of all accounts, as an object or an array",
+    }
+
+    def __init__(self, total: Any = None) -> None:
+        if total is not None and not _is_number(total):
+            raise ValueError(f"the total of the accounts must be a number, not {show(total)}")
+        self.total = None if total is None else _exact(total)
+
+    def pure(self, operation: HistoryOperation) -> bool:
+        return operation.f == "read"
+
+    def problem(self, operation: HistoryOperation) -> str | None:
+        if operation.f == "read" and operation.value is not None:
+            return describe_unexpected_value("read", operation.value)
+        if operation.f == "read" and operation.type == "ok" and not _has_balances(operation):
+            return f"a read of a bank returns the balances as an object or an array of numbers, not {show(operation.result)}"
+        return super().problem(operation)
+
+    def check(self, record: PairedOperations, budget: Budget) -> CheckResult:
+        findings: list[Finding] = []
+        looks = wrong = negative = 0
+        for operations in operations_by_key(record).values():
+            reads = [operation for operation in operations if operation.f == "read" and operation.type == "ok"]
+            totals = {read: _total(read) for read in budget.checking(reads)}
+            expected, witness = self._expected_total(totals)
+            wrong_reads = [read for read, total in totals.items() if total is None or total != expected]
+            findings += [self._explain(read, expected, witness) for read in wrong_reads[: MAX_FINDINGS - len(findings)]]
+            looks, wrong = looks + len(reads), wrong + len(wrong_reads)
+            negative += sum(any((balance or 0) < 0 for balance in _balances(read).values()) for read in reads)
+        return summarize_totals(
+            looks, wrong, findings, {"negative balances": negative}, subject="reads of the accounts"
+        )
+
+    def _expected_total(
+        self, totals: Mapping[HistoryOperation, Decimal | None]
+    ) -> tuple[Decimal | None, HistoryOperation | None]:
+        """Return the total that every read must see, and the first read that saw it if the total was not given."""
+        counts = Counter(total for total in totals.values() if total is not None)
+        if self.total is not None or not counts:
+            return self.total, None
+        expected = counts.most_common(1)[0][0]
+        return expected, next(read for read, total in totals.items() if total == expected)
+
+    def _explain(self, read: HistoryOperation, expected: Decimal | None, witness: HistoryOperation | None) -> Finding:
+        if _total(read) is None:
+            account = next(account for account, balance in _balances(read).items() if balance is None)
+            lines = [f"A read returned no balance for the account {show(account)}.", _describe(read)]
+            return self.finding("missing balance", lines, [read])
+        lines = [
+            f"A read saw a total of {_total(read)} in the accounts instead of {expected}.",
+            _describe(read),
+            f"{_describe(witness)} Transfers cannot change that total." if witness else "",
+        ]
+        return self.finding("wrong total", lines, [read, witness or read])
+
+
+def check_transfers(history: Sequence[Event], limits: Limits) -> CheckResult:
+    """Check the history of a run whose operations are `transfer` and `read`."""
+    return check_run_by_rules(history, BankAccounts(), limits)
+
+
+def summarize_totals(
+    looks: int, wrong: int, findings: list[Finding], statistics: dict[str, Any], subject: str
+) -> CheckResult:
+    """Return the result of checking `looks` reads of all accounts, of which `wrong` saw a wrong total.
+
+    `subject` names these reads in the result's sentence.
+    """
+    name, statistics = BankAccounts.name, {"looks": looks, "wrong totals": wrong, **statistics}
+    if not looks:
+        return CheckResult(name, "unknown", "no transaction read all accounts", statistics=statistics)
+    if not wrong:
+        return CheckResult(name, "valid", f"all {looks:,} {subject} saw the same total", statistics=statistics)
+    return CheckResult(name, "violation", f"{wrong:,} of {looks:,} {subject} saw a wrong total", findings, statistics)
+
+
+def _is_number(value: Any) -> bool:
+    return type(value) is int or (type(value) is float and Decimal(value).is_finite())
+
+
+def _exact(number: float) -> Decimal:
+    """Return a number as it was written, so that 0.1 and 0.2 add up to 0.3."""
+    return Decimal(number if isinstance(number, int) else repr(number))
+
+
+def _has_balances(read: HistoryOperation) -> bool:
+    return isinstance(read.result, dict | list | tuple) and all(
+        balance is None or _is_number(balance) for balance in _balances(read).values()
+    )
+
+
+def _balances(read: HistoryOperation) -> Mapping[Any, Any]:
+    return read.result if isinstance(read.result, dict) else dict(enumerate(read.result))
+
+
+def _total(read: HistoryOperation) -> Decimal | None:
+    """Return the sum of the balances that a read returned, or None if a balance is null."""
+    balances = list(_balances(read).values())
+    if None in balances:
+        return None
+    return Decimal(sum(balances)) if float not in map(type, balances) else sum(map(_exact, balances), Decimal())
+
+
+def _describe(read: HistoryOperation) -> str:
+    total = "" if _total(read) is None else f", a total of {_total(read)}"
+    return f"{who(read)} read {show(read.result)}{via(read)} by {returned(read)}{total}."

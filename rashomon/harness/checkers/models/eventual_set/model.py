@@ -1,0 +1,152 @@
+"""The `eventual-set` model and its checker."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Hashable, Sequence
+from dataclasses import replace
+from itertools import islice
+
+from rashomon.harness.checkers.checker import Limits
+from rashomon.harness.checkers.describe import called, returned, via, who
+from rashomon.harness.checkers.limits import Budget
+from rashomon.harness.checkers.maelstrom_gaps import MaelstromGap
+from rashomon.harness.checkers.models.eventual_set.elements import Element, Elements, follow_elements
+from rashomon.harness.checkers.models.eventual_set.stability import Stability, measure_stability
+from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS
+from rashomon.harness.checkers.models.shared.convergence import (
+    Assessment,
+    EventualModel,
+    KeyOperations,
+    describe_nodes,
+    list_names,
+    node_of,
+    split_operations,
+)
+from rashomon.harness.checkers.models.shared.wording import acknowledged, fact, failed_write_seen, invoked
+from rashomon.harness.checkers.result import CheckResult, Finding, Omission
+from rashomon.harness.checkers.rule_checker import RuleChecker, check_run_by_rules
+from rashomon.harness.history.events import Event
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations
+from rashomon.harness.history.values import canonical, describe_unexpected_value, show
+
+
+class EventualSet(EventualModel):
+    """A grow-only set of JSON values that is eventually consistent, such as the messages of a broadcast.
+
+    A read may be stale, but it must not contain an element that no client can have added yet. Each node's final read must
+    contain every element that had been acknowledged, or had been returned by an earlier read. See
+    [Eventual consistency](../concepts/eventual-consistency.md).
+    """
+
+    name = "eventual-set"
+    relaxes = "set"
+    functions = {
+        "add": "adds the value to the set",
+        "broadcast": "the same as `add`",
+        "read": "returns an array of the elements that the node has, in any order; null means that it has none",
+    }
+
+    def problem(self, operation: HistoryOperation) -> str | None:
+        if operation.f == "read" and operation.value is not None:
+            return describe_unexpected_value("read", operation.value)
+        if operation.f == "read" and not isinstance(operation.result, list | tuple | None):
+            return f"a read of a set returns an array, not {show(operation.result)}"
+        return super().problem(operation)
+
+    def check(self, record: PairedOperations, budget: Budget) -> CheckResult:
+        keys = split_operations(record)
+        sets = [follow_elements(operations, budget) for operations in keys]
+        result = self.conclude(keys, list(map(self._assess, keys, sets)))
+        stability = measure_stability(
+            (element for elements in sets for element in elements.added.values()), record.has_times
+        )
+        return replace(result, statistics=result.statistics | stability.as_statistics())
+
+    def _assess(self, operations: KeyOperations, elements: Elements) -> Assessment:
+        missing = [element for element in elements.added.values() if element.lacking_reads]
+        unexpected = islice(elements.unexpected.items(), MAX_FINDINGS)
+        counts = Counter(
+            acknowledged=sum(element.add.type == "ok" for element in elements.added.values()),
+            missing=len(missing) if operations.final.can_prove_violation else 0,
+            unexpected=len(elements.unexpected),
+        )
+        return Assessment(
+            [self._explain_missing(element, operations.final.reads) for element in missing[:MAX_FINDINGS]],
+            [self._explain_unexpected(value, read, operations) for value, read in unexpected],
+            counts,
+            elements.final_reads_agree,
+            bool(elements.unexpected),
+        )
+
+    def summarize(self, counts: Counter[str], is_violated: bool) -> str:
+        if not is_violated:
+            acknowledged_elements = f"every acknowledged element ({counts['acknowledged']:,} in all)"
+            return f"the final reads of {describe_nodes(counts['nodes'])} contain {acknowledged_elements}"
+        problems = {"missing": "missing from a final read", "unexpected": "read without having been added"}
+        return ", and ".join(
+            f"{counts[name]:,} {'element was' if counts[name] == 1 else 'elements were'} {problem}"
+            for name, problem in problems.items()
+            if counts[name]
+        )
+
+    def _explain_missing(self, element: Element, final_reads: Sequence[HistoryOperation]) -> Finding:
+        add, read = element.add, element.lacking_reads[0]
+        proof, value = element.proof_before(read) or add, show(add.value)
+        node, *others = lacking = list(dict.fromkeys(map(node_of, element.lacking_reads)))
+        count = len(set(map(node_of, final_reads)))
+        lines = [
+            f"{node} still lacks the element {value} in its final read.",
+            acknowledged(add) if proof is add else fact(add, _describe_add),
+            "" if proof is add else f"{who(proof)} saw {value}{via(proof)} by {returned(proof)}, so it had been added.",
+            f"{who(read)}'s final read{via(read)} began at {called(read)}, and did not contain {value}.",
+            f"{len(lacking):,} of {count:,} nodes lack it: {list_names(lacking)}." if others else "",
+        ]
+        gap = None if element.is_missing_from_last_read else MaelstromGap.ONLY_LAST_READ
+        omission = Omission(read.replica, read.index, add.index, add.value, add.replica)
+        return self.finding("lost element", lines, [add, proof, read], gap=gap, omission=omission)
+
+    def _explain_unexpected(self, element: Hashable, read: HistoryOperation, operations: KeyOperations) -> Finding:
+        value = show(next(value for value in read.result if canonical(value) == element))
+        seen = f"{who(read)} saw {value}{via(read)} by {returned(read)}."
+        adds = (*operations.updates, *operations.failed_updates)
+        add = next((add for add in adds if canonical(add.value) == element), None)
+        gap = MaelstromGap.UNEXPECTED_ELEMENTS
+        if add is None:
+            headline = f"A read returned the element {value}, which no client added."
+            return self.finding("phantom element", [headline, seen, _hint_about_type(value, adds)], [read], gap=gap)
+        if add.type == "fail":
+            sentence = failed_write_seen(f"A read returned the element {value}, although adding it failed.", add, seen)
+            return self.finding("failed write seen", [sentence], [add, read], gap=gap)
+        headline = f"A read returned the element {value} before any client had begun to add it."
+        return self.finding("value from the future", [headline, seen, invoked(add)], [read, add], gap=gap)
+
+
+def _describe_add(add: HistoryOperation) -> str:
+    return f"{who(add)} tried to add {show(add.value)}{via(add)}"
+
+
+def _hint_about_type(value: str, adds: Sequence[HistoryOperation]) -> str:
+    """Return a sentence about an added element that differs from `value` only in being a string, or "" if there is none."""
+    similar = next((add for add in adds if show(add.value).strip('"') == value.strip('"')), None)
+    if similar is None or show(similar.value) == value:
+        return ""
+    return f"{who(similar)} added {show(similar.value)}, which is a different JSON value."
+
+
+def stability_of_run(history: Sequence[Event], limits: Limits | None = None) -> Stability | None:
+    """Measure the history of a run. Returns None if it is not that of a grow-only set, or if a limit is reached."""
+    return Stability.from_statistics(check_run_by_rules(history, EventualSet(), limits or Limits()).statistics)
+
+
+class EventualSetChecker(RuleChecker):
+    """Checks a grow-only set or a broadcast against the model [`eventual-set`](models.md#eventual-set).
+
+    The statistics `stable`, `lost`, `stale` and `never_read` count elements, and `stable_latencies_ms` has the quantiles of the
+    time that elements took to become permanently visible.
+    [Eventual consistency](../concepts/eventual-consistency.md) defines them.
+    """
+
+    name = EventualSet.name
+    question = "Does every node have every acknowledged element in the end, and no element that nobody added?"
+    model = EventualSet
