@@ -1,7 +1,7 @@
 // Totally available transactions on registers, at read committed. A transaction commits locally, and its writes are
 // replicated in the background. Lamport timestamps give all nodes the same order of writes.
 //
-// Bug "deferred-writes": a transaction does not see its own writes, which violates even read uncommitted.
+// Bug "no-isolation": each step is a separate request to lin-kv, so writes form cycles, which even read uncommitted forbids.
 // Bug "first-write-wins": if a transaction writes a key twice, peers keep the intermediate value. Read uncommitted allows that.
 package main
 
@@ -24,7 +24,7 @@ func (w write) isBefore(other write) bool {
 
 var (
 	node        = messaging.NewNode()
-	bug         = messaging.Bug("deferred-writes", "first-write-wins")
+	bug         = messaging.Bug("no-isolation", "first-write-wins")
 	mutex       sync.Mutex
 	clock       int
 	latestByKey = map[any]write{}
@@ -37,19 +37,28 @@ func txn(request messaging.Message) {
 	mutex.Lock()
 	defer mutex.Unlock()
 	clock++
-	start := len(history)
 	for index, step := range body.Txn {
 		if step[0] == "r" {
 			body.Txn[index][2] = latestByKey[step[1]].Value
-			continue
-		}
-		history = append(history, write{step[1], step[2], clock, node.ID})
-		if bug != "deferred-writes" {
-			latestByKey[step[1]] = history[len(history)-1]
+		} else {
+			latestByKey[step[1]] = write{step[1], step[2], clock, node.ID}
+			history = append(history, latestByKey[step[1]])
 		}
 	}
-	for _, w := range history[start:] {
-		latestByKey[w.Key] = w
+	node.Reply(request, messaging.Body{"txn": body.Txn})
+}
+
+func txnWithoutIsolation(request messaging.Message) {
+	var body struct{ Txn [][3]any }
+	request.Decode(&body)
+	for index, step := range body.Txn {
+		if step[0] == "r" {
+			var response struct{ Value any }
+			node.CallUntilAnswered("lin-kv", messaging.Body{"type": "read", "key": step[1]}, &response)
+			body.Txn[index][2] = response.Value
+		} else {
+			node.CallUntilAnswered("lin-kv", messaging.Body{"type": "write", "key": step[1], "value": step[2]}, nil)
+		}
 	}
 	node.Reply(request, messaging.Body{"txn": body.Txn})
 }
@@ -90,7 +99,11 @@ func main() {
 			go replicateForever(peer)
 		}
 	})
-	node.Handle("txn", txn)
+	if bug == "no-isolation" {
+		node.Handle("txn", txnWithoutIsolation)
+	} else {
+		node.Handle("txn", txn)
+	}
 	node.Handle("replicate", replicate)
 	node.Run()
 }
