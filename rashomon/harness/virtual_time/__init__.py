@@ -1,0 +1,29 @@
+"""Runs an unmodified program in virtual time, on Linux on x86-64, without root or a compiler.
+
+The program is traced with ptrace(2), and only one of its threads runs at a time. A seccomp filter stops that thread at each
+system call that could wait, or that reveals something that differs between two runs. A thread that would wait is parked, and
+the seed chooses the next thread. When all threads are parked, the program is known to be idle, and the caller can move the
+clock to the next event. docs/concepts/virtual-time.md describes the behavior; this table lists the modules from the top down.
+
+| module      | job |
+|---|---|
+| support     | says whether this machine can use virtual time |
+| process     | `VirtualProcess`, the public class |
+| dispatcher  | runs threads, and passes their system calls and signals to the handlers |
+| calls/      | one module of handlers for each family of system calls |
+| startup     | starts a program under the tracer, and prepares each new address space |
+| program     | the state of one program: its processes, their IDs and its random bytes |
+| streams     | the pipes of standard input, output and error |
+| scheduler   | which threads are ready or parked, and which timers are armed |
+| tasks       | the records of threads and processes |
+| descriptors | the tracer's copies of a program's file descriptors |
+| clocks      | the program's clocks |
+| watchdog    | detects a thread that spins, or that blocks in the kernel |
+| vdso        | redirects the functions of the vDSO in any traced process; independent of virtual time |
+| seccomp     | builds the filter |
+| tracing     | ptrace: stops, registers, memory and injected system calls; independent of virtual time |
+| linux       | wrappers for system calls that the standard library lacks |
+| x86_64      | system call numbers, registers and machine code |
+
+All modules can be imported on any platform. Only `support.unavailable_reason` may be called there.
+"""

@@ -1,0 +1,78 @@
+"""What happens when a thread or process ends."""
+
+from __future__ import annotations
+
+import os
+import time
+
+from rashomon.harness.virtual_time import linux
+from rashomon.harness.virtual_time.calls.call import CallHandler, SystemCall
+from rashomon.harness.virtual_time.calls.futexes import wake_joiner
+from rashomon.harness.virtual_time.calls.timer_files import release_closed_timers
+from rashomon.harness.virtual_time.program import TracedProgram
+from rashomon.harness.virtual_time.tasks import TracedProcess
+from rashomon.harness.virtual_time.x86_64 import Syscall
+
+_ZOMBIE_POLL_SECONDS = 0.0005
+
+
+class ThreadEnded(Exception):
+    """The running thread has ended, and its process continues."""
+
+
+def notice_signals(program: TracedProgram, process: TracedProcess) -> None:
+    """Wake all threads of a process for which a signal may be pending.
+
+    The first thread that runs with the signal unblocked receives it. Linux prefers the main thread, and Python relies on that.
+    """
+    for thread in process.threads:
+        thread.may_have_signals = True
+        program.scheduler.wake(thread)
+    if process.threads:
+        program.scheduler.prefer(process.threads[0])
+
+
+def resume_vfork_caller(program: TracedProgram, process: TracedProcess) -> None:
+    if caller := process.vfork_caller:
+        process.vfork_caller = None
+        program.scheduler.wake(caller)
+
+
+def end_process(program: TracedProgram, process: TracedProcess) -> None:
+    """Wait until a dying process is gone, whether it exited, crashed or was killed, and let the others notice.
+
+    The kernel reports the main thread last. It tells the process's parent only after the tracer has collected that report.
+    """
+    status = process.threads[0].tracee.tracer.wait_for_exit(process.pid)
+    for thread in list(process.threads):
+        program.remove_thread(thread)
+    for timer in (*process.interval_timers.values(), *process.posix_timers.values()):
+        program.scheduler.set_timer(timer, None)
+    process.memory.close()
+    process.descriptors.close()
+    release_closed_timers(program)
+    resume_vfork_caller(program, process)
+    if process.parent is None:
+        program.exit_code = os.waitstatus_to_exitcode(status)
+    else:
+        notice_signals(program, process.parent)  # SIGCHLD; this also wakes the threads in wait4 and waitid
+
+
+def _exit(call: SystemCall) -> None:
+    """End one thread. The exit of the last thread needs no handling: like exit_group, it is noticed as the process's end."""
+    thread, process, tracee = call.thread, call.process, call.tracee
+    if len(process.threads) == 1:
+        return
+    tracee.release()
+    if tracee.tid == process.pid:
+        # The main thread remains as a zombie, and the kernel reports nothing until the other threads have ended too.
+        while linux.thread_state(tracee.tid)[0] != "Z":
+            time.sleep(_ZOMBIE_POLL_SECONDS)
+    else:
+        tracee.tracer.wait_for_exit(tracee.tid)
+    call.program.remove_thread(thread)
+    wake_joiner(call.program, process, thread.exit_futex)
+    raise ThreadEnded
+
+
+HANDLERS: dict[int, CallHandler] = {Syscall.EXIT: _exit}

@@ -1,0 +1,85 @@
+"""Handlers for the calls that return or take the ID of a thread, process, process group or session.
+
+A PID namespace would need privileges that an ordinary user often lacks, so the IDs are translated in each call. Process groups
+and sessions exist only in the tracer's records. No process can leave the real group, so killing that group kills them all.
+"""
+
+from __future__ import annotations
+
+import errno
+
+from rashomon.harness.virtual_time.calls.call import CallFailed, CallHandler, SystemCall
+from rashomon.harness.virtual_time.linux import int32
+from rashomon.harness.virtual_time.tasks import TracedProcess
+from rashomon.harness.virtual_time.x86_64 import Syscall
+
+_INIT_PID = 1
+_PRIO_PROCESS = 0
+
+_ID_ARGUMENT: dict[int, int] = {
+    Syscall.PRLIMIT64: 0,
+    Syscall.SCHED_GETPARAM: 0,
+    Syscall.SCHED_SETPARAM: 0,
+    Syscall.SCHED_GETSCHEDULER: 0,
+    Syscall.SCHED_SETSCHEDULER: 0,
+    Syscall.GETPRIORITY: 1,
+    Syscall.SETPRIORITY: 1,
+}
+"""The calls that the kernel can execute once an ID is translated, with that argument's index. The ID 0 means the caller."""
+
+
+def _translate_id(call: SystemCall) -> int | None:
+    index = _ID_ARGUMENT[call.number]
+    virtual_id = int32(call.arguments[index])
+    if not virtual_id or (index == 1 and int32(call.arguments[0]) != _PRIO_PROCESS):
+        return None
+    real_id = call.program.real_id(virtual_id)
+    return -errno.ESRCH if real_id is None else call.execute_with(index, real_id)
+
+
+def _named_process(call: SystemCall) -> TracedProcess:
+    process = call.program.processes.get(int32(call.arguments[0]) or call.process.virtual_id)
+    if process is None:
+        raise CallFailed(errno.ESRCH)
+    return process
+
+
+def _getppid(call: SystemCall) -> int:
+    parent = call.process.parent
+    if parent is None:
+        return call.program.harness_id
+    return parent.virtual_id if parent.threads else _INIT_PID
+
+
+def _set_tid_address(call: SystemCall) -> int:
+    call.execute()
+    call.thread.exit_futex = call.arguments[0]
+    return call.thread.virtual_id
+
+
+def _setpgid(call: SystemCall) -> int:
+    process = _named_process(call)
+    process.group_id = int32(call.arguments[1]) or process.virtual_id
+    return 0
+
+
+def _setsid(call: SystemCall) -> int:
+    process = call.process
+    if process.group_id == process.virtual_id:
+        return -errno.EPERM
+    process.group_id = process.session_id = process.virtual_id
+    return process.session_id
+
+
+HANDLERS: dict[int, CallHandler] = {
+    **dict.fromkeys(_ID_ARGUMENT, _translate_id),
+    Syscall.GETPID: lambda call: call.process.virtual_id,
+    Syscall.GETTID: lambda call: call.thread.virtual_id,
+    Syscall.GETPPID: _getppid,
+    Syscall.SET_TID_ADDRESS: _set_tid_address,
+    Syscall.GETPGRP: lambda call: call.process.group_id,
+    Syscall.GETPGID: lambda call: _named_process(call).group_id,
+    Syscall.GETSID: lambda call: _named_process(call).session_id,
+    Syscall.SETPGID: _setpgid,
+    Syscall.SETSID: _setsid,
+}

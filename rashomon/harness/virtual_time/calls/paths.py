@@ -1,0 +1,123 @@
+"""Handlers for the calls that take or return a path.
+
+A program sees its directory as `VIRTUAL_DIRECTORY`, its processes under their virtual IDs in /proc, and the files of
+`machine.REPLACED_FILES`. Only absolute paths are translated. All other files are the machine's real files.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import re
+
+from rashomon.harness.virtual_time import linux
+from rashomon.harness.virtual_time.calls.call import CallFailed, CallHandler, SystemCall
+from rashomon.harness.virtual_time.calls.machine import HIDDEN_PATHS, REPLACED_FILES
+from rashomon.harness.virtual_time.program import VIRTUAL_DIRECTORY, TracedProgram
+from rashomon.harness.virtual_time.x86_64 import Syscall
+
+_NUMERIC_COMPONENT = re.compile(rb"(?<![^/])\d+(?![^/])")
+_INODE_OF_PSEUDO_FILE = re.compile(rb"^(pipe|socket):\[\d+\]$")
+
+_NAMES_BY_PATH_ARGUMENTS = {
+    (
+        0,
+    ): "OPEN CREAT STAT LSTAT STATFS ACCESS TRUNCATE CHDIR MKDIR RMDIR UNLINK CHMOD CHOWN LCHOWN UTIME UTIMES MKNOD READLINK "
+    "SETXATTR LSETXATTR GETXATTR LGETXATTR LISTXATTR LLISTXATTR EXECVE",
+    (
+        1,
+    ): "OPENAT OPENAT2 NEWFSTATAT STATX FACCESSAT FACCESSAT2 MKDIRAT MKNODAT UNLINKAT FCHMODAT FCHMODAT2 FCHOWNAT UTIMENSAT "
+    "READLINKAT INOTIFY_ADD_WATCH EXECVEAT",
+    (0, 1): "RENAME LINK SYMLINK",
+    (0, 2): "SYMLINKAT",
+    (1, 3): "RENAMEAT RENAMEAT2 LINKAT",
+}
+_PATH_ARGUMENTS: dict[int, tuple[int, ...]] = {
+    Syscall[name]: indexes for indexes, names in _NAMES_BY_PATH_ARGUMENTS.items() for name in names.split()
+}
+"""For each call, the indexes of the arguments that are paths."""
+
+
+def _real_path(program: TracedProgram, path: bytes) -> bytes:
+    if path == VIRTUAL_DIRECTORY or path.startswith(VIRTUAL_DIRECTORY + b"/"):
+        return program.directory + path[len(VIRTUAL_DIRECTORY) :]
+    if path.startswith(HIDDEN_PATHS):
+        raise CallFailed(errno.ENOENT)
+    if path.startswith(b"/proc/"):
+        return _NUMERIC_COMPONENT.sub(lambda match: b"%d" % (program.real_id(int(match[0])) or int(match[0])), path)
+    return path
+
+
+def translate_paths(call: SystemCall) -> list[int]:
+    """Return the call's arguments with real paths, or an empty list if the paths are real already."""
+    arguments = list(call.arguments)
+    changed = False
+    for slot, index in enumerate(_PATH_ARGUMENTS[call.number]):
+        if arguments[index]:
+            path = call.memory.read_path(arguments[index])
+            if (real_path := _real_path(call.program, path)) != path:
+                arguments[index], changed = call.store_path(real_path, slot), True
+    return arguments if changed else []
+
+
+def _use_path(call: SystemCall) -> int | None:
+    arguments = translate_paths(call)
+    return call.execute(*arguments) if arguments else None
+
+
+def _open(call: SystemCall) -> int | None:
+    (index,) = _PATH_ARGUMENTS[call.number]
+    path_address, flags = call.arguments[index : index + 2]
+    generate = REPLACED_FILES.get(call.memory.read_path(path_address))
+    if generate is None:
+        return _use_path(call)
+    number = call.execute(
+        path_address, linux.MFD_CLOEXEC if flags & linux.O_CLOEXEC else 0, number=Syscall.MEMFD_CREATE
+    )
+    if copy := call.process.descriptors.get(number):
+        os.pwrite(copy.descriptor, generate(call.program).encode(), 0)
+    return number
+
+
+def _readlink(call: SystemCall) -> int:
+    """Read a symbolic link. The links in /proc show real paths, process IDs and inode numbers."""
+    (index,) = _PATH_ARGUMENTS[call.number]
+    arguments = translate_paths(call) or list(call.arguments)
+    path_address, buffer, size = call.arguments[index : index + 3]
+    if linux.int32(size) <= 0:
+        return -errno.EINVAL
+    path = call.memory.read_path(path_address)
+    # The real target may be longer than the program's buffer, so receive it in the scratch space.
+    arguments[index + 1 : index + 3] = scratch, _ = call.store_path(b"", slot=1), linux.PATH_MAX
+    length = call.execute(*arguments)
+    if length < 0:
+        return length
+    target = _INODE_OF_PSEUDO_FILE.sub(rb"\1:[1]", call.program.hide_directory(call.memory.read(scratch, length)))
+    if path == b"/proc/self":
+        target = b"%d" % call.process.virtual_id
+    elif path == b"/proc/thread-self":
+        target = b"%d/task/%d" % (call.process.virtual_id, call.thread.virtual_id)
+    call.memory.write(buffer, target[: linux.int32(size)])
+    return min(len(target), linux.int32(size))
+
+
+def _getcwd(call: SystemCall) -> int:
+    buffer, size, *_ = call.arguments
+    scratch = call.store_path(b"")
+    if (result := call.execute(scratch, linux.PATH_MAX)) < 0:
+        return result
+    path = call.program.hide_directory(call.memory.read_path(scratch)) + b"\0"
+    if len(path) > size >= 0:
+        return -errno.ERANGE
+    call.memory.write(buffer, path)
+    return len(path)
+
+
+HANDLERS: dict[int, CallHandler] = {
+    **dict.fromkeys(_PATH_ARGUMENTS, _use_path),
+    Syscall.OPEN: _open,
+    Syscall.OPENAT: _open,
+    Syscall.READLINK: _readlink,
+    Syscall.READLINKAT: _readlink,
+    Syscall.GETCWD: _getcwd,
+}

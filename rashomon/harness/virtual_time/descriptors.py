@@ -1,0 +1,106 @@
+"""The tracer's copies of a program's file descriptors, with which it asks the kernel whether a file is ready.
+
+A copy keeps its file open. It must be dropped whenever the program closes or replaces the descriptor. Otherwise the other end
+of a pipe would never see the end of the file, and a reused number would be taken for the old file.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import select
+import stat
+from collections.abc import Mapping
+from enum import Enum, auto
+
+from rashomon.harness.virtual_time import linux
+
+_RANDOM_DEVICES = ((1, 8), (1, 9))  # the major and minor numbers of /dev/random and /dev/urandom; see random(4)
+
+
+class OpenFileKind(Enum):
+    STORAGE = auto()
+    """A regular file, directory or disk, whose reads and writes never wait for another thread."""
+    RANDOM = auto()
+    SOCKET = auto()
+    STREAM = auto()
+    """Any other file, such as a pipe, an eventfd or an epoll instance."""
+
+
+class DescriptorCopy:
+    """The tracer's descriptor for a file that the program has open."""
+
+    def __init__(self, descriptor: int) -> None:
+        self.descriptor = descriptor
+        status = os.fstat(descriptor)
+        self.identity = (status.st_dev, status.st_ino)
+        self.kind = _kind_of(status)
+
+
+def _kind_of(status: os.stat_result) -> OpenFileKind:
+    if stat.S_ISCHR(status.st_mode) and (os.major(status.st_rdev), os.minor(status.st_rdev)) in _RANDOM_DEVICES:
+        return OpenFileKind.RANDOM
+    if stat.S_ISSOCK(status.st_mode):
+        return OpenFileKind.SOCKET
+    if stat.S_IFMT(status.st_mode) in (stat.S_IFREG, stat.S_IFDIR, stat.S_IFBLK):
+        return OpenFileKind.STORAGE
+    return OpenFileKind.STREAM
+
+
+class DescriptorTable:
+    """The copies for one process, which are made on first use."""
+
+    def __init__(self, pid: int) -> None:
+        self._pidfd = os.pidfd_open(pid)
+        self._copies: dict[int, DescriptorCopy] = {}
+
+    def get(self, number: int) -> DescriptorCopy | None:
+        """Return the copy of the program's descriptor `number`, or None if that is not open."""
+        copy = self._copies.get(number)
+        if copy is None:
+            try:
+                copy = self._copies[number] = DescriptorCopy(linux.copy_descriptor(self._pidfd, number))
+            except OSError as error:
+                if error.errno != errno.EBADF:
+                    raise
+        return copy
+
+    def drop(self, first: int = 0, last: int = 0xFFFFFFFF) -> list[int]:
+        """Close the copies of a range of descriptors, and return the numbers that had a copy."""
+        numbers = [number for number in self._copies if first <= number <= last]
+        for number in numbers:
+            os.close(self._copies.pop(number).descriptor)
+        return numbers
+
+    def close(self) -> None:
+        self.drop()
+        pidfd, self._pidfd = self._pidfd, -1
+        if pidfd >= 0:
+            os.close(pidfd)
+
+
+class WatchedFiles:
+    """The descriptors that a thread waits for, each with the events of poll(2) that end the wait.
+
+    Asking consumes nothing. An epoll instance is readable exactly if epoll_wait would return an event; see epoll(7).
+    """
+
+    def __init__(self, table: DescriptorTable, events_by_number: Mapping[int, int]) -> None:
+        self.numbers = events_by_number.keys()
+        self._poll = select.poll()
+        self._events_by_copy: dict[int, int] = {}
+        self._has_closed_descriptor = False
+        for number, events in events_by_number.items():
+            copy = table.get(number)
+            if copy is None:
+                self._has_closed_descriptor = True
+            else:
+                self._poll.register(copy.descriptor, events)
+                self._events_by_copy[copy.descriptor] = events
+
+    def ready(self) -> bool:
+        """Say whether the thread's call would return at once. For a closed descriptor, it returns an error."""
+        for descriptor, events in self._poll.poll(0):
+            if events & self._events_by_copy[descriptor]:
+                return True
+        return self._has_closed_descriptor

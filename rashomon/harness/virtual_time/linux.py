@@ -1,0 +1,106 @@
+"""Wrappers for the Linux system calls that Python's standard library lacks, and constants that several modules share.
+
+The constants are spelled out because the modules `select` and `signal` lack them on some platforms.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import functools
+import os
+from pathlib import Path
+from typing import NamedTuple
+
+from rashomon.harness.virtual_time.x86_64 import Syscall
+
+SECOND = 1_000_000_000
+MILLISECOND = 1_000_000
+MICROSECOND = 1_000
+
+POLLIN, POLLPRI, POLLOUT, POLLERR, POLLHUP = 0x1, 0x2, 0x4, 0x8, 0x10
+O_CLOEXEC = 0o2000000
+MFD_CLOEXEC = 1
+PATH_MAX = 4096
+
+SIGKILL, SIGSEGV, SIGALRM, SIGCHLD, SIGCONT, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU = 9, 11, 14, 17, 18, 19, 20, 21, 22
+SIGURG, SIGWINCH, LAST_SIGNAL = 23, 28, 64
+SIGSET_SIZE = 8
+SIGINFO_SIZE = 128
+
+ERESTARTSYS = 512
+"""The kernel's internal result of an interrupted call. While it delivers the signal, the kernel restarts the call if the
+handler has SA_RESTART, and otherwise turns the result into EINTR; see signal(7)."""
+
+
+@functools.cache
+def libc() -> ctypes.CDLL:
+    """Return the C library, with the signatures of the functions that this package calls."""
+    library = ctypes.CDLL(None, use_errno=True)
+    library.ptrace.argtypes = [ctypes.c_long] * 4
+    library.syscall.argtypes = [ctypes.c_long] * 5
+    library.ptrace.restype = library.syscall.restype = ctypes.c_long
+    return library
+
+
+def last_error(name: str) -> OSError:
+    """Return the exception for the C function `name`, which has just failed."""
+    number = ctypes.get_errno()
+    return OSError(number, f"{name}: {os.strerror(number)}")
+
+
+def _call(number: Syscall, *arguments: int) -> int:
+    result: int = libc().syscall(number, *arguments, *[0] * (4 - len(arguments)))
+    if result < 0:
+        raise last_error(number.name.lower())
+    return result
+
+
+def copy_descriptor(pidfd: int, descriptor: int) -> int:
+    """Duplicate another process's descriptor. The copy shares the file's offset and status flags; see pidfd_getfd(2)."""
+    return _call(Syscall.PIDFD_GETFD, pidfd, descriptor)
+
+
+def queue_signal(pid: int, tid: int | None, number: int, siginfo: bytes) -> None:
+    """Send a signal with the given `siginfo_t` to a thread, or to a process if `tid` is None; see rt_sigqueueinfo(2)."""
+    buffer = ctypes.create_string_buffer(siginfo, SIGINFO_SIZE)
+    if tid is None:
+        _call(Syscall.RT_SIGQUEUEINFO, pid, number, ctypes.addressof(buffer))
+    else:
+        _call(Syscall.RT_TGSIGQUEUEINFO, pid, tid, number, ctypes.addressof(buffer))
+
+
+def int32(register: int) -> int:
+    """Return the C `int` in a register. The upper half of the register is undefined."""
+    return (register + 0x80000000 & 0xFFFFFFFF) - 0x80000000
+
+
+def signal_bit(number: int) -> int:
+    """Return the set of signals that contains only the given signal."""
+    return 1 << number - 1
+
+
+class SignalSets(NamedTuple):
+    """The state of a thread's signals, as bit masks."""
+
+    pending: int
+    """The signals that are pending for the thread or for its process."""
+    blocked: int
+    ignored: int
+    caught: int
+
+
+def signal_sets(tid: int) -> SignalSets:
+    """Read the state of a thread's signals from /proc/TID/status; see proc(5)."""
+    status = Path(f"/proc/{tid}/status").read_bytes()
+
+    def field(name: bytes) -> int:
+        return int(status.partition(b"\n" + name + b":\t")[2][:16], 16)
+
+    return SignalSets(field(b"SigPnd") | field(b"ShdPnd"), field(b"SigBlk"), field(b"SigIgn"), field(b"SigCgt"))
+
+
+def thread_state(tid: int) -> tuple[str, float]:
+    """Return a thread's state, such as R (running), S (sleeping) or Z (zombie), and its CPU time in seconds; see proc(5)."""
+    fields = Path(f"/proc/{tid}/task/{tid}/stat").read_bytes().rpartition(b")")[2].split()
+    state, user_ticks, system_ticks = fields[0], fields[11], fields[12]
+    return state.decode(), (int(user_ticks) + int(system_ticks)) / os.sysconf("SC_CLK_TCK")

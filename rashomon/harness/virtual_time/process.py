@@ -1,0 +1,150 @@
+"""A program that runs in virtual time."""
+
+from __future__ import annotations
+
+import os
+import threading
+from contextlib import ExitStack
+
+from rashomon.harness.node_processes.process import Launch, NodeProcess, VirtualTimeUnavailable
+from rashomon.harness.virtual_time import linux, startup
+from rashomon.harness.virtual_time.calls.table import FILTER
+from rashomon.harness.virtual_time.calls.waiting import end_delays
+from rashomon.harness.virtual_time.clocks import NEVER
+from rashomon.harness.virtual_time.descriptors import DescriptorTable
+from rashomon.harness.virtual_time.dispatcher import ThreadDispatcher
+from rashomon.harness.virtual_time.program import TracedProgram
+from rashomon.harness.virtual_time.tasks import TracedProcess
+from rashomon.harness.virtual_time.tracing import Tracee, TraceeDied, TraceeMemory, Tracer
+from rashomon.harness.virtual_time.watchdog import StallWatchdog
+
+
+class VirtualProcess(NodeProcess):
+    """Runs a program so that its output depends only on its input, the times of the calls, and the seed.
+
+    Check `support.unavailable_reason` first. The program executes its first instruction in the first `advance`. Any thread can
+    create an instance, but only that thread may advance it, and the program is killed when that thread ends. The functions that
+    receive the output may call `send`. To end the program, they must raise an exception instead of calling `kill`.
+    """
+
+    def __init__(self, launch: Launch, now_ns: int) -> None:
+        self._owner = threading.get_ident()
+        self._paused = False
+        self._program = TracedProgram(launch, now_ns)
+        self._dispatcher = ThreadDispatcher(self._program)
+        self._tracer: Tracer | None = None
+        self._watchdog: StallWatchdog | None = None
+        try:
+            self._start(launch)
+        except BaseException:
+            self.kill()
+            raise
+
+    def _start(self, launch: Launch) -> None:
+        program = self._program
+        pid = startup.spawn_placeholder(launch.directory, *program.pipes.program_ends)
+        self._tracer = Tracer(pid)
+        program.pipes.close_program_ends()
+        command = [program.hide_directory(os.fsencode(argument)) for argument in launch.command]
+        environment = {
+            os.fsencode(name): program.hide_directory(os.fsencode(value)) for name, value in launch.environment.items()
+        }
+        try:
+            tracee = startup.attach(self._tracer, pid)
+            startup.replace_placeholder(tracee, FILTER, _candidate_paths(launch, program), command, environment)
+            self._register(tracee)
+        except TraceeDied:
+            raise VirtualTimeUnavailable("the program was killed while tracing was set up") from None
+        self._watchdog = StallWatchdog(self._tracer)
+
+    def _register(self, tracee: Tracee) -> None:
+        program = self._program
+        with ExitStack() as on_error:
+            memory = TraceeMemory(tracee.pid)
+            on_error.callback(memory.close)
+            descriptors = DescriptorTable(tracee.pid)
+            on_error.callback(descriptors.close)
+            random_bytes = program.random.randbytes(startup.RANDOM_BYTES_AT_EXEC)
+            address_space = startup.prepare_address_space(tracee, memory, descriptors, random_bytes)
+            on_error.pop_all()
+        virtual_id = program.new_id()
+        process = TracedProcess(
+            pid=tracee.pid,
+            virtual_id=virtual_id,
+            parent=None,
+            group_id=virtual_id,
+            session_id=virtual_id,
+            memory=memory,
+            descriptors=descriptors,
+            address_space=address_space,
+        )
+        program.add_process(process)
+        program.add_thread(tracee, process, virtual_id)
+
+    def send(self, data: bytes) -> None:
+        if self.exit_code is None:
+            self._program.pipes.pending_input += data
+            self._program.pipes.flush_input()
+            end_delays(self._program)
+
+    @property
+    def buffered_bytes(self) -> int:
+        return len(self._program.pipes.pending_input)
+
+    def advance(self, now_ns: int) -> int | None:
+        if self._paused or self._watchdog is None or self.exit_code is not None:
+            return None
+        if threading.get_ident() != self._owner:
+            raise RuntimeError("a program in virtual time can be advanced only by the thread that started it")
+        try:
+            due_ns = self._dispatcher.run_until_idle(now_ns)
+        finally:
+            # The watchdog has killed the program. Whatever followed from that says nothing about the program.
+            if self._watchdog and self._watchdog.reason:
+                raise VirtualTimeUnavailable(self._watchdog.reason)
+        return None if due_ns >= NEVER else max(now_ns + 1, self._program.clock.loop_time_of(due_ns))
+
+    @property
+    def exit_code(self) -> int | None:
+        return self._program.exit_code
+
+    def pause(self) -> None:
+        self._paused = True  # all threads are stopped between two calls of `advance` anyway
+
+    def resume(self) -> None:
+        self._paused = False
+
+    def kill(self) -> None:
+        if self._watchdog:
+            self._watchdog.close()
+            self._watchdog = None
+        if self._tracer:
+            self._tracer.kill_all()
+            self._tracer.reap_all()
+            self._tracer = None
+        if self._program.exit_code is None:
+            self._program.exit_code = -linux.SIGKILL
+        self._program.close()
+
+    def set_clock(self, now_ns: int, offset_seconds: float, rate: float) -> None:
+        """See `NodeProcess.set_clock`. Call `advance` afterwards, because the time of the earliest timeout changes."""
+        self._program.clock.set(now_ns, offset_seconds, rate)
+        self._program.scheduler.wake_all()
+
+    def wall_clock_ns(self, now_ns: int) -> int:
+        return self._program.clock.wall_clock_at(now_ns)
+
+
+def _candidate_paths(launch: Launch, program: TracedProgram) -> list[bytes]:
+    """Return the paths at which to look for the executable, in the order of execvp(3).
+
+    A path inside the program's directory is made relative, because the kernel shows the path to the program.
+    """
+    name = os.fsencode(launch.command[0])
+    paths = (
+        [name]
+        if b"/" in name
+        else [os.fsencode(directory or ".") + b"/" + name for directory in os.get_exec_path(launch.environment)]
+    )
+    prefix = program.directory + b"/"
+    return [b"./" + path.removeprefix(prefix) if path.startswith(prefix) else path for path in paths]

@@ -1,0 +1,57 @@
+"""Says whether this machine can run programs in virtual time."""
+
+from __future__ import annotations
+
+import functools
+import os
+import platform
+import struct
+from pathlib import Path
+
+from rashomon.harness.node_processes.process import Launch, VirtualTimeUnavailable
+from rashomon.harness.virtual_time.process import VirtualProcess
+
+_OLDEST_KERNEL = (5, 6)  # introduced pidfd_getfd(2)
+
+
+@functools.cache
+def unavailable_reason() -> str | None:
+    """Return why virtual time cannot be used here, as a clause without a final period, or None if it can be used.
+
+    Containers and security modules can forbid any of the system calls that are needed, so the test is to run a small program.
+    """
+    system, machine = platform.system(), platform.machine()
+    if system != "Linux" or machine != "x86_64" or struct.calcsize("P") != 8:
+        return f"virtual time needs Linux on x86-64 and a 64-bit Python, and this is {system} on {machine}"
+    if not hasattr(os, "pidfd_open") or _kernel_version() < _OLDEST_KERNEL:
+        return "virtual time needs Linux {}.{} or later, and a Python that was built for it".format(*_OLDEST_KERNEL)
+    try:
+        return None if _shell_works() else "a test program did not work in virtual time on this kernel"
+    except VirtualTimeUnavailable as error:
+        return str(error)
+    except OSError as error:
+        return f"a program cannot be traced here ({error.strerror})"
+
+
+def _kernel_version() -> tuple[int, ...]:
+    return tuple(int(part) for part in platform.release().split("-")[0].split(".")[:2] if part.isdigit())
+
+
+def _shell_works() -> bool:
+    output = bytearray()
+    launch = Launch(
+        command=["/bin/sh", "-c", 'read line; echo "$line"'],
+        directory=Path("/"),
+        environment={},
+        seed=0,
+        on_stdout=output.extend,
+        on_stderr=output.extend,
+    )
+    process = VirtualProcess(launch, 0)
+    try:
+        process.advance(0)
+        process.send(b"ready\n")
+        process.advance(1)
+        return output == b"ready\n" and process.exit_code == 0
+    finally:
+        process.kill()

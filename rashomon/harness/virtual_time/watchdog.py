@@ -1,0 +1,73 @@
+"""Detects a traced thread that never reaches its next stop.
+
+The tracer blocks in waitpid(2) while a thread runs. A signal could interrupt that wait, but signal handlers belong to the whole
+process and work only in Python's main thread. So each program has a watchdog thread, which kills the program to end the wait.
+
+The watchdog looks at the traced thread's CPU time and state, never at elapsed time. A thread that only waits for a CPU or for
+the disk of a busy machine is therefore left alone.
+"""
+
+from __future__ import annotations
+
+import threading
+from contextlib import suppress
+from pathlib import Path
+
+from rashomon.harness.virtual_time import linux
+from rashomon.harness.virtual_time.tracing import Tracer
+
+SPIN_LIMIT_SECONDS = 3.0
+"""The CPU time that a thread may use between two stops. It leaves room for a JIT compiler or a garbage collection."""
+
+BLOCKED_SAMPLE_LIMIT = 8
+"""The number of samples in a row in which a thread may be found asleep in the kernel, without having used any CPU time."""
+
+SAMPLE_INTERVAL_SECONDS = 0.25
+
+
+class StallWatchdog:
+    """Watches the threads of one tracer until `close` is called."""
+
+    def __init__(self, tracer: Tracer) -> None:
+        self.reason: str | None = None
+        """Why the watchdog killed the program, if it did."""
+        self._tracer = tracer
+        self._closed = threading.Event()
+        self._thread = threading.Thread(target=self._watch, name="virtual-time-watchdog", daemon=True)
+        self._thread.start()
+
+    def close(self) -> None:
+        self._closed.set()
+        self._thread.join()
+
+    def _watch(self) -> None:
+        while not self._closed.wait(SAMPLE_INTERVAL_SECONDS):
+            if tid := self._tracer.waiting_for:
+                with suppress(OSError):  # the thread has ended
+                    self.reason = self._follow(tid, self._tracer.stop_count)
+                if self.reason:
+                    self._tracer.kill_all()
+                    return
+
+    def _follow(self, tid: int, stop_count: int) -> str | None:
+        """Sample a running thread until it stops or exceeds a limit. In the second case, return the reason."""
+        first_cpu_seconds = last_cpu_seconds = linux.thread_state(tid)[1]
+        blocked_samples = 0
+        while not self._closed.wait(SAMPLE_INTERVAL_SECONDS):
+            state, cpu_seconds = linux.thread_state(tid)
+            if self._tracer.stop_count != stop_count:
+                break
+            if cpu_seconds - first_cpu_seconds >= SPIN_LIMIT_SECONDS:
+                return f"a thread of the program computed for {SPIN_LIMIT_SECONDS:g} seconds without waiting or reading a clock"
+            blocked_samples = blocked_samples + 1 if state == "S" and cpu_seconds == last_cpu_seconds else 0
+            if blocked_samples >= BLOCKED_SAMPLE_LIMIT:
+                return f"a thread of the program blocked in {_current_call(tid)}, which virtual time does not support"
+            last_cpu_seconds = cpu_seconds
+        return None
+
+
+def _current_call(tid: int) -> str:
+    try:
+        return "system call " + Path(f"/proc/{tid}/syscall").read_text().split()[0]
+    except OSError:
+        return "a system call"
