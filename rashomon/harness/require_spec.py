@@ -30,11 +30,15 @@ _SECONDS_BY_UNIT = {
     for seconds, units in {"0.001": "ms", "1": "s sec secs second seconds", "60": "min minute minutes"}.items()
     for unit in units.split()
 }
+_MILLISECONDS_BY_UNIT = {unit: seconds * 1000 for unit, seconds in _SECONDS_BY_UNIT.items()}
 _FACTORS_BY_KEY: Mapping[str, Mapping[str, Decimal]] = {
     "failover_seconds": _SECONDS_BY_UNIT,
     "outage_seconds": _SECONDS_BY_UNIT,
-    "p95_ms": {unit: seconds * 1000 for unit, seconds in _SECONDS_BY_UNIT.items()},
+    "p95_ms": _MILLISECONDS_BY_UNIT,
     "success_rate": {"%": Decimal("0.01")},
+    "msgs_per_op": {},
+    "stable_latency_median_ms": _MILLISECONDS_BY_UNIT,
+    "stable_latency_max_ms": _MILLISECONDS_BY_UNIT,
 }
 """For each numeric limit, the units that may follow the number, and the factors that convert them to the key's unit."""
 _EXPECTED_BY_KEY = {
@@ -42,6 +46,9 @@ _EXPECTED_BY_KEY = {
     "outage_seconds": "a number of seconds above 0, as in `outage_seconds: 5`",
     "p95_ms": "a number of milliseconds above 0, as in `p95_ms: 200`",
     "success_rate": "a fraction above 0 and at most 1, as in `success_rate: 0.9`, or a percentage, as in `90%`",
+    "msgs_per_op": "a number of messages above 0, as in `msgs_per_op: 30`",
+    "stable_latency_median_ms": "a number of milliseconds above 0, as in `stable_latency_median_ms: 400`",
+    "stable_latency_max_ms": "a number of milliseconds above 0, as in `stable_latency_max_ms: 600`",
 }
 
 
@@ -85,7 +92,7 @@ class OperationLimits(BaseModel):
                 raise validation_error(f"`{key}` belongs directly under `require`", key)
         return given
 
-    @field_validator(*_FACTORS_BY_KEY, mode="before")
+    @field_validator(*_FACTORS_BY_KEY, mode="before", check_fields=False)  # some are fields of `RequireSpec` only
     @classmethod
     def _parse_limit(cls, given: Any, info: ValidationInfo) -> float:
         key = str(info.field_name)
@@ -118,6 +125,21 @@ class RequireSpec(OperationLimits):
         default=OperationLimits(),
         description="Limits for writes alone, such as `{outage_seconds: 5}`. It takes the four numeric limits above.",
     )
+    msgs_per_op: float | None = Field(
+        default=None,
+        description="For the system `maelstrom`, the highest allowed number of messages per operation. It counts the messages "
+        "between nodes, and between nodes and services, including lost messages. Reads count as operations.",
+    )
+    stable_latency_median_ms: float | None = Field(
+        default=None,
+        description="For the workloads `broadcast` and `g-set`, the highest allowed median of the stable latency, in "
+        "milliseconds. That is the time from when an element was first acknowledged or read until the last read that lacks it.",
+    )
+    stable_latency_max_ms: float | None = Field(
+        default=None,
+        description="For the workloads `broadcast` and `g-set`, the highest allowed stable latency of any element, in "
+        "milliseconds.",
+    )
 
     def __bool__(self) -> bool:
         return self.all_replicas_recover or any(self.numeric_limits())
@@ -127,7 +149,7 @@ class RequireSpec(OperationLimits):
         scopes: dict[Scope, OperationLimits] = {"all": self, "reads": self.reads, "writes": self.writes}
         for key in _FACTORS_BY_KEY:
             for scope, limits in scopes.items():
-                if (limit := getattr(limits, key)) is not None:
+                if (limit := getattr(limits, key, None)) is not None:
                     yield key, scope, limit
 
     @property

@@ -12,6 +12,8 @@ from rashomon.harness.yaml_document import KeyPath, validation_error
 
 _EXAMPLES_BY_PATTERN = {
     "failover": "failover_seconds: 3",
+    "(msgs|messages).per.op": "msgs_per_op: 30",
+    "stable.latenc": "stable_latency_median_ms: 400, stable_latency_max_ms: 600",
     "outage|unavailab|downtime": "outage_seconds: 5",
     r"p\d\d|(^|_)latency_|max_latency": "p95_ms: 200",
     "success": "success_rate: 0.9",

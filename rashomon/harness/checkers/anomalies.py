@@ -95,6 +95,8 @@ OTHER_ANOMALIES: tuple[str, ...] = (
     "high latency",
     "low success rate",
     "replica not recovered",
+    "too many messages",
+    "slow propagation",
 )
 """The names of further anomalies, which rule models and the `isolation`, `bank`, `liveness` and `requirements` checkers
 report.

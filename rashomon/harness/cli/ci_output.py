@@ -26,6 +26,7 @@ from rashomon.harness.errors import (
 from rashomon.harness.files import write_atomically
 from rashomon.harness.history.values import visible
 from rashomon.harness.report.job_summary import SUMMARY_FILE, JobSummary, SummaryRow, SummarySection, append_to_job_page
+from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.report.summary import summarize
 from rashomon.harness.run_result import RunResult
@@ -61,6 +62,7 @@ def run_fields(runs: Sequence[RunResult]) -> JsonFields:
                 **run.as_json(),
                 "directory": str(run.directory),
                 "report": str(run.report) if run.report.exists() else None,
+                **({"figures": figures.as_json()} if (figures := maelstrom_figures(run)) else {}),
             }
             for run in runs
         ],

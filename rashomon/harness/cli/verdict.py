@@ -14,6 +14,7 @@ from rashomon.harness.checkers.result import Finding
 from rashomon.harness.cli.story import print_point, print_story
 from rashomon.harness.cli.terminal import VERDICT_STYLE, counted, print_finding, print_indented
 from rashomon.harness.report.log_summary import warning_sentences
+from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.narration.story import Story
 from rashomon.harness.report.page import notes_on_client
 from rashomon.harness.report.summary import limits_sentence, silent_sentence
@@ -78,6 +79,9 @@ def print_verdict(out: Console, result: RunResult, story: Story | None = None, w
         print_indented(out, f"    failover: {escape(result.failover)}", "      ")
     if limits := limits_sentence(result):
         print_indented(out, f"    {escape(limits)}", "      ")
+    if figures := maelstrom_figures(result):
+        for figure in figures.texts():
+            print_indented(out, f"    {figure.name}: [bold]{figure.value}[/] {figure.details}", "      ")
     _print_faults(out, result)
     _print_errors(out, result)
     for sentence in warning_sentences(result.log_warnings)[:3]:

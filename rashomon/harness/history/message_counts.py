@@ -8,10 +8,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import asdict, dataclass, fields
+from typing import NamedTuple
 
 from rashomon.harness.history.events import HARNESS, Event
 
 MESSAGES = "messages"
+
+
+class MessagesPerOperation(NamedTuple):
+    total: float
+    servers: float
 
 
 @dataclass(frozen=True)
@@ -24,6 +30,10 @@ class MessageCounts:
     """The number of messages from or to a client."""
     servers: int = 0
     """The number of messages between nodes, and between nodes and services."""
+
+    def per_operation(self, operations: int) -> MessagesPerOperation | None:
+        """Divide the counts by the number of all operations, whatever their outcome. None if there was no operation."""
+        return MessagesPerOperation(self.total / operations, self.servers / operations) if operations > 0 else None
 
     def as_event(self) -> Event:
         text = f"{self.total:,} messages, {self.servers:,} of them between servers"

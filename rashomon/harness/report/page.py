@@ -21,6 +21,7 @@ from rashomon.harness.report.narration.story import read_story
 from rashomon.harness.report.operations import DisplayedOperation, read_operations
 from rashomon.harness.report.page_data import page_data, script_json, time_axis_data
 from rashomon.harness.report.page_header import (
+    efficiency_figures,
     file_figures,
     key_figures,
     lead_lines,
@@ -89,7 +90,11 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         is_run=run.is_run,
         has_times=run.has_times,
         accidents=causes.group_by_cause(),
-        figures=[*strongest_model(run.results), *(key_figures(summary) if run.is_run else file_figures(run))],
+        figures=[
+            *strongest_model(run.results),
+            *efficiency_figures(run.results),
+            *(key_figures(summary) if run.is_run else file_figures(run)),
+        ],
         setup=setup_rows(run.results, faults),
         warnings=page_warnings(run, summary),
         log_warnings=warning_sentences(run.results.log_warnings),

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from rashomon.harness.checkers.finding_lines import is_same_sentence
 from rashomon.harness.report.finding_picture import FindingView
+from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.page_tables import error_rows
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.summary import Summary
@@ -24,6 +25,8 @@ class KeyFigure:
     name: str
     value: str
     hint: str = ""
+    details: str = ""
+    """Related numbers, which are shown below the value."""
 
 
 def lead_lines(summary: Summary, findings: Sequence[FindingView], why: str) -> list[str]:
@@ -63,6 +66,12 @@ def strongest_model(result: RunResult) -> list[KeyFigure]:
             "the strongest consistency model (linearizable, sequential or causal) that the history was proved to satisfy",
         )
     ]
+
+
+def efficiency_figures(result: RunResult) -> list[KeyFigure]:
+    """Return the messages per operation and the stable latencies. Empty unless the replicas are programs."""
+    figures = maelstrom_figures(result)
+    return [KeyFigure(text.name, text.value, text.meaning, text.details) for text in figures.texts()] if figures else []
 
 
 def key_figures(run: Summary) -> list[KeyFigure]:

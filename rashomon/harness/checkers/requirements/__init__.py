@@ -4,5 +4,6 @@ checker.py     combines the assessments of all limits into a verdict
 assessment.py  the result for one limit, and the facts about the run that all limits need
 waits.py       `failover_seconds` and `outage_seconds`
 rates.py       `p95_ms` and `success_rate`
+efficiency.py  `msgs_per_op` and the limits on the stable latency
 recovery.py    `all_replicas_recover`
 """

@@ -6,6 +6,7 @@ import math
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
 from rashomon.harness.checkers.calls import ClientCall, read_calls
@@ -17,6 +18,7 @@ from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.values import show
 
 if TYPE_CHECKING:
+    from rashomon.harness.checkers.models.eventual_set.stability import Stability
     from rashomon.harness.require_spec import Scope
 
 REQUIREMENTS = "requirements"
@@ -79,6 +81,13 @@ class ObservedRun:
             nemesis_times = (event["time"] for event in events if event["process"] == NEMESIS)
             self.until = max([round(options.liveness_test_at_seconds * 1e9), *nemesis_times])
 
+    @cached_property
+    def stability(self) -> Stability | None:
+        """How fast the elements of a grow-only set reached all replicas. None for other workloads."""
+        from rashomon.harness.checkers.models.eventual_set.model import stability_of_run  # few runs need it
+
+        return stability_of_run(self.history, self.options.limits)
+
     @property
     def no_fault(self) -> str:
         """The reason why a limit that needs a fault was not tested."""
@@ -100,6 +109,12 @@ class ObservedRun:
         text = "\n".join(filter(None, lines))
         finding = Finding(REQUIREMENTS, anomaly, text, operations=operations, prefix_end=time, minimal=False)
         return Assessment("violation", f"{lines[0][:1].lower()}{lines[0][1:]}".rstrip("."), measured, finding)
+
+
+def distinguish(measured: float, limit: float) -> str:
+    """Format a measurement with one decimal, or with more if it would otherwise seem to be on the other side of the limit."""
+    digits = next((digits for digits in range(1, 4) if (round(measured, digits) - limit) * (measured - limit) > 0), 4)
+    return f"{measured:,.{digits if measured != limit else 1}f}"
 
 
 def most_common_error(calls: Iterable[ClientCall]) -> str:

@@ -16,6 +16,11 @@ from pydantic import Field
 from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions
 from rashomon.harness.checkers.options import CheckerOptions
 from rashomon.harness.checkers.requirements.assessment import REQUIREMENTS, Assessment, ObservedRun, RequiredLimit
+from rashomon.harness.checkers.requirements.efficiency import (
+    assess_max_stable_latency,
+    assess_median_stable_latency,
+    assess_messages,
+)
 from rashomon.harness.checkers.requirements.rates import assess_latency, assess_success_rate
 from rashomon.harness.checkers.requirements.recovery import assess_recovery
 from rashomon.harness.checkers.requirements.waits import assess_failover, assess_outage
@@ -28,6 +33,9 @@ _ASSESS_BY_KEY = {
     "outage_seconds": assess_outage,
     "p95_ms": assess_latency,
     "success_rate": assess_success_rate,
+    "msgs_per_op": assess_messages,
+    "stable_latency_median_ms": assess_median_stable_latency,
+    "stable_latency_max_ms": assess_max_stable_latency,
 }
 
 
@@ -39,7 +47,8 @@ class RequirementsOptions(CheckerOptions):
 
 
 class Requirements(Checker):
-    """Checks the limits on failover time, outages, latency, success rate and recovery that a campaign sets under `require`.
+    """Checks the limits on failover time, outages, latency, success rate, recovery and efficiency that a campaign sets
+    under `require`.
 
     This checker runs whenever a case has limits. A broken limit is a violation. The verdict is `unknown` if no fault
     tested a limit, if clients sent too few operations to decide, or if the machine itself was too slow.

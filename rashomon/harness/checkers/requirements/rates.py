@@ -12,6 +12,7 @@ from rashomon.harness.checkers.requirements.assessment import (
     Assessment,
     ObservedRun,
     RequiredLimit,
+    distinguish,
     most_common_error,
     noun_for,
 )
@@ -31,7 +32,7 @@ def assess_latency(run: ObservedRun, limit: RequiredLimit) -> Assessment:
     calls.sort(key=lambda call: call.duration)
     at_percentile, limit_ns = calls[_rank(len(calls))], round(limit.value * 1e6)
     measured = round(at_percentile.duration / 1e6, 3)
-    latency = f"p95 latency of {noun}s was {_distinguish(measured, limit.value)} ms"
+    latency = f"p95 latency of {noun}s was {distinguish(measured, limit.value)} ms"
     if at_percentile.duration <= limit_ns:
         return Assessment("valid", f"the {latency}", measured)
     if sorted(_undelayed_duration(run, call) for call in calls)[_rank(len(calls))] <= limit_ns:
@@ -58,7 +59,7 @@ def assess_success_rate(run: ObservedRun, limit: RequiredLimit) -> Assessment:
         return (len(calls) - sum(1 for _ in failed)) / len(calls)
 
     measured = round(rate(failures), 6)
-    share = f"{_distinguish(100 * measured, 100 * limit.value)}% of {noun}s succeeded"
+    share = f"{distinguish(100 * measured, 100 * limit.value)}% of {noun}s succeeded"
     if rate(failures) >= limit.value:
         needed = math.ceil(round(1 / (1 - limit.value), 6)) if limit.value < 1 else MIN_SAMPLES
         if len(calls) < needed:
@@ -94,12 +95,6 @@ def _undelayed_duration(run: ObservedRun, call: ClientCall) -> int:
     if run.delays.follows_freeze(call.called, call.ended):
         return 0
     return call.duration - run.delays.within(call.called, call.ended)
-
-
-def _distinguish(measured: float, limit: float) -> str:
-    """Format a measurement with one decimal, or with more if it would otherwise seem to be on the other side of the limit."""
-    digits = next((digits for digits in range(1, 4) if (round(measured, digits) - limit) * (measured - limit) > 0), 4)
-    return f"{measured:,.{digits if measured != limit else 1}f}"
 
 
 def _too_few(count: str, needed: int) -> Assessment:
