@@ -52,7 +52,7 @@ class _Subcommands(click.Group):
         self, context: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         if args and args[0] not in self.commands and not args[0].startswith("-"):
-            raise BadInput(f"{unknown_name('subcommand', args[0], self.commands)}; see `rashomon maelstrom --help`")
+            raise BadInput(str(unknown_name("subcommand", args[0], self.commands)))
         return super().resolve_command(context, args)
 
 

@@ -15,7 +15,6 @@ from rashomon.harness.sources import MAELSTROM, source_of
 from rashomon.harness.systems.maelstrom.clients import CLIENTS
 from rashomon.harness.systems.maelstrom.system import MaelstromOptions
 from rashomon.harness.workloads import WORKLOADS
-from rashomon.harness.yaml_document import explain
 
 MAX_CLIENTS = 200
 _WORKLOAD_OPTION_BY_SETTING = {
@@ -109,7 +108,8 @@ def _workload_options(settings: MaelstromSettings) -> dict[str, Any]:
             try:
                 model.model_validate(options)
             except ValidationError as error:
-                raise BadInput(f"{flag}: {explain(error, model)[0]}") from error
+                problem = error.errors()[0]["msg"].removeprefix("Value error, ")
+                raise BadInput(f"{flag}: {problem[0].lower()}{problem[1:]}") from error
     return options
 
 

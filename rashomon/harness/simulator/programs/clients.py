@@ -189,6 +189,7 @@ class ProgramClients:
                 sender, client, text, partial(self._receive, (client, msg_id), sender, line, response)
             )
         elif response.get("type") == f"{setup.type}_ok":
+            self._router.log_received(sender, client, text)
             self._world.loop.call_later(HOP_NS, self._continue_setup, setup)
         else:
             raise mistakes.failed_setup(sender, line, setup.type)

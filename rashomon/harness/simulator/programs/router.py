@@ -85,10 +85,12 @@ class Router:
     def setup_line(self, client: str, node: str, body: bytes) -> bytes:
         """Return the line for a request that bypasses the network, so that no fault can lose it."""
         self._sent_with_clients += 1
-        return format_line(self._count(client, node, body), client, node, body)
+        number = self._count(client, node, body)
+        self.log_received(client, node, body)
+        return format_line(number, client, node, body)
 
     def _arrive(self, on_arrival: Callable[[bytes], None], number: int, client: str, node: str, body: bytes) -> None:
-        self._log_received(client, node, body)
+        self.log_received(client, node, body)
         on_arrival(format_line(number, client, node, body))
 
     # ---- messages of nodes
@@ -120,7 +122,7 @@ class Router:
         """Carry a response from a node to a client, over the link between them."""
 
         def arrive(text: bytes) -> None:
-            self._log_received(node, client, text)
+            self.log_received(node, client, text)
             on_arrival()
 
         self._send(self._world.network.responses[Link(CLIENT, node)], self._clients[client][0], body, arrive)
@@ -129,13 +131,13 @@ class Router:
         if not receiver.receive(format_line(number, source, receiver.name, body)):
             return
         if self._logs_received:
-            self._log_received(source, receiver.name, body)
+            self.log_received(source, receiver.name, body)
         if self._world.on_replica_event is not None and sender in self._nodes:
             self._world.on_replica_event("deliver", kind, receiver.name, sender)
 
     def _serve(self, sender: str, line: bytes, source: str, service: str, text: bytes) -> None:
         """Let a service handle a request that the node `sender` printed, and send the response to the request's source."""
-        self._log_received(source, service, text)
+        self.log_received(source, service, text)
         if source not in self._nodes and source not in self._clients:
             raise mistakes.unknown_source(sender, line, source, service)
         request = decode_body(sender, line, text)
@@ -166,7 +168,7 @@ class Router:
         self._sent += 1
         return self._sent
 
-    def _log_received(self, source: str, target: str, body: bytes) -> None:
+    def log_received(self, source: str, target: str, body: bytes) -> None:
         if self._logs_received:
             _received_log.debug("%s", _describe(source, target, body))
 
