@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.formats.text import BadLine, in_seconds
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations, set_positions_by_time
+from rashomon.harness.history.operations import FINAL, HistoryOperation, PairedOperations, set_positions_by_time
 
 
 def return_late(operation: HistoryOperation, operations: list[HistoryOperation]) -> None:
@@ -66,6 +66,7 @@ def events_of(record: PairedOperations) -> list[Event]:
         event: Event = {"process": operation.process, "f": operation.f, "value": operation.value}
         event |= {"key": operation.key} if operation.key else {}
         event |= {"replica": operation.replica} if operation.replica else {}
+        event |= {FINAL: True} if operation.is_final else {}
         completion = {"type": operation.type, **event}
         if operation.type == "ok" and operation.result is not None:
             completion["result"] = operation.result

@@ -48,6 +48,7 @@ FIELDS = {
     "call": ("start", "begin", "invoke", "call_time", "start_time", "begin_time", "invoke_time", "started_at"),
     "return": ("end", "finish", "stop", "complete", "return_time", "end_time", "finish_time", "stop_time", "ended_at"),
     "time": ("timestamp", "ts"),
+    "final": (),
 }
 """The documented name of each column, mapped to the synonyms that are also accepted."""
 STEPS = "transaction"
@@ -297,6 +298,7 @@ class Rows:
             returned=returned,
             replica=row.get("replica"),
             error=None if error is None else str(error),
+            is_final=is_final_mark(row.get("final"), number),
         )
 
     @property
@@ -473,6 +475,16 @@ def is_no_error(text: str) -> bool:
     return text.strip().casefold() in _NO_ERROR
 
 
+def is_final_mark(mark: object, line: int) -> bool:
+    """Return whether the field `final` marks a final read. Raises `BadLine` unless the field is true, false or empty."""
+    word = "" if mark is None else str(mark).strip().casefold()
+    if word not in ("", "true", "false"):
+        raise BadLine(
+            line, f"the field `final` is {show(mark)}: write true for a final read, and otherwise false or nothing"
+        )
+    return word == "true"
+
+
 def find_outcome(word: object, has_returned: bool, has_error: bool, line: int) -> Literal["ok", "info", "fail"]:
     """Determine the outcome of a row: `ok`, `info` or `fail`. `word` is the row's `type`, which may be empty.
 
@@ -533,6 +545,7 @@ def make_operation(
     returned: int | None,
     replica: str | None,
     error: str | None = None,
+    is_final: bool = False,
 ) -> HistoryOperation:
     """Validate a row's fields and create an operation. Raises `BadLine` if a field is invalid.
 
@@ -552,9 +565,9 @@ def make_operation(
         raise BadLine(line, f"the time {in_seconds(max(call, returned or 0))} is too large")
     if type != "ok":
         result = None
-    return HistoryOperation(
-        process, f, key, value, result, type, call, returned if type != "info" else None, replica, 0, 0, None, error
-    )
+    if type == "info":
+        returned = None
+    return HistoryOperation(process, f, key, value, result, type, call, returned, replica, 0, 0, None, error, is_final)
 
 
 def interpret_results(record: PairedOperations, initial: Any = None, write_may_return_false: bool = True) -> None:

@@ -4,10 +4,11 @@ All rows of a table are of one kind:
 
 | row | required columns | optional columns |
 |---|---|---|
-| operation | `f`, `call`, `return` (empty: no response) | `value`, `result`, `key`, `process`, `type`, `replica`, `error` |
+| operation | `f`, `call`, `return` | `value`, `result`, `key`, `process`, `type`, `replica`, `error`, `final` |
 | transaction | `transaction` | `call` and `return`, `process`, `type`, `replica`, `error` |
-| event | `process`, `type`, `f` | `value`, `result`, `key`, `time`, `error`, `replica` |
+| event | `process`, `type`, `f` | `value`, `result`, `key`, `time`, `error`, `replica`, `final` |
 
+An empty `return` means that there was no response.
 The `type` of an event is invoke, ok, fail or info. The `type` of an operation is ok, fail or info. The module `rows`
 lists the accepted synonyms for these words and for the column names. Lines above the header, such as a title, are
 skipped.
@@ -47,11 +48,12 @@ from rashomon.harness.history.formats.rows import (
     describes_operation,
     find_field,
     has_steps_column,
+    is_final_mark,
     is_no_error,
     make_operation,
 )
 from rashomon.harness.history.formats.text import MAX_TIME_NS, NULL_WORDS, BadLine, numbered_lines
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import FINAL, HistoryOperation
 from rashomon.harness.history.values import parse_json, visible
 
 _DELIMITERS = ",;\t|"
@@ -181,7 +183,7 @@ class _Cells:
 
     def operation(self, row: list[str], line: int) -> HistoryOperation:
         """Convert a row into an operation. The row must end with an extra empty cell, which stands in for missing columns."""
-        process, kind, f, key, value, result, replica, error, call, returned, _ = self._pick(row)
+        process, kind, f, key, value, result, replica, error, call, returned, _, final = self._pick(row)
         if self._nameless:
             self._reject_unnamed_cells(row, line)
         f = f.strip()
@@ -212,11 +214,12 @@ class _Cells:
             returned=returned,
             replica=replica or None,
             error=error or None,
+            is_final=bool(final) and is_final_mark(final, line),
         )
 
     def event(self, row: list[str], line: int) -> Event:
         """Convert a row into an event. The row must end with an extra empty cell, which stands in for missing columns."""
-        process, kind, f, key, value, result, replica, error, _, _, time = self._pick(row)
+        process, kind, f, key, value, result, replica, error, _, _, time, final = self._pick(row)
         if self._nameless:
             self._reject_unnamed_cells(row, line)
         process, f = parse_cell(process), f.strip()
@@ -231,6 +234,8 @@ class _Cells:
         for name, cell in (("key", key), ("replica", replica), ("error", error)):
             if cell:
                 event[name] = cell
+        if final and is_final_mark(final, line):
+            event[FINAL] = True
         return event
 
     def _reject_unnamed_cells(self, row: list[str], line: int) -> None:

@@ -27,6 +27,7 @@ from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.formats import edn
 from rashomon.harness.history.formats.jepsen import KEYED, RESULT_ENTRY, RETURNING, is_transaction
 from rashomon.harness.history.formats.table import write_csv
+from rashomon.harness.history.operations import FINAL
 from rashomon.harness.history.values import canonical, show
 from rashomon.node.registry import unknown_name
 
@@ -174,7 +175,7 @@ def _write_maps(events: Iterable[Event], keyed: bool, file: TextIO) -> None:
             f":value {_dump_transaction(value) if has_steps else edn.dumps(value)}",
         ]
         names = ("time", "index", "error") if keyed else ("key", "time", "index", "error")
-        parts += [f":{name} {edn.dumps(event[name])}" for name in names if name in event]
+        parts += [f":{name} {edn.dumps(event[name])}" for name in (*names, FINAL) if name in event]
         if event["type"] == "ok" and not nemesis and not _implies_result(event, kind):
             parts.append(f":{RESULT_ENTRY} {edn.dumps(event.get('result'))}")
         if not nemesis and not has_declared_keys:
