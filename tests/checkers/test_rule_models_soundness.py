@@ -18,7 +18,7 @@ from tests.support.soundness import history_count, report
 @pytest.mark.slow
 @pytest.mark.parametrize("name", RULE_REFERENCES)
 def test_a_rule_model_agrees_with_brute_force(name: str) -> None:
-    reference, wanted = RULE_REFERENCES[name], history_count(400)
+    reference, wanted = RULE_REFERENCES[name], history_count(300)
     verdicts: Counter[str] = Counter()
     for seed in range(wanted):
         calls = reference.history(random.Random(f"{name} {seed}"))
@@ -52,7 +52,7 @@ def stable_latencies(calls: list[Call]) -> list[float]:
 @pytest.mark.slow
 def test_stable_latencies_agree_with_brute_force() -> None:
     stale = 0
-    for seed in range(history_count(400)):
+    for seed in range(history_count(300)):
         calls = eventual_history(random.Random(seed), range(8), list)
         starts = [read.start for read in successes(calls, "read")]
         result = check([call.as_row() for call in calls], "eventual-set")

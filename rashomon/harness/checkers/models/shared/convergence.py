@@ -7,7 +7,8 @@ Runs and most of Maelstrom's histories mark their final reads. In any other hist
 
 - the reads that begin at least `QUIET_SECONDS` after the last update has ended, or if there are none,
 - the last read of each node, if it begins after the last update has ended. If the history has times, these reads came too early
-  to prove a violation, but they can still show that the nodes have converged.
+  to prove a violation, but they can still show that the nodes have converged. Without times, they prove a violation only
+  if every node has one.
 """
 
 from __future__ import annotations
@@ -102,13 +103,14 @@ def _find_final_reads(operations: Sequence[HistoryOperation], record: PairedOper
         attempts, were_quiet = _unmarked_final_reads(operations, record.has_times)
     successes = [read for read in attempts if read.type == "ok"]
     last_began = {node_of(read): read.began for read in successes}
-    nodes = [*map(node_of, attempts), *_expected_nodes(operations, record, are_marked)]
+    nodes = [*map(node_of, attempts), *_expected_nodes(operations, record, all_processes=are_marked)]
     silent_nodes = [node for node in dict.fromkeys(nodes) if node not in last_began]
     reads = [read for read in successes if read.ended is not None and read.ended > last_began[node_of(read)]]
     if are_marked or record.has_times:
         return FinalReads(reads, silent_nodes, are_marked, were_quiet)
     # Without times, only a last read by every remaining client indicates that the test reached its final phase.
-    return FinalReads(reads, silent_nodes, False, set(nodes) == set(map(node_of, attempts)))
+    has_final_phase = set(_expected_nodes(operations, record, all_processes=True)) <= set(map(node_of, attempts))
+    return FinalReads(reads, silent_nodes, False, has_final_phase)
 
 
 def _unmarked_final_reads(
@@ -125,8 +127,8 @@ def _unmarked_final_reads(
     return sorted(last_reads.values(), key=lambda read: read.began), False
 
 
-def _expected_nodes(operations: Sequence[HistoryOperation], record: PairedOperations, are_marked: bool) -> list[str]:
-    """Return the nodes that must have a final read, even if the history shows no attempt."""
+def _expected_nodes(operations: Sequence[HistoryOperation], record: PairedOperations, all_processes: bool) -> list[str]:
+    """Return the nodes that must have a final read. Unless `all_processes` is true, a process that never reads needs none."""
     if any(operation.replica for operation in operations):
         return [node_of(operation) for operation in operations if operation.replica]
     if record.is_from_rows:  # each row may have a process of its own
@@ -137,7 +139,7 @@ def _expected_nodes(operations: Sequence[HistoryOperation], record: PairedOperat
     return [
         node_of(last)
         for process, last in last_operations.items()
-        if last.type != "info" and (are_marked or process in readers)
+        if last.type != "info" and (all_processes or process in readers)
     ]
 
 
