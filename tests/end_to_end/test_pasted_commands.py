@@ -45,7 +45,9 @@ def new_shell(tmp_path: Path) -> dict[str, str]:
     programs.mkdir()
     (programs / "python3").symlink_to(Path(sys.executable).resolve())
     path = [entry for entry in os.environ["PATH"].split(os.pathsep) if not Path(entry, "rashomon").exists()]
-    inherited = {name: value for name, value in os.environ.items() if not re.match("MAKE|PYTHONPATH|VIRTUAL_ENV", name)}
+    # With PYTHONDONTWRITEBYTECODE, every command and every replica would compile the clone's modules again.
+    dropped = re.compile("MAKE|PYTHONPATH|PYTHONDONTWRITEBYTECODE|VIRTUAL_ENV")
+    inherited = {name: value for name, value in os.environ.items() if not dropped.match(name)}
     offline = {
         "PIP_NO_INDEX": "1",
         "PIP_NO_BUILD_ISOLATION": "0",
