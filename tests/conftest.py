@@ -10,10 +10,35 @@ from collections.abc import Generator
 
 import pytest
 from hypothesis import HealthCheck, settings
+from xdist.remote import Producer
+
+from tests.support.scheduling import BACKGROUND_NICENESS, BackgroundScheduling, is_background_worker
 
 # A busy machine may take long for one example, and that proves nothing.
 settings.register_profile("rashomon", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("rashomon")
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--background-workers",
+        type=int,
+        default=0,
+        help="with --dist loadgroup: how many of the workers run the tests that only compute, at a lower priority",
+    )
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> BackgroundScheduling | None:
+    return BackgroundScheduling(config, log) if config.getoption("background_workers") else None
+
+
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """Lower the priority of a background worker. Not earlier, because no test starts until all workers have collected."""
+    if hasattr(session.config, "workerinput") and is_background_worker(
+        session.config, session.config.workerinput["workerid"]
+    ):
+        os.nice(BACKGROUND_NICENESS)
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -36,7 +61,7 @@ def pytest_collection() -> Generator[None, object, object]:
 
     The bytecode of the test modules is cached even if PYTHONDONTWRITEBYTECODE is set, as it is in many container images:
     rewriting their assertions takes three quarters of the time. The garbage collector is paused, because nearly all objects
-    that are created here stay alive.
+    that are created here stay alive, and later collections skip these objects.
     """
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(sys, "dont_write_bytecode", False)
@@ -44,4 +69,5 @@ def pytest_collection() -> Generator[None, object, object]:
         try:
             return (yield)
         finally:
+            gc.freeze()
             gc.enable()
