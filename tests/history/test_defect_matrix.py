@@ -77,6 +77,13 @@ KINDS = {
     ),
     **model_kind("echo", ("echo", 11, 11), ("echo", "a", "a"), ("echo", 12, 12), 11),
     **model_kind("unique-ids", ("generate", None, 11), ("generate", None, "a"), ("generate", None, 12), 11),
+    **model_kind(
+        "kafka",
+        ("send", [["send", "x", 11]], [["send", "x", [0, 11]]]),
+        ("send", [["send", "x", 12]], [["send", "x", [2, 12]]]),
+        ("poll", [["poll"]], [["poll", {"x": [[0, 11], [2, 12]]}]]),
+        [["poll", {"x": [[2, 12]]}]],
+    ),
     "transactions": transactions("transactions", "transaction", "w", 12, 11),
     "list-append": transactions("strict-serializable", "txn", "append", [11, 12], [11]),
     "rw-register": transactions("strict-serializable", "txn", "w", 12, 11),

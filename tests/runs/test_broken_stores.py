@@ -23,6 +23,7 @@ from tests.support.broken_stores import (
     ForgetsOnRestart,
 )
 
+KAFKA = "tests.support.kafka_store:KafkaOnMachine"
 _OVERWRITE = "writing the same value again at once changes nothing"
 UNOBSERVABLE = {
     ("auction", AppliesWritesTwice): "the auction house rejects a repeated operation",
@@ -56,7 +57,7 @@ def check_store(tmp_path, store, workload, rate=100, more=""):
 
 @pytest.mark.long
 @pytest.mark.parametrize("store", [Correct, *BROKEN_STORES], ids=lambda store: store.__name__)
-@pytest.mark.parametrize("workload", [name for name in WORKLOADS.paths if WORKLOADS[name].machine])
+@pytest.mark.parametrize("workload", [*(name for name in WORKLOADS.paths if WORKLOADS[name].machine), KAFKA])
 def test_a_broken_store_is_a_violation_and_a_correct_one_is_valid(tmp_path, workload, store):
     expected = "valid" if store is Correct or (workload, store) in UNOBSERVABLE else "violation"
     results = check_store(tmp_path, store, workload)

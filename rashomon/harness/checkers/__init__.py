@@ -20,6 +20,7 @@ CHECKERS = Registry(
         "faults": "rashomon.harness.checkers.fault_evidence:FaultsChecker",
         "invariants": "rashomon.harness.checkers.invariants:ReportedViolations",
         "isolation": "rashomon.harness.checkers.isolation.of_runs:Isolation",
+        "kafka": "rashomon.harness.checkers.models.kafka:KafkaChecker",
         "linearizable": "rashomon.harness.checkers.linearizable:Linearizable",
         "liveness": "rashomon.harness.checkers.liveness:Liveness",
         "lock": "rashomon.harness.checkers.models.lock.single_pass:LockChecker",

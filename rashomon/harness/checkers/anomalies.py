@@ -86,6 +86,10 @@ OTHER_ANOMALIES: tuple[str, ...] = (
     # Echo and unique IDs
     "wrong echo",
     "duplicate id",
+    # Kafka-style logs, which also have some of the anomalies of logs
+    "skipped entry",
+    "offset went back",
+    "committed offset too high",
     # Liveness
     "no progress",
     "replica crashed",

@@ -21,3 +21,7 @@ class MaelstromGap(Enum):
     REJECTED_REQUESTS = "it ignores reads of missing keys and rejected compare-and-sets (errors 20 and 22)"
     WRITE_CYCLES = "it does not detect write cycles (G0) among registers at read-uncommitted"
     OWN_WRITES = "it requires a transaction to see its own writes only at read-atomic and stronger levels"
+    POLL_START = "it compares a poll only with the same client's previous poll, and not with the requested offset"
+    SENDS_ACROSS_ASSIGN = "it does not compare the offsets of a client's sends across an assignment of other keys"
+    COMMITTED_OFFSETS = "it does not check committed offsets"
+    POLLED_ONCE = "it does not count a message as lost if any poll has ever returned it"

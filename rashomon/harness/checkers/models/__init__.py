@@ -48,6 +48,7 @@ MODELS = Registry(
         "bank": "rashomon.harness.checkers.models.bank:BankAccounts",
         "echo": "rashomon.harness.checkers.models.echo:Echo",
         "unique-ids": "rashomon.harness.checkers.models.unique_ids:UniqueIds",
+        "kafka": "rashomon.harness.checkers.models.kafka:Kafka",
     },
     groups=("rashomon.models",),
 )

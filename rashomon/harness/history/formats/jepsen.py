@@ -60,6 +60,8 @@ _MESSAGE = re.compile(r"(?:\d{4}-\d\d-\d\d [^\t]*\t)?(?:TRACE|DEBUG|INFO|WARN|ER
 _STEP_FUNCTIONS = ("r", "w", "append", "read", "write", "R", "W", ":r", ":w", ":append")
 """The function names that a transaction step can have. Keywords that were converted to JSON may still have their colons."""
 _REQUIRED = ("process", "type", "f")
+_SEEK_TO_BEGINNING = "seek-to-beginning?"
+"""The entry that marks the `assign` with which a consumer begins the final polls of a Kafka test."""
 _CACHE_SIZE = 10_000
 _HEAD_CHARACTERS = 1 << 16
 _NO_TIME = -1
@@ -304,6 +306,8 @@ def _from_map(line: int, item: Any, required: Sequence[str]) -> Event:
     for name in ("time", "key", "error", "replica", FINAL):
         if item.get(name) is not None:
             event[name] = item[name]
+    if item.get(_SEEK_TO_BEGINNING) is True:
+        event[FINAL] = True
     if RESULT_ENTRY in item:
         event["result"] = item[RESULT_ENTRY]
     if KEYED in item:

@@ -11,6 +11,7 @@ CLIENTS = Registry(
         "echo": "rashomon.harness.systems.maelstrom.clients.echo:EchoClient",
         "g-counter": "rashomon.harness.systems.maelstrom.clients.counters:CounterClient",
         "g-set": "rashomon.harness.systems.maelstrom.clients.sets:GrowOnlySetClient",
+        "kafka": "rashomon.harness.systems.maelstrom.clients.kafka:KafkaClient",
         "lin-kv": "rashomon.harness.systems.maelstrom.clients.key_value:KeyValueClient",
         "pn-counter": "rashomon.harness.systems.maelstrom.clients.counters:CounterClient",
         "txn-list-append": "rashomon.harness.systems.maelstrom.clients.transactions:ListAppendClient",

@@ -1,0 +1,134 @@
+"""Follows each client through the logs: its offsets must increase, and its polls must not skip a message."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from itertools import pairwise
+
+from rashomon.harness.checkers.models.kafka.explain import Entry, Findings, Position
+from rashomon.harness.checkers.models.kafka.logs import Log, Logs
+from rashomon.harness.checkers.models.kafka.steps import POLL_ALL, SUBSCRIBE, Assign, Pairs, Poll, Send, Step
+from rashomon.harness.history.operations import NEVER, end_of
+from rashomon.harness.history.values import canonical
+
+
+@dataclass
+class _Client:
+    """The state of one process as a producer and as a consumer."""
+
+    last_sent_by_key: dict[str, Entry] = field(default_factory=dict)
+    keys_sent_since_assigned: set[str] = field(default_factory=set)
+    """The keys of `last_sent_by_key` that every `assign` since then has kept. Maelstrom compares sends only for these."""
+    position_by_key: dict[str, Position] = field(default_factory=dict)
+    is_subscribed: bool = False
+    """Whether the system assigns the keys. It may then move the consumer at any time."""
+
+
+class ClientOrder:
+    """Checks the order in which each process sent and polled messages."""
+
+    def __init__(self, logs: Logs, findings: Findings) -> None:
+        self._logs = logs.by_key
+        self._findings = findings
+        self._clients: dict[int | str, _Client] = defaultdict(_Client)
+
+    def check(self, steps: Iterable[Step]) -> None:
+        for step in steps:
+            client = self._clients[step.operation.process]
+            if isinstance(step, Send):
+                self._send(client, step)
+            elif isinstance(step, Poll):
+                self._poll(client, step)
+            else:
+                self._assign(client, step)
+
+    def _send(self, client: _Client, send: Send) -> None:
+        log, message = self._logs[send.key], canonical(send.message)
+        if send.offset is not None:
+            entry: Entry | None = Entry(send.key, send.offset, send.message, message, send.operation, is_sent=True)
+        elif send.operation.type != "fail" and message not in log.repeated_messages:
+            entry = log.entry_by_message.get(message)
+        else:
+            entry = None
+        if entry is None:
+            return
+        previous = client.last_sent_by_key.get(send.key)
+        if previous is not None and entry.offset < previous.offset:
+            self._findings.send_went_back(previous, send, entry, send.key in client.keys_sent_since_assigned)
+        if send.offset is not None:
+            client.last_sent_by_key[send.key] = entry
+            client.keys_sent_since_assigned.add(send.key)
+
+    def _assign(self, client: _Client, assign: Assign) -> None:
+        operation, kept = assign.operation, client.position_by_key
+        client.keys_sent_since_assigned = client.keys_sent_since_assigned.intersection(assign.keys)
+        is_ok = operation.type == "ok"
+        client.is_subscribed = operation.f == SUBSCRIBE or (client.is_subscribed and not is_ok)
+        if client.is_subscribed or not is_ok:
+            client.position_by_key = {}
+        elif operation.is_final:
+            client.position_by_key = dict.fromkeys(assign.keys, Position(0, operation, is_after_poll=False))
+        else:
+            client.position_by_key = {key: kept[key] for key in assign.keys if key in kept}
+
+    def _poll(self, client: _Client, poll: Poll) -> None:
+        if poll.operation.type != "ok":
+            if poll.start_by_key is None:
+                client.position_by_key = {}  # the consumer may have advanced
+            return
+        for key, pairs in poll.pairs_by_key.items():
+            position = client.position_by_key.get(key)
+            if poll.start_by_key is not None:
+                start = poll.start_by_key.get(key)
+                continues = position is not None and position.is_after_poll and position.offset == start
+                position = None if start is None else Position(start, None, is_after_poll=continues)
+            self._check_response(poll, key, pairs, position)
+            if not client.is_subscribed and poll.operation.f != POLL_ALL:
+                client.position_by_key[key] = Position(pairs[-1][0] + 1, poll.operation, is_after_poll=True)
+
+    def _check_response(self, poll: Poll, key: str, pairs: Pairs, position: Position | None) -> None:
+        log, offsets = self._logs[key], [offset for offset, _ in pairs]
+        for before, after in pairwise(offsets):
+            if after <= before:
+                self._findings.poll_out_of_order(poll, key, before, after)
+                return
+        if position is not None:
+            if offsets[0] < position.offset:
+                self._findings.poll_went_back(poll, key, position, offsets[0])
+            expected = log.first_entry_from(position.offset)
+            if expected is not None and expected.offset < offsets[0]:
+                self._skipped(log, expected, poll, position, offsets[0])
+        for before, after in pairwise(offsets):
+            if after != before + 1 and (successor := log.successor_by_offset[before]) != after:
+                self._skipped(log, log.entry_by_offset[successor], poll, None, after)
+
+    def _skipped(self, log: Log, entry: Entry, poll: Poll, position: Position | None, after: int) -> None:
+        self._findings.skipped(entry, poll, position, after, was_polled=entry.identity in log.first_polled)
+
+
+def check_committed_offsets(steps: Sequence[Step], logs: Logs, findings: Findings) -> None:
+    """Report the committed offsets that would make a new consumer miss a message that no client has processed.
+
+    Clients commit only what they have polled. A poll that did not succeed may have committed any offset of its keys.
+    """
+    polled_by_key: dict[str, float] = {}
+    """The highest offset that the polls so far may have committed."""
+    polls = [step for step in steps if isinstance(step, Poll)]
+    polls.reverse()
+    assigns = [step for step in steps if isinstance(step, Assign) and step.committed_by_key]
+    for assign in sorted(assigns, key=lambda assign: end_of(assign.operation)):
+        while polls and polls[-1].operation.began < end_of(assign.operation):
+            poll = polls.pop()
+            if poll.operation.type == "ok":
+                for key, pairs in poll.pairs_by_key.items():
+                    polled_by_key[key] = max(polled_by_key.get(key, -NEVER), *(offset for offset, _ in pairs))
+            elif poll.start_by_key is None:
+                return
+            else:
+                polled_by_key |= dict.fromkeys(poll.start_by_key, NEVER)
+        for key, committed in assign.committed_by_key.items():
+            missed = logs.by_key[key].last_entry_before(committed)
+            if missed is not None and missed.offset > polled_by_key.get(key, -NEVER):
+                findings.committed_too_high(assign, committed, missed)

@@ -1,0 +1,146 @@
+"""Finds the acknowledged messages that are lost.
+
+A log may take any time to show a message, so a message that no poll returned is lost only if the history proves it:
+
+- A consumer started beyond the message, although no client can have polled and committed it.
+- The final polls reached the end of the log without returning the message.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Hashable, Iterable, Sequence
+from dataclasses import dataclass, field
+
+from rashomon.harness.checkers.models.kafka.explain import Findings
+from rashomon.harness.checkers.models.kafka.logs import Logs
+from rashomon.harness.checkers.models.kafka.steps import ASSIGN, POLL_ALL, Assign, Poll, Send, Step
+from rashomon.harness.history.operations import NEVER, end_of, precedes
+from rashomon.harness.history.values import canonical
+
+
+@dataclass
+class _WholeLog:
+    """The successful `poll_all` operations on one key."""
+
+    messages: set[Hashable] = field(default_factory=set)
+    last_by_replica: dict[str | None, Poll] = field(default_factory=dict)
+    """The last operation that reached the end of the log, for each replica."""
+
+
+def _whole_logs(steps: Iterable[Step]) -> dict[str, _WholeLog]:
+    whole_logs: dict[str, _WholeLog] = defaultdict(_WholeLog)
+    for step in steps:
+        operation = step.operation
+        if isinstance(step, Poll) and operation.f == POLL_ALL and operation.type == "ok":
+            whole, pairs = whole_logs[operation.key], step.pairs_by_key.get(operation.key, ())
+            whole.messages.update(canonical(message) for _, message in pairs)
+            if operation.value is None or len(pairs) < operation.value:
+                whole.last_by_replica[operation.replica] = step
+    return whole_logs
+
+
+def _acknowledged(steps: Iterable[Step]) -> list[Send]:
+    return [step for step in steps if isinstance(step, Send) and step.operation.type == "ok"]
+
+
+def keys_with_missing_messages(steps: Sequence[Step]) -> set[str]:
+    """Return the keys with an acknowledged message that no `poll_all` has returned."""
+    whole_logs = _whole_logs(steps)
+    return {send.key for send in _acknowledged(steps) if canonical(send.message) not in whole_logs[send.key].messages}
+
+
+class LostMessages:
+    """Decides for each acknowledged message whether it was polled, is lost, or may only be late."""
+
+    def __init__(self, steps: Sequence[Step], logs: Logs, findings: Findings) -> None:
+        self._logs = logs.by_key
+        self._findings = findings
+        self._whole_logs = _whole_logs(steps)
+        # Any replica that did not refuse to answer may be the only one that has a message.
+        operations = (step.operation for step in steps)
+        replicas = {read.replica for read in operations if read.f == POLL_ALL and read.type != "fail"}
+        self._final_poll_by_key = {
+            key: min(whole.last_by_replica.values(), key=_began)
+            for key, whole in self._whole_logs.items()
+            if len(whole.last_by_replica) == len(replicas)
+        }
+        self._empty_poll_by_key = _last_empty_polls(steps)
+        self._furthest_by_key = _furthest_polls(steps)
+
+    def check(self, steps: Iterable[Step], final_polls_are_complete: bool) -> list[Send]:
+        """Report the lost messages. Return the sends whose messages are missing, but may only be late."""
+        undecided = []
+        for send in _acknowledged(steps):
+            key, message = send.key, canonical(send.message)
+            if message in self._whole_logs[key].messages:
+                continue
+            if send.offset is not None and self._findings.is_taken_twice(key, send.offset):
+                continue  # that finding explains the loss
+            polled = self._logs[key].first_polled.get(message)
+            final = self._final_poll_by_key.get(key) or (None if polled else self._empty_poll_by_key.get(key))
+            if final is not None and precedes(send.operation, final.operation):
+                if final_polls_are_complete:
+                    self._findings.missing_at_the_end(send, final, polled)
+                else:
+                    undecided.append(send)
+            elif polled is None and not self._report_if_passed_over(send):
+                undecided.append(send)
+        return undecided
+
+    def _report_if_passed_over(self, send: Send) -> bool:
+        furthest = self._furthest_by_key.get(send.key)
+        if furthest is None or send.offset is None or send.offset >= furthest[0]:
+            return False
+        self._findings.passed_over(send, furthest[1], furthest[0])
+        return True
+
+
+def _began(poll: Poll) -> int:
+    return poll.operation.began
+
+
+def _last_empty_polls(steps: Iterable[Step]) -> dict[str, Poll]:
+    """Find the end of Jepsen's final polls, for which new consumers start at the beginning of the logs.
+
+    Return the earliest of the consumers' last polls for each key, provided that all of these polls returned nothing.
+    """
+    consumers: list[tuple[Assign, list[Poll]]] = []
+    polls_by_process: dict[int | str, list[Poll]] = {}
+    for step in steps:
+        operation = step.operation
+        if isinstance(step, Assign):
+            polls = polls_by_process[operation.process] = []
+            if operation.is_final and operation.f == ASSIGN and operation.type == "ok":
+                consumers.append((step, polls))
+        elif isinstance(step, Poll) and step.start_by_key is None and operation.process in polls_by_process:
+            polls_by_process[operation.process].append(step)
+    last_by_key: dict[str, Poll] = {}
+    unfinished_keys: set[str] = set()
+    for assign, polls in consumers:
+        if polls and not polls[-1].pairs_by_key and all(poll.operation.type == "ok" for poll in polls):
+            for key in assign.keys:
+                last_by_key[key] = min(last_by_key.get(key, polls[-1]), polls[-1], key=_began)
+        else:
+            unfinished_keys.update(assign.keys)
+    return {key: last for key, last in last_by_key.items() if key not in unfinished_keys}
+
+
+def _furthest_polls(steps: Sequence[Step]) -> dict[str, tuple[int, Poll]]:
+    """Return the highest offset of each key that consumers reached on their own, with the poll that returned the offset.
+
+    The result is empty if clients choose the offsets, because they may start anywhere. Polls count only until a poll does
+    not succeed, because that poll may have consumed and committed messages which the history does not show.
+    """
+    polls = [step for step in steps if isinstance(step, Poll) and step.operation.f != POLL_ALL]
+    if any(poll.start_by_key is not None for poll in polls):
+        return {}
+    first_failure = min((_began(poll) for poll in polls if poll.operation.type != "ok"), default=NEVER)
+    furthest: dict[str, tuple[int, Poll]] = {}
+    for poll in polls:
+        if end_of(poll.operation) < first_failure:
+            for key, pairs in poll.pairs_by_key.items():
+                highest = max(offset for offset, _ in pairs)
+                if key not in furthest or highest > furthest[key][0]:
+                    furthest[key] = highest, poll
+    return furthest

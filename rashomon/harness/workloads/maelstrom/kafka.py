@@ -1,0 +1,131 @@
+"""The `kafka` workload.
+
+Keys are `"0"`, `"1"` and so on. There are `keys` active logs at any time. The first gets half of the sends, the second a
+quarter, and so on, and several clients in a row send to the same log. A log that has had `writes_per_key` sends is replaced by
+a new log.
+
+Every 32nd operation of a client is an `assign` of up to three logs that are in use at about that time. Its polls then ask for
+these logs, starting at the client's own offset if it already had the log, else at the committed offset, else at 0. One in four
+assignments replaces the consumer, which then has no offsets of its own.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any
+
+from pydantic import Field
+
+from rashomon.faults.randomness import random_share_for
+from rashomon.harness.checkers.models.kafka.lost import keys_with_missing_messages
+from rashomon.harness.checkers.models.kafka.steps import ASSIGN, POLL, POLL_ALL, SEND, all_steps, highest_offsets
+from rashomon.harness.history.events import Event
+from rashomon.harness.history.operations import pair_events
+from rashomon.harness.workloads.eventual import EventualOptions, EventualWorkload
+from rashomon.harness.workloads.workload import FinalOperation, Memory, WorkloadTraits
+from rashomon.node.machine import Operation
+
+_OPERATIONS_PER_ASSIGNMENT = 32
+_KEYS_PER_ASSIGNMENT = 3
+_REPLACED_FRACTION = 0.25
+_SENDS_IN_A_ROW = 4
+_MAX_FINAL_POLLS_PER_KEY = 3
+
+
+class KafkaOptions(EventualOptions):
+    keys: int = Field(default=10, ge=1, le=10_000, description="The number of logs that are in use at any time.")
+    writes_per_key: int = Field(
+        default=16, ge=1, le=1_000_000, description="The maximum number of messages that are sent to one log."
+    )
+
+
+class Kafka(EventualWorkload):
+    """Clients send unique integers to append-only logs, and consume the logs by polling from an offset. Half of the operations
+    are sends.
+
+    After the quiet period, each log is polled from its start to its end on up to three replicas. A log that lacks an
+    acknowledged message is polled again on every replica, for up to `recovery_seconds`. This workload finds messages that are
+    lost, duplicated, reordered or skipped, offsets that are given twice, and committed offsets that no client committed.
+
+    The client of an external system needs these methods. The `key` of `poll` and `assign` is the empty string.
+
+    - `send(key, message)` returns the message's offset.
+    - `poll(key, offsets)` takes an offset for each log, and returns `[offset, message]` pairs for each log. It commits them.
+    - `assign(key, logs)` returns the committed offset of each log that has one.
+    - `poll_all(key, limit)` returns all pairs of one log. It may stop once it has `limit` pairs.
+    """
+
+    name = "kafka"
+    summary = "Clients send messages to Kafka-style logs, and poll them from an offset."
+    client_functions = (SEND, POLL, ASSIGN, POLL_ALL)
+    model = "kafka"
+    checkers = ("kafka", "availability", "faults")
+    Options = KafkaOptions
+    traits = WorkloadTraits(option_values={"keys": (1, 3, 10), "writes_per_key": (16, 16, 256)})
+    options: KafkaOptions
+
+    def plan(self, process: int, number: int) -> Operation:
+        assignment, place = divmod(number, _OPERATIONS_PER_ASSIGNMENT)
+        serial = self.unique_number(process, number)
+        if place == 0:
+            return {"f": ASSIGN, "key": "", "value": self._assigned_keys(process, assignment)}
+        # Exactly one of every two consecutive operations is a send, so that no log gets too many.
+        if serial % 2 == (random_share_for(self.seed, "sender", serial // 2) < 0.5):
+            return {"f": SEND, "key": self._key_of_send(serial // 2), "value": serial}
+        return {"f": POLL, "key": "", "value": dict.fromkeys(self._assigned_keys(process, assignment), 0)}
+
+    def bind(self, planned: Operation, memory: Mapping[str, Any]) -> Operation:
+        if planned["f"] != POLL:
+            return planned
+        offset_by_key = memory.get("offsets", {})
+        return {**planned, "value": {key: offset_by_key.get(key, 0) for key in planned["value"]}}
+
+    def observe(self, operation: Operation, result: Any, memory: Memory) -> None:
+        if operation["f"] == ASSIGN:
+            self._assign(operation["value"], result if isinstance(result, dict) else {}, memory)
+        elif operation["f"] == POLL:
+            offset_by_key = memory.setdefault("offsets", {})
+            for key, highest in highest_offsets(result).items():
+                offset_by_key[key] = max(highest + 1, offset_by_key.get(key, 0))
+
+    def planned_part(self, operation: Operation) -> Any:
+        return {**operation, "value": sorted(operation["value"])} if operation["f"] == POLL else operation
+
+    def final_operations(self, keys: Sequence[str], replicas: Sequence[str]) -> list[FinalOperation]:
+        limit = 2 * self.options.writes_per_key + 1  # leaves room for duplicates
+        return [
+            FinalOperation({"f": POLL_ALL, "key": key, "value": limit}, replicas[(index + round_) % len(replicas)])
+            for round_ in range(min(len(replicas), _MAX_FINAL_POLLS_PER_KEY))
+            for index, key in enumerate(filter(None, keys))
+        ]
+
+    def keys_with_missing_writes(self, history: Sequence[Event], since: int) -> Collection[str]:
+        record = pair_events(history, lambda operation: operation.f in (SEND, POLL_ALL))
+        return keys_with_missing_messages(all_steps(record.operations))
+
+    def _assign(self, keys: Sequence[str], committed_by_key: Mapping[str, Any], memory: Memory) -> None:
+        memory["assignments"] = count = memory.get("assignments", 0) + 1
+        is_replaced = random_share_for(self.seed, "replaced", count, *keys) < _REPLACED_FRACTION
+        # Some systems report -1 for a log without a committed offset.
+        known = {key: max(0, offset) for key, offset in committed_by_key.items() if type(offset) is int}
+        known |= {} if is_replaced else memory.get("offsets", {})
+        memory["offsets"] = {key: known.get(key, 0) for key in keys}
+
+    def _assigned_keys(self, process: int, assignment: int) -> list[str]:
+        """Return the keys of a few random sends during this assignment, or during the second half of the previous one."""
+        sends = _OPERATIONS_PER_ASSIGNMENT * self.clients / 2
+        client = self.unique_number(process, 0)
+        shares = (random_share_for(self.seed, "key", client, assignment, draw) for draw in range(_KEYS_PER_ASSIGNMENT))
+        return sorted({self._key_of_send(max(0, int((assignment - 0.5 + 1.5 * share) * sends))) for share in shares})
+
+    def _key_of_send(self, send: int) -> str:
+        """Return the key for the run's sends, which are numbered from 0.
+
+        Rows of sends go to the active logs in the order 0, 1, 0, 2, 0, 1, 0, 3 and so on, like the marks of a ruler.
+        """
+        row, place = divmod(send, _SENDS_IN_A_ROW)
+        last_slot, mark = self.options.keys - 1, row + 1
+        slot = min((mark & -mark).bit_length() - 1, last_slot)
+        earlier_rows = (mark >> slot) - 1 if slot == last_slot else mark >> (slot + 1)
+        generation = (earlier_rows * _SENDS_IN_A_ROW + place) // self.options.writes_per_key
+        return str(generation * self.options.keys + slot)

@@ -1,0 +1,213 @@
+"""The findings of the model `kafka`, and the histories that it must accept."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+from inline_snapshot import snapshot
+
+from rashomon import check
+from rashomon.harness.checkers.checker import CheckOptions
+from rashomon.harness.checkers.final_reads import LAST_ROUND, REPEATING
+from rashomon.harness.checkers.maelstrom_remarks import add_maelstrom_remarks
+from rashomon.harness.checkers.models.kafka import KafkaChecker
+from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.errors import BadInput
+from rashomon.harness.history.events import FINAL_READS, HARNESS
+
+Call = dict[str, Any]
+
+
+def send(message: Any, offset: int | None, process: int = 0, **more: Any) -> Call:
+    return {"process": process, "f": "send", "key": "a", "value": message, "result": offset, **more}
+
+
+def poll(start: int, *pairs: list[Any], **more: Any) -> Call:
+    return {"process": 1, "f": "poll", "value": {"a": start}, "result": {"a": list(pairs)}, **more}
+
+
+def poll_all(*pairs: list[Any], **more: Any) -> Call:
+    return {"process": 2, "f": "poll_all", "key": "a", "value": 9, "result": list(pairs), **more}
+
+
+def assign(committed: dict[str, int], process: int = 3) -> Call:
+    return {"process": process, "f": "assign", "value": list(committed), "result": committed}
+
+
+def events_of(*calls: Call) -> list[dict[str, Any]]:
+    events = [event for call in calls for event in ({**call, "type": "invoke"}, {"type": "ok", **call})]
+    return [{**event, "time": (index + 1) * 10**9} for index, event in enumerate(events)]
+
+
+def verdict(*calls: Call) -> str:
+    return check(events_of(*calls), "kafka").verdict
+
+
+def text_of(result: CheckResult) -> list[str]:
+    (finding,) = add_maelstrom_remarks(result).findings
+    return f"{finding.anomaly}: {finding.sentence}".split("\n")
+
+
+def explanation(*calls: Call) -> list[str]:
+    return text_of(check(events_of(*calls)))
+
+
+def test_gaps_short_polls_and_late_messages_are_valid() -> None:
+    calls = [send(7, 1000), send(8, 1005), poll(0), poll(0, [1000, 7]), poll(1001), poll(1001, [1005, 8])]
+    assert check(events_of(*calls)).sentence == snapshot()
+
+
+def test_a_send_with_an_unknown_outcome_may_or_may_not_appear() -> None:
+    calls = [send(7, None, 5, type="info"), send(8, 1)]
+    assert verdict(*calls, poll_all([0, 7], [1, 8])) == verdict(*calls, poll_all([1, 8])) == "valid"
+
+
+def test_two_messages_at_one_offset() -> None:
+    assert explanation(send(7, 0), send(8, 0, 4), poll_all([0, 8])) == snapshot()
+
+
+def test_one_message_at_two_offsets() -> None:
+    assert explanation(send(7, 0), poll(0, [0, 7], [1, 7])) == snapshot()
+
+
+def test_a_message_whose_send_failed() -> None:
+    assert explanation(send(7, None, type="fail", error="error 11"), poll(0, [0, 7])) == snapshot()
+
+
+def test_messages_that_were_not_sent_yet() -> None:
+    assert explanation(send(1, 0), poll(0, [0, 1], [1, True])) == snapshot()
+    assert explanation(poll(0, [0, 7]), send(7, 0)) == snapshot()
+
+
+def test_a_poll_that_skips_a_message() -> None:
+    sends, final = [send(7, 0), send(8, 1), send(9, 2)], poll_all([0, 7], [1, 8], [2, 9])
+    assert explanation(*sends, poll(0, [0, 7]), poll(1, [2, 9]), final) == snapshot()
+    assert explanation(*sends, poll(0, [1, 8]), final)[-1] == snapshot()
+    assert explanation(*sends, poll(0, [0, 7], [2, 9])) == snapshot()
+
+
+def test_a_poll_that_goes_back() -> None:
+    sends = [send(7, 0), send(8, 1)]
+    assert explanation(*sends, poll(0, [0, 7]), poll(1, [0, 7], [1, 8])) == snapshot()
+    assert explanation(*sends, poll(0, [1, 8], [0, 7])) == snapshot()
+
+
+def test_a_long_response_is_shortened_to_the_wrong_part() -> None:
+    pairs = [[number, number] for number in range(100)]
+    calls = [*(send(*pair) for pair in pairs), poll(0, *pairs), poll(0, *pairs[:50], *pairs[51:])]
+    assert explanation(*calls)[2] == snapshot()
+
+
+def test_a_sender_whose_offsets_go_back() -> None:
+    assert explanation(send(7, 1), assign({"b": 0}, 0), send(8, 0), poll_all([0, 8], [1, 7])) == snapshot()
+    assert verdict(send(7, 1), send(8, 0, 4), poll_all([0, 8], [1, 7])) == "valid"
+
+
+def test_a_committed_offset_that_nobody_reached() -> None:
+    calls, final = [send(7, 0), send(8, 1), send(9, 2), poll(0, [0, 7])], poll_all([0, 7], [1, 8], [2, 9])
+    assert explanation(*calls, assign({"a": 2}), final) == snapshot()
+    assert verdict(*calls, assign({"a": 1}), final) == "valid"
+    assert verdict(*calls, poll(1, type="info"), assign({"a": 2}), final) == "valid"
+
+
+def test_a_message_that_the_final_polls_miss() -> None:
+    assert explanation(send(7, 0), poll(0, [0, 7]), poll_all()) == snapshot()
+
+
+def test_a_missing_message_is_not_lost_without_proof() -> None:
+    assert check(events_of(send(7, 0), poll(0))).sentence == snapshot()
+    assert verdict(send(7, 0), send(8, 1), poll_all([0, 7], value=1)) == "unknown"
+    assert verdict(send(7, 0), poll_all(replica="n0"), poll_all(replica="n1", type="info")) == "unknown"
+    assert verdict(send(7, 0), poll_all(replica="n0"), poll_all([0, 7], replica="n1")) == "valid"
+
+
+@pytest.mark.parametrize(("notes", "expected"), [([REPEATING], "unknown"), ([REPEATING, LAST_ROUND], "violation")])
+def test_a_run_that_ends_while_it_waits_for_a_message_proves_no_loss(notes: list[str], expected: str) -> None:
+    events = events_of(send(7, 0), poll_all())
+    events.insert(2, {"process": HARNESS, "f": "note", "value": FINAL_READS})
+    events += [{"process": HARNESS, "f": f, "value": ""} for f in notes]
+    assert KafkaChecker().check(events, CheckOptions()).verdict == expected
+
+
+def test_a_message_that_is_sent_twice_is_no_duplicate() -> None:
+    assert check(events_of(send(7, 0), send(7, 1), poll_all([0, 7], [1, 7]))).sentence == snapshot()
+    assert verdict(send(7, None, type="fail"), send(7, 0), poll_all([0, 7])) == "valid"
+
+
+def test_only_the_first_violations_are_described_but_all_are_counted() -> None:
+    result = check(events_of(*(send(number, number) for number in range(50)), poll_all()))
+    assert (len(result.findings), result.statistics["anomalies"]) == (10, {"lost entry": 50})
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        send(7, None),
+        poll(0, [0]),
+        poll(0, ["0", 7]),
+        poll(0, result=[[0, 7]]),
+        poll(0, value={"a": "0"}),
+        poll_all(result=3),
+        {"process": 0, "f": "assign", "value": "a"},
+        {"process": 0, "f": "txn", "value": [["send", "a"]]},
+        {"process": 0, "f": "send", "value": [["send", "a", 7]], "result": [["send", "a", [0, 8]]]},
+        {"process": 0, "f": "poll", "value": [["poll"]], "result": [["poll", {}], ["poll", {}]]},
+    ],
+)
+def test_a_malformed_operation_is_rejected_with_its_location(call: Call) -> None:
+    with pytest.raises(BadInput, match=r"event 0 of the history: .*, not "):
+        verdict(call)
+
+
+def check_edn(directory: Path, *operations: str) -> CheckResult:
+    """Check a Jepsen history. Each operation is written as `process f value => type value`, with optional further entries."""
+    lines = []
+    for operation in operations:
+        process, f, rest = operation.split(" ", 2)
+        value, _, completion = rest.partition(" => ")
+        kind, _, result = completion.partition(" ")
+        for event_type, event_value in (("invoke", value), (kind or "ok", result or value)):
+            lines.append(f"{{:process {process}, :type :{event_type}, :f :{f}, :value {event_value}}}\n")
+    (directory / "history.edn").write_text("".join(lines))
+    return check(directory / "history.edn")
+
+
+SENDS = [f"0 send [[:send 3 {offset + 7}]] => ok [[:send 3 [{offset} {offset + 7}]]]" for offset in range(3)]
+POLLS = [f"1 poll [[:poll]] => ok [[:poll {{3 [[{offset} {offset + 7}]]}}]]" for offset in range(3)]
+FINAL_ASSIGN = ["1 crash nil => info", "5 assign [3], :seek-to-beginning? true"]
+EMPTY_FINAL_POLL = "5 poll [[:poll]] => ok [[:poll {}]]"
+
+
+@pytest.mark.parametrize(
+    ("between", "expected"),
+    [
+        ([], "violation"),
+        (["1 assign [3 4]"], "violation"),
+        (["1 assign [4]", "1 assign [3]"], "valid"),
+        (["1 assign [3], :seek-to-beginning? true"], "valid"),
+        (["1 subscribe [3]"], "valid"),
+        (["1 poll [[:poll]] => fail"], "valid"),
+    ],
+)
+def test_when_a_jepsen_consumer_may_start_again(tmp_path: Path, between: list[str], expected: str) -> None:
+    assert check_edn(tmp_path, "1 assign [3 5]", *SENDS, *POLLS, *between, POLLS[0]).verdict == expected
+
+
+def test_jepsen_s_final_polls_prove_a_loss_only_if_they_reach_the_end(tmp_path: Path) -> None:
+    start = [*SENDS[:2], *FINAL_ASSIGN, "5" + POLLS[0][1:]]
+    assert check_edn(tmp_path, *start).verdict == "unknown"
+    assert text_of(check_edn(tmp_path, *start, EMPTY_FINAL_POLL)) == snapshot()
+
+
+def test_a_jepsen_consumer_may_start_after_what_an_unfinished_poll_committed(tmp_path: Path) -> None:
+    assert check_edn(tmp_path, *SENDS[:2], POLLS[1]).findings[0].anomaly == "lost entry"
+    assert check_edn(tmp_path, *SENDS[:2], "9 poll [[:poll]] => info", POLLS[1]).verdict == "unknown"
+
+
+def test_transactions_are_never_valid_but_their_steps_are_checked(tmp_path: Path) -> None:
+    transaction = "0 txn [[:send 3 7] [:poll]]"
+    committed = check_edn(tmp_path, f"{transaction} => ok [[:send 3 [0 7]] [:poll {{}}]]", POLLS[0])
+    assert (committed.verdict, committed.sentence) == snapshot()
+    assert check_edn(tmp_path, f"{transaction} => fail", POLLS[0]).findings[0].anomaly == "failed write seen"
