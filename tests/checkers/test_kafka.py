@@ -56,7 +56,9 @@ def explanation(*calls: Call) -> list[str]:
 
 def test_gaps_short_polls_and_late_messages_are_valid() -> None:
     calls = [send(7, 1000), send(8, 1005), poll(0), poll(0, [1000, 7]), poll(1001), poll(1001, [1005, 8])]
-    assert check(events_of(*calls)).sentence == snapshot()
+    assert check(events_of(*calls)).sentence == snapshot(
+        "2 acknowledged messages in 1 log; none was lost, repeated, reordered or skipped"
+    )
 
 
 def test_a_send_with_an_unknown_outcome_may_or_may_not_appear() -> None:
@@ -65,59 +67,144 @@ def test_a_send_with_an_unknown_outcome_may_or_may_not_appear() -> None:
 
 
 def test_two_messages_at_one_offset() -> None:
-    assert explanation(send(7, 0), send(8, 0, 4), poll_all([0, 8])) == snapshot()
+    assert explanation(send(7, 0), send(8, 0, 4), poll_all([0, 8])) == snapshot(
+        [
+            'log position taken twice: Two messages have offset 0 in log "a".',
+            "p0 sent 7 and was given offset 0 between 1.000 s and 2.000 s.",
+            "p4 sent 8 and was given offset 0 between 3.000 s and 4.000 s.",
+        ]
+    )
 
 
 def test_one_message_at_two_offsets() -> None:
-    assert explanation(send(7, 0), poll(0, [0, 7], [1, 7])) == snapshot()
+    assert explanation(send(7, 0), poll(0, [0, 7], [1, 7])) == snapshot(
+        [
+            'appended twice: The message 7 of log "a" was sent once, but has offsets 0 and 1.',
+            "p0 sent 7 and was given offset 0 between 1.000 s and 2.000 s.",
+            "p1 polled 7 at offset 1 between 3.000 s and 4.000 s.",
+        ]
+    )
 
 
 def test_a_message_whose_send_failed() -> None:
-    assert explanation(send(7, None, type="fail", error="error 11"), poll(0, [0, 7])) == snapshot()
+    assert explanation(send(7, None, type="fail", error="error 11"), poll(0, [0, 7])) == snapshot(
+        [
+            'failed write seen: The message 7 of log "a" was polled, although its send had failed.',
+            "p0 failed to send 7 between 1.000 s and 2.000 s.",
+            "p1 polled 7 at offset 0 between 3.000 s and 4.000 s.",
+            'If the client is untested, check that "error 11" always means that the operation had no effect (`not_done`).',
+        ]
+    )
 
 
 def test_messages_that_were_not_sent_yet() -> None:
-    assert explanation(send(1, 0), poll(0, [0, 1], [1, True])) == snapshot()
-    assert explanation(poll(0, [0, 7]), send(7, 0)) == snapshot()
+    assert explanation(send(1, 0), poll(0, [0, 1], [1, True])) == snapshot(
+        [
+            'value from nowhere: The message true of log "a" was polled, but never sent.',
+            "p1 polled true at offset 1 between 3.000 s and 4.000 s.",
+        ]
+    )
+    assert explanation(poll(0, [0, 7]), send(7, 0)) == snapshot(
+        [
+            'value from the future: The message 7 of log "a" was polled before it was sent.',
+            "p1 polled 7 at offset 0 between 1.000 s and 2.000 s.",
+            "p0 sent 7 and was given offset 0 between 3.000 s and 4.000 s.",
+        ]
+    )
 
 
 def test_a_poll_that_skips_a_message() -> None:
     sends, final = [send(7, 0), send(8, 1), send(9, 2)], poll_all([0, 7], [1, 8], [2, 9])
-    assert explanation(*sends, poll(0, [0, 7]), poll(1, [2, 9]), final) == snapshot()
-    assert explanation(*sends, poll(0, [1, 8]), final)[-1] == snapshot()
-    assert explanation(*sends, poll(0, [0, 7], [2, 9])) == snapshot()
+    assert explanation(*sends, poll(0, [0, 7]), poll(1, [2, 9]), final) == snapshot(
+        [
+            'skipped entry: A poll of log "a" skipped offset 1, which holds a message.',
+            "p0 sent 8 and was given offset 1 between 3.000 s and 4.000 s.",
+            "p1 polled from offset 1 and received [[2, 9]] between 9.000 s and 10.000 s.",
+            "A poll may stop early, but must not return offset 2 without offset 1.",
+        ]
+    )
+    assert explanation(*sends, poll(0, [1, 8]), final)[-1] == snapshot(
+        "Maelstrom would let this pass: it compares a poll only with the same client's previous poll, and not with the requested offset."
+    )
+    assert explanation(*sends, poll(0, [0, 7], [2, 9])) == snapshot(
+        [
+            'lost entry: The message 8 of log "a" was lost.',
+            "p0 sent 8 and was given offset 1 between 3.000 s and 4.000 s.",
+            "p1 polled from offset 0 and received [[0, 7], [2, 9]] between 7.000 s and 8.000 s.",
+            "This poll skipped offset 1, and no other poll returned the message.",
+        ]
+    )
 
 
 def test_a_poll_that_goes_back() -> None:
     sends = [send(7, 0), send(8, 1)]
-    assert explanation(*sends, poll(0, [0, 7]), poll(1, [0, 7], [1, 8])) == snapshot()
-    assert explanation(*sends, poll(0, [1, 8], [0, 7])) == snapshot()
+    assert explanation(*sends, poll(0, [0, 7]), poll(1, [0, 7], [1, 8])) == snapshot(
+        [
+            'offset went back: A poll of log "a" returned offset 0, but had to start at 1.',
+            "p1 polled from offset 1 and received [[0, 7], [1, 8]] between 7.000 s and 8.000 s.",
+        ]
+    )
+    assert explanation(*sends, poll(0, [1, 8], [0, 7])) == snapshot(
+        [
+            'offset went back: A poll of log "a" returned offset 0 after offset 1.',
+            "p1 polled from offset 0 and received [[1, 8], [0, 7]] between 5.000 s and 6.000 s.",
+            "A poll must return the messages of a log in ascending order of their offsets.",
+        ]
+    )
 
 
 def test_a_long_response_is_shortened_to_the_wrong_part() -> None:
     pairs = [[number, number] for number in range(100)]
     calls = [*(send(*pair) for pair in pairs), poll(0, *pairs), poll(0, *pairs[:50], *pairs[51:])]
-    assert explanation(*calls)[2] == snapshot()
+    assert explanation(*calls)[2] == snapshot(
+        "p1 polled from offset 0 and received [..., [48, 48], [49, 49], [51, 51], [52, 52], [53, 53], ...] between 203.000 s and 204.000 s."
+    )
 
 
 def test_a_sender_whose_offsets_go_back() -> None:
-    assert explanation(send(7, 1), assign({"b": 0}, 0), send(8, 0), poll_all([0, 8], [1, 7])) == snapshot()
+    assert explanation(send(7, 1), assign({"b": 0}, 0), send(8, 0), poll_all([0, 8], [1, 7])) == snapshot(
+        [
+            'offset went back: A client\'s messages are in the wrong order in log "a".',
+            "p0 sent 7 and was given offset 1 between 1.000 s and 2.000 s.",
+            "p0 sent 8 and was given offset 0 between 5.000 s and 6.000 s.",
+            "The later message needs an offset above 1.",
+            "Maelstrom would let this pass: it does not compare the offsets of a client's sends across an assignment of other keys.",
+        ]
+    )
     assert verdict(send(7, 1), send(8, 0, 4), poll_all([0, 8], [1, 7])) == "valid"
 
 
 def test_a_committed_offset_that_nobody_reached() -> None:
     calls, final = [send(7, 0), send(8, 1), send(9, 2), poll(0, [0, 7])], poll_all([0, 7], [1, 8], [2, 9])
-    assert explanation(*calls, assign({"a": 2}), final) == snapshot()
+    assert explanation(*calls, assign({"a": 2}), final) == snapshot(
+        [
+            'committed offset too high: Log "a" has the committed offset 2, which no client committed.',
+            "p0 sent 8 and was given offset 1 between 3.000 s and 4.000 s.",
+            "p3 was told that offset 2 is committed between 9.000 s and 10.000 s.",
+            "No client had polled as far as offset 1 by then, so a consumer that resumes at 2 misses that message.",
+            "Maelstrom would let this pass: it does not check committed offsets.",
+        ]
+    )
     assert verdict(*calls, assign({"a": 1}), final) == "valid"
     assert verdict(*calls, poll(1, type="info"), assign({"a": 2}), final) == "valid"
 
 
 def test_a_message_that_the_final_polls_miss() -> None:
-    assert explanation(send(7, 0), poll(0, [0, 7]), poll_all()) == snapshot()
+    assert explanation(send(7, 0), poll(0, [0, 7]), poll_all()) == snapshot(
+        [
+            'lost entry: The message 7 of log "a" was lost.',
+            "p0 sent 7 and was given offset 0 between 1.000 s and 2.000 s.",
+            "p2 polled the whole log and received nothing between 5.000 s and 6.000 s.",
+            "The final polls reached the end of the log, and none of them returned the message.",
+            "Maelstrom would let this pass: it does not count a message as lost if any poll has ever returned it.",
+        ]
+    )
 
 
 def test_a_missing_message_is_not_lost_without_proof() -> None:
-    assert check(events_of(send(7, 0), poll(0))).sentence == snapshot()
+    assert check(events_of(send(7, 0), poll(0))).sentence == snapshot(
+        'no anomaly was found, but no poll confirms 1 acknowledged message, such as 7 in log "a", which may be lost or only late: end the test with final polls that read each log from its start to its end'
+    )
     assert verdict(send(7, 0), send(8, 1), poll_all([0, 7], value=1)) == "unknown"
     assert verdict(send(7, 0), poll_all(replica="n0"), poll_all(replica="n1", type="info")) == "unknown"
     assert verdict(send(7, 0), poll_all(replica="n0"), poll_all([0, 7], replica="n1")) == "valid"
@@ -132,7 +219,9 @@ def test_a_run_that_ends_while_it_waits_for_a_message_proves_no_loss(notes: list
 
 
 def test_a_message_that_is_sent_twice_is_no_duplicate() -> None:
-    assert check(events_of(send(7, 0), send(7, 1), poll_all([0, 7], [1, 7]))).sentence == snapshot()
+    assert check(events_of(send(7, 0), send(7, 1), poll_all([0, 7], [1, 7]))).sentence == snapshot(
+        'no anomaly was found, but the message 7 was sent to log "a" more than once, which can hide duplicates and losses: send each message only once'
+    )
     assert verdict(send(7, None, type="fail"), send(7, 0), poll_all([0, 7])) == "valid"
 
 
@@ -198,7 +287,14 @@ def test_when_a_jepsen_consumer_may_start_again(tmp_path: Path, between: list[st
 def test_jepsen_s_final_polls_prove_a_loss_only_if_they_reach_the_end(tmp_path: Path) -> None:
     start = [*SENDS[:2], *FINAL_ASSIGN, "5" + POLLS[0][1:]]
     assert check_edn(tmp_path, *start).verdict == "unknown"
-    assert text_of(check_edn(tmp_path, *start, EMPTY_FINAL_POLL)) == snapshot()
+    assert text_of(check_edn(tmp_path, *start, EMPTY_FINAL_POLL)) == snapshot(
+        [
+            'lost entry: The message 8 of log "3" was lost.',
+            "p0 sent 8 and was given offset 1 between line 3 and line 4.",
+            "p5 polled and received nothing between line 11 and line 12.",
+            "The final polls reached the end of the log, and none of them returned the message.",
+        ]
+    )
 
 
 def test_a_jepsen_consumer_may_start_after_what_an_unfinished_poll_committed(tmp_path: Path) -> None:
@@ -209,5 +305,10 @@ def test_a_jepsen_consumer_may_start_after_what_an_unfinished_poll_committed(tmp
 def test_transactions_are_never_valid_but_their_steps_are_checked(tmp_path: Path) -> None:
     transaction = "0 txn [[:send 3 7] [:poll]]"
     committed = check_edn(tmp_path, f"{transaction} => ok [[:send 3 [0 7]] [:poll {{}}]]", POLLS[0])
-    assert (committed.verdict, committed.sentence) == snapshot()
+    assert (committed.verdict, committed.sentence) == snapshot(
+        (
+            "unknown",
+            "no anomaly was found, but the history has transactions, whose isolation is not checked: use one send or poll per operation",
+        )
+    )
     assert check_edn(tmp_path, f"{transaction} => fail", POLLS[0]).findings[0].anomaly == "failed write seen"

@@ -94,4 +94,11 @@ def test_a_response_of_the_wrong_shape_is_explained() -> None:
         with pytest.raises(MalformedResponse) as caught:
             execute("poll", "", {"0": 0}, node_with(wrong))
         messages.append(str(caught.value))
-    assert messages == snapshot()
+    assert messages == snapshot(
+        [
+            "`msgs` must be an object with a list of [offset, message] pairs for each key, but is a list",
+            'the entry "0" of `msgs` must be a list, but is an integer',
+            '`msgs` must list [offset, message] pairs with integer offsets, but has 7 for "0"',
+            '`msgs` must list [offset, message] pairs with integer offsets, but has {"offset": 0, "msg": 7} for "0"',
+        ]
+    )
