@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 
-from rashomon.harness.workloads.maelstrom.kafka import Kafka
+from rashomon.harness.workloads.maelstrom.kafka import KafkaWorkload
 from rashomon.node.machine import Executed, Machine
 
 
@@ -12,7 +12,7 @@ class KafkaMachine(Machine):
     """Logs whose offsets have gaps, and whose polls return at most five messages of each. It ignores commits."""
 
     name = "kafka"
-    functions = dict.fromkeys(Kafka.client_functions, "as in the model")
+    functions = dict.fromkeys(KafkaWorkload.client_functions, "as in the model")
     queries = frozenset(functions) - {"send"}
 
     def __init__(self):
@@ -46,5 +46,5 @@ class KafkaMachine(Machine):
         self.pairs_by_key = copy.deepcopy(snapshot or {})
 
 
-class KafkaOnMachine(Kafka):
+class KafkaOnMachine(KafkaWorkload):
     machine = f"{__name__}:KafkaMachine"

@@ -11,12 +11,12 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.systems.maelstrom.clients.client import TIMEOUT, Body, MalformedResponse
 from rashomon.harness.systems.maelstrom.clients.kafka import KafkaClient
-from rashomon.harness.workloads.maelstrom.kafka import Kafka, KafkaOptions
+from rashomon.harness.workloads.maelstrom.kafka import KafkaOptions, KafkaWorkload
 from rashomon.node.protocol import Outcome
 
 
-def make(clients: int = 4, **options: Any) -> Kafka:
-    return Kafka(KafkaOptions(**options), clients, seed=1)
+def make(clients: int = 4, **options: Any) -> KafkaWorkload:
+    return KafkaWorkload(KafkaOptions(**options), clients, seed=1)
 
 
 @pytest.mark.parametrize(("clients", "keys", "writes_per_key"), [(4, 10, 16), (1, 1, 1), (3, 2, 5), (5, 3, 100)])

@@ -17,7 +17,7 @@ WORKLOADS = Registry(
         "echo": "rashomon.harness.workloads.maelstrom.stateless:Echo",
         "g-counter": "rashomon.harness.workloads.maelstrom.counters:GrowOnlyCounter",
         "g-set": "rashomon.harness.workloads.maelstrom.sets:GrowOnlySet",
-        "kafka": "rashomon.harness.workloads.maelstrom.kafka:Kafka",
+        "kafka": "rashomon.harness.workloads.maelstrom.kafka:KafkaWorkload",
         "lin-kv": "rashomon.harness.workloads.maelstrom.key_value:LinearizableKeyValue",
         "list-append": "rashomon.harness.workloads.transactions:ListAppend",
         "lock": "rashomon.harness.workloads.lock:Lock",

@@ -39,7 +39,7 @@ class KafkaOptions(EventualOptions):
     )
 
 
-class Kafka(EventualWorkload):
+class KafkaWorkload(EventualWorkload):
     """Clients send unique integers to append-only logs, and consume the logs by polling from an offset. Half of the operations
     are sends.
 

@@ -7,9 +7,17 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
 
-from rashomon.harness.checkers.models.kafka.explain import Entry, Findings, Position
-from rashomon.harness.checkers.models.kafka.logs import Log, Logs
-from rashomon.harness.checkers.models.kafka.steps import POLL_ALL, SUBSCRIBE, Assign, Pairs, Poll, Send, Step
+from rashomon.harness.checkers.models.kafka.explain import Findings, KnownEntry, Position
+from rashomon.harness.checkers.models.kafka.logs import KnownLog, Logs
+from rashomon.harness.checkers.models.kafka.steps import (
+    POLL_ALL,
+    SUBSCRIBE,
+    AssignStep,
+    Pairs,
+    PollStep,
+    SendStep,
+    Step,
+)
 from rashomon.harness.history.operations import NEVER, end_of
 from rashomon.harness.history.values import canonical
 
@@ -18,7 +26,7 @@ from rashomon.harness.history.values import canonical
 class _Client:
     """The state of one process as a producer and as a consumer."""
 
-    last_sent_by_key: dict[str, Entry] = field(default_factory=dict)
+    last_sent_by_key: dict[str, KnownEntry] = field(default_factory=dict)
     keys_sent_since_assigned: set[str] = field(default_factory=set)
     """The keys of `last_sent_by_key` that every `assign` since then has kept. Maelstrom compares sends only for these."""
     position_by_key: dict[str, Position] = field(default_factory=dict)
@@ -37,17 +45,19 @@ class ClientOrder:
     def check(self, steps: Iterable[Step]) -> None:
         for step in steps:
             client = self._clients[step.operation.process]
-            if isinstance(step, Send):
+            if isinstance(step, SendStep):
                 self._send(client, step)
-            elif isinstance(step, Poll):
+            elif isinstance(step, PollStep):
                 self._poll(client, step)
             else:
                 self._assign(client, step)
 
-    def _send(self, client: _Client, send: Send) -> None:
+    def _send(self, client: _Client, send: SendStep) -> None:
         log, message = self._logs[send.key], canonical(send.message)
         if send.offset is not None:
-            entry: Entry | None = Entry(send.key, send.offset, send.message, message, send.operation, is_sent=True)
+            entry: KnownEntry | None = KnownEntry(
+                send.key, send.offset, send.message, message, send.operation, is_sent=True
+            )
         elif send.operation.type != "fail" and message not in log.repeated_messages:
             entry = log.entry_by_message.get(message)
         else:
@@ -61,7 +71,7 @@ class ClientOrder:
             client.last_sent_by_key[send.key] = entry
             client.keys_sent_since_assigned.add(send.key)
 
-    def _assign(self, client: _Client, assign: Assign) -> None:
+    def _assign(self, client: _Client, assign: AssignStep) -> None:
         operation, kept = assign.operation, client.position_by_key
         client.keys_sent_since_assigned = client.keys_sent_since_assigned.intersection(assign.keys)
         is_ok = operation.type == "ok"
@@ -73,7 +83,7 @@ class ClientOrder:
         else:
             client.position_by_key = {key: kept[key] for key in assign.keys if key in kept}
 
-    def _poll(self, client: _Client, poll: Poll) -> None:
+    def _poll(self, client: _Client, poll: PollStep) -> None:
         if poll.operation.type != "ok":
             if poll.start_by_key is None:
                 client.position_by_key = {}  # the consumer may have advanced
@@ -88,7 +98,7 @@ class ClientOrder:
             if not client.is_subscribed and poll.operation.f != POLL_ALL:
                 client.position_by_key[key] = Position(pairs[-1][0] + 1, poll.operation, is_after_poll=True)
 
-    def _check_response(self, poll: Poll, key: str, pairs: Pairs, position: Position | None) -> None:
+    def _check_response(self, poll: PollStep, key: str, pairs: Pairs, position: Position | None) -> None:
         log, offsets = self._logs[key], [offset for offset, _ in pairs]
         for before, after in pairwise(offsets):
             if after <= before:
@@ -104,7 +114,7 @@ class ClientOrder:
             if after != before + 1 and (successor := log.successor_by_offset[before]) != after:
                 self._skipped(log, log.entry_by_offset[successor], poll, None, after)
 
-    def _skipped(self, log: Log, entry: Entry, poll: Poll, position: Position | None, after: int) -> None:
+    def _skipped(self, log: KnownLog, entry: KnownEntry, poll: PollStep, position: Position | None, after: int) -> None:
         self._findings.skipped(entry, poll, position, after, was_polled=entry.identity in log.first_polled)
 
 
@@ -115,9 +125,9 @@ def check_committed_offsets(steps: Sequence[Step], logs: Logs, findings: Finding
     """
     polled_by_key: dict[str, float] = {}
     """The highest offset that the polls so far may have committed."""
-    polls = [step for step in steps if isinstance(step, Poll)]
+    polls = [step for step in steps if isinstance(step, PollStep)]
     polls.reverse()
-    assigns = [step for step in steps if isinstance(step, Assign) and step.committed_by_key]
+    assigns = [step for step in steps if isinstance(step, AssignStep) and step.committed_by_key]
     for assign in sorted(assigns, key=lambda assign: end_of(assign.operation)):
         while polls and polls[-1].operation.began < end_of(assign.operation):
             poll = polls.pop()

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.describe import doubt_failures
 from rashomon.harness.checkers.maelstrom_gaps import MaelstromGap
-from rashomon.harness.checkers.models.kafka.steps import POLL_ALL, Assign, Poll, Send
+from rashomon.harness.checkers.models.kafka.steps import POLL_ALL, AssignStep, PollStep, SendStep
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel
 from rashomon.harness.checkers.models.shared.wording import action
 from rashomon.harness.checkers.result import Finding
@@ -21,7 +21,7 @@ _PAIRS_AROUND = 2
 _MAX_MESSAGE_LENGTH = 30
 
 
-class Entry(NamedTuple):
+class KnownEntry(NamedTuple):
     """A message at an offset, with the operation that shows it to be there."""
 
     key: str
@@ -64,35 +64,35 @@ class Findings:
     def is_taken_twice(self, key: str, offset: int) -> bool:
         return (key, offset) in self._subjects_by_anomaly["log position taken twice"]
 
-    def offset_taken_twice(self, first: Entry, second: Entry) -> None:
+    def offset_taken_twice(self, first: KnownEntry, second: KnownEntry) -> None:
         if self._count("log position taken twice", first.key, first.offset):
             headline = f"Two messages have offset {first.offset} in log {show(first.key)}."
             self._add("log position taken twice", first.key, headline, [_entry(first), _entry(second)])
 
-    def appended_twice(self, send: Send, first: Entry, second: Entry) -> None:
+    def appended_twice(self, send: SendStep, first: KnownEntry, second: KnownEntry) -> None:
         if self._count("appended twice", first.key, first.identity):
             headline = f"{_subject(send)} was sent once, but has offsets {first.offset} and {second.offset}."
             facts = [_entry(first), _entry(second), *([] if first.is_sent else [_send(send)])]
             self._add("appended twice", first.key, headline, facts)
 
-    def from_nowhere(self, entry: Entry) -> None:
+    def from_nowhere(self, entry: KnownEntry) -> None:
         if self._count("value from nowhere", entry.key, entry.identity):
             self._add(
                 "value from nowhere", entry.key, f"{_subject(entry)} was polled, but never sent.", [_entry(entry)]
             )
 
-    def from_the_future(self, entry: Entry, send: Send) -> None:
+    def from_the_future(self, entry: KnownEntry, send: SendStep) -> None:
         if self._count("value from the future", entry.key, entry.identity):
             headline = f"{_subject(entry)} was polled before it was sent."
             self._add("value from the future", entry.key, headline, [_entry(entry), _send(send)])
 
-    def failed_send_seen(self, entry: Entry, send: Send) -> None:
+    def failed_send_seen(self, entry: KnownEntry, send: SendStep) -> None:
         if self._count("failed write seen", entry.key, entry.identity):
             headline = f"{_subject(entry)} was polled, although its send had failed."
             facts = [_send(send), _entry(entry)]
             self._add("failed write seen", entry.key, headline, facts, doubt_failures([send.operation]))
 
-    def send_went_back(self, previous: Entry, send: Send, entry: Entry, is_same_assignment: bool) -> None:
+    def send_went_back(self, previous: KnownEntry, send: SendStep, entry: KnownEntry, is_same_assignment: bool) -> None:
         if self._count("offset went back", send.key, entry.identity):
             headline = f"A client's messages are in the wrong order in log {show(send.key)}."
             facts = [_entry(previous), _send(send), *([] if send.offset is not None else [_entry(entry)])]
@@ -100,21 +100,23 @@ class Findings:
             gap = None if is_same_assignment else MaelstromGap.SENDS_ACROSS_ASSIGN
             self._add("offset went back", send.key, headline, facts, rule, gap)
 
-    def poll_out_of_order(self, poll: Poll, key: str, before: int, after: int) -> None:
+    def poll_out_of_order(self, poll: PollStep, key: str, before: int, after: int) -> None:
         if self._count("offset went back", key, poll.operation):
             wrong = f"offset {after} twice" if after == before else f"offset {after} after offset {before}"
             headline = f"A poll of log {show(key)} returned {wrong}."
             rule = "A poll must return the messages of a log in ascending order of their offsets."
             self._add("offset went back", key, headline, [_response(poll, key, before)], rule)
 
-    def poll_went_back(self, poll: Poll, key: str, position: Position, first: int) -> None:
+    def poll_went_back(self, poll: PollStep, key: str, position: Position, first: int) -> None:
         if self._count("offset went back", key, poll.operation):
             headline = f"A poll of log {show(key)} returned offset {first}, but had to start at {position.offset}."
             facts = [*_position(key, position), _response(poll, key, first)]
             gap = None if position.is_after_poll else MaelstromGap.POLL_START
             self._add("offset went back", key, headline, facts, gap=gap)
 
-    def skipped(self, entry: Entry, poll: Poll, position: Position | None, after: int, was_polled: bool) -> None:
+    def skipped(
+        self, entry: KnownEntry, poll: PollStep, position: Position | None, after: int, was_polled: bool
+    ) -> None:
         """Report that a poll jumped over `entry` to the offset `after`. `position` is given if it did so at its start."""
         anomaly = "skipped entry" if was_polled else "lost entry"
         if not self._count(anomaly, entry.key, entry.identity):
@@ -129,20 +131,20 @@ class Findings:
             note = f"This poll skipped offset {entry.offset}, and no other poll returned the message."
             self._add(anomaly, entry.key, f"{_subject(entry)} was lost.", facts, note)
 
-    def passed_over(self, send: Send, poll: Poll, offset: int) -> None:
+    def passed_over(self, send: SendStep, poll: PollStep, offset: int) -> None:
         if self._count("lost entry", send.key, canonical(send.message)):
             note = f"Consumers reached offset {offset}, but no poll returned offset {send.offset}."
             facts = [_send(send), _response(poll, send.key, offset)]
             self._add("lost entry", send.key, f"{_subject(send)} was lost.", facts, note)
 
-    def missing_at_the_end(self, send: Send, final: Poll, polled: Entry | None) -> None:
+    def missing_at_the_end(self, send: SendStep, final: PollStep, polled: KnownEntry | None) -> None:
         if self._count("lost entry", send.key, canonical(send.message)):
             note = "The final polls reached the end of the log, and none of them returned the message."
             facts = [_send(send), _response(final, send.key, send.offset or 0)]
             gap = None if polled is None else MaelstromGap.POLLED_ONCE
             self._add("lost entry", send.key, f"{_subject(send)} was lost.", facts, note, gap)
 
-    def committed_too_high(self, assign: Assign, committed: int, missed: Entry) -> None:
+    def committed_too_high(self, assign: AssignStep, committed: int, missed: KnownEntry) -> None:
         if self._count("committed offset too high", missed.key, committed):
             headline = f"Log {show(missed.key)} has the committed offset {committed}, which no client committed."
             listed = action(assign.operation, f"was told that offset {committed} is committed")
@@ -179,11 +181,11 @@ def _message(message: Any) -> str:
     return show(message, _MAX_MESSAGE_LENGTH)
 
 
-def _subject(holder: Send | Entry) -> str:
+def _subject(holder: SendStep | KnownEntry) -> str:
     return f"The message {_message(holder.message)} of log {show(holder.key)}"
 
 
-def _send(send: Send) -> _Fact:
+def _send(send: SendStep) -> _Fact:
     operation, message = send.operation, _message(send.message)
     if operation.type == "fail":
         return operation, action(operation, f"failed to send {message}")
@@ -191,9 +193,9 @@ def _send(send: Send) -> _Fact:
     return operation, action(operation, f"sent {message}{offset}")
 
 
-def _entry(entry: Entry) -> _Fact:
+def _entry(entry: KnownEntry) -> _Fact:
     if entry.is_sent:
-        return _send(Send(entry.witness, entry.key, entry.message, entry.offset))
+        return _send(SendStep(entry.witness, entry.key, entry.message, entry.offset))
     return entry.witness, action(entry.witness, f"polled {_message(entry.message)} at offset {entry.offset}")
 
 
@@ -204,7 +206,7 @@ def _position(key: str, position: Position | None) -> list[_Fact]:
     return [(position.cause, action(position.cause, moved))]
 
 
-def _response(poll: Poll, key: str, offset: int) -> _Fact:
+def _response(poll: PollStep, key: str, offset: int) -> _Fact:
     """Describe a poll with the part of its response that is around `offset`."""
     pairs = poll.pairs_by_key.get(key, ())
     above = next((index for index, pair in enumerate(pairs) if pair[0] >= offset), len(pairs))

@@ -9,24 +9,24 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import pairwise
 
-from rashomon.harness.checkers.models.kafka.explain import Entry, Findings
-from rashomon.harness.checkers.models.kafka.steps import Poll, Send, Step
+from rashomon.harness.checkers.models.kafka.explain import Findings, KnownEntry
+from rashomon.harness.checkers.models.kafka.steps import PollStep, SendStep, Step
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical
 
 
 @dataclass
-class Log:
+class KnownLog:
     """Everything that the history shows about the contents of one key's log. Messages are in canonical form."""
 
-    send_by_message: dict[Hashable, Send] = field(default_factory=dict)
+    send_by_message: dict[Hashable, SendStep] = field(default_factory=dict)
     """The first send of each message that took effect or may have."""
-    failed_send_by_message: dict[Hashable, Send] = field(default_factory=dict)
+    failed_send_by_message: dict[Hashable, SendStep] = field(default_factory=dict)
     repeated_messages: set[Hashable] = field(default_factory=set)
     """The messages that were sent more than once, and so may rightly have several offsets."""
-    entry_by_offset: dict[int, Entry] = field(default_factory=dict)
-    entry_by_message: dict[Hashable, Entry] = field(default_factory=dict)
-    first_polled: dict[Hashable, Entry] = field(default_factory=dict)
+    entry_by_offset: dict[int, KnownEntry] = field(default_factory=dict)
+    entry_by_message: dict[Hashable, KnownEntry] = field(default_factory=dict)
+    first_polled: dict[Hashable, KnownEntry] = field(default_factory=dict)
     """For each polled message, the entry as the earliest poll to return saw it."""
 
     @cached_property
@@ -38,11 +38,11 @@ class Log:
     def successor_by_offset(self) -> dict[int, int]:
         return dict(pairwise(self.offsets))
 
-    def first_entry_from(self, offset: int) -> Entry | None:
+    def first_entry_from(self, offset: int) -> KnownEntry | None:
         index = bisect_left(self.offsets, offset)
         return self.entry_by_offset[self.offsets[index]] if index < len(self.offsets) else None
 
-    def last_entry_before(self, offset: int) -> Entry | None:
+    def last_entry_before(self, offset: int) -> KnownEntry | None:
         index = bisect_left(self.offsets, offset)
         return self.entry_by_offset[self.offsets[index - 1]] if index else None
 
@@ -51,12 +51,12 @@ class Logs:
     """The logs of all keys. Add all sends before any poll, and then call `check_origins`."""
 
     def __init__(self, findings: Findings) -> None:
-        self.by_key: dict[str, Log] = defaultdict(Log)
+        self.by_key: dict[str, KnownLog] = defaultdict(KnownLog)
         self._findings = findings
 
     def add_sends(self, steps: Iterable[Step]) -> None:
         for send in steps:
-            if not isinstance(send, Send):
+            if not isinstance(send, SendStep):
                 continue
             log, message = self.by_key[send.key], canonical(send.message)
             if send.operation.type == "fail":
@@ -64,11 +64,11 @@ class Logs:
             elif log.send_by_message.setdefault(message, send) is not send:
                 log.repeated_messages.add(message)
             if send.offset is not None:
-                self._place(log, Entry(send.key, send.offset, send.message, message, send.operation, is_sent=True))
+                self._place(log, KnownEntry(send.key, send.offset, send.message, message, send.operation, is_sent=True))
 
     def add_polls(self, steps: Iterable[Step]) -> None:
         for poll in steps:
-            if isinstance(poll, Poll):
+            if isinstance(poll, PollStep):
                 for key, pairs in poll.pairs_by_key.items():
                     for offset, message in pairs:
                         self._add_polled(key, offset, message, poll.operation)
@@ -79,12 +79,12 @@ class Logs:
         is_earliest = first is None or end_of(poll) < end_of(first.witness)
         if first is not None and first.offset == offset and not is_earliest:
             return
-        entry = Entry(key, offset, message, identity, poll, is_sent=False)
+        entry = KnownEntry(key, offset, message, identity, poll, is_sent=False)
         if is_earliest:
             log.first_polled[identity] = entry
         self._place(log, entry)
 
-    def _place(self, log: Log, entry: Entry) -> None:
+    def _place(self, log: KnownLog, entry: KnownEntry) -> None:
         at_offset = log.entry_by_offset.setdefault(entry.offset, entry)
         if at_offset.identity != entry.identity or (entry.is_sent and at_offset is not entry):
             self._findings.offset_taken_twice(at_offset, entry)

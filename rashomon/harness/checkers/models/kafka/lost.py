@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 
 from rashomon.harness.checkers.models.kafka.explain import Findings
 from rashomon.harness.checkers.models.kafka.logs import Logs
-from rashomon.harness.checkers.models.kafka.steps import ASSIGN, POLL_ALL, Assign, Poll, Send, Step
+from rashomon.harness.checkers.models.kafka.steps import ASSIGN, POLL_ALL, AssignStep, PollStep, SendStep, Step
 from rashomon.harness.history.operations import NEVER, end_of, precedes
 from rashomon.harness.history.values import canonical
 
@@ -24,7 +24,7 @@ class _WholeLog:
     """The successful `poll_all` operations on one key."""
 
     messages: set[Hashable] = field(default_factory=set)
-    last_by_replica: dict[str | None, Poll] = field(default_factory=dict)
+    last_by_replica: dict[str | None, PollStep] = field(default_factory=dict)
     """The last operation that reached the end of the log, for each replica."""
 
 
@@ -32,7 +32,7 @@ def _whole_logs(steps: Iterable[Step]) -> dict[str, _WholeLog]:
     whole_logs: dict[str, _WholeLog] = defaultdict(_WholeLog)
     for step in steps:
         operation = step.operation
-        if isinstance(step, Poll) and operation.f == POLL_ALL and operation.type == "ok":
+        if isinstance(step, PollStep) and operation.f == POLL_ALL and operation.type == "ok":
             whole, pairs = whole_logs[operation.key], step.pairs_by_key.get(operation.key, ())
             whole.messages.update(canonical(message) for _, message in pairs)
             if operation.value is None or len(pairs) < operation.value:
@@ -40,8 +40,8 @@ def _whole_logs(steps: Iterable[Step]) -> dict[str, _WholeLog]:
     return whole_logs
 
 
-def _acknowledged(steps: Iterable[Step]) -> list[Send]:
-    return [step for step in steps if isinstance(step, Send) and step.operation.type == "ok"]
+def _acknowledged(steps: Iterable[Step]) -> list[SendStep]:
+    return [step for step in steps if isinstance(step, SendStep) and step.operation.type == "ok"]
 
 
 def keys_with_missing_messages(steps: Sequence[Step]) -> set[str]:
@@ -68,7 +68,7 @@ class LostMessages:
         self._empty_poll_by_key = _last_empty_polls(steps)
         self._furthest_by_key = _furthest_polls(steps)
 
-    def check(self, steps: Iterable[Step], final_polls_are_complete: bool) -> list[Send]:
+    def check(self, steps: Iterable[Step], final_polls_are_complete: bool) -> list[SendStep]:
         """Report the lost messages. Return the sends whose messages are missing, but may only be late."""
         undecided = []
         for send in _acknowledged(steps):
@@ -88,7 +88,7 @@ class LostMessages:
                 undecided.append(send)
         return undecided
 
-    def _report_if_passed_over(self, send: Send) -> bool:
+    def _report_if_passed_over(self, send: SendStep) -> bool:
         furthest = self._furthest_by_key.get(send.key)
         if furthest is None or send.offset is None or send.offset >= furthest[0]:
             return False
@@ -96,26 +96,26 @@ class LostMessages:
         return True
 
 
-def _began(poll: Poll) -> int:
+def _began(poll: PollStep) -> int:
     return poll.operation.began
 
 
-def _last_empty_polls(steps: Iterable[Step]) -> dict[str, Poll]:
+def _last_empty_polls(steps: Iterable[Step]) -> dict[str, PollStep]:
     """Find the end of Jepsen's final polls, for which new consumers start at the beginning of the logs.
 
     Return the earliest of the consumers' last polls for each key, provided that all of these polls returned nothing.
     """
-    consumers: list[tuple[Assign, list[Poll]]] = []
-    polls_by_process: dict[int | str, list[Poll]] = {}
+    consumers: list[tuple[AssignStep, list[PollStep]]] = []
+    polls_by_process: dict[int | str, list[PollStep]] = {}
     for step in steps:
         operation = step.operation
-        if isinstance(step, Assign):
+        if isinstance(step, AssignStep):
             polls = polls_by_process[operation.process] = []
             if operation.is_final and operation.f == ASSIGN and operation.type == "ok":
                 consumers.append((step, polls))
-        elif isinstance(step, Poll) and step.start_by_key is None and operation.process in polls_by_process:
+        elif isinstance(step, PollStep) and step.start_by_key is None and operation.process in polls_by_process:
             polls_by_process[operation.process].append(step)
-    last_by_key: dict[str, Poll] = {}
+    last_by_key: dict[str, PollStep] = {}
     unfinished_keys: set[str] = set()
     for assign, polls in consumers:
         if polls and not polls[-1].pairs_by_key and all(poll.operation.type == "ok" for poll in polls):
@@ -126,17 +126,17 @@ def _last_empty_polls(steps: Iterable[Step]) -> dict[str, Poll]:
     return {key: last for key, last in last_by_key.items() if key not in unfinished_keys}
 
 
-def _furthest_polls(steps: Sequence[Step]) -> dict[str, tuple[int, Poll]]:
+def _furthest_polls(steps: Sequence[Step]) -> dict[str, tuple[int, PollStep]]:
     """Return the highest offset of each key that consumers reached on their own, with the poll that returned the offset.
 
     The result is empty if clients choose the offsets, because they may start anywhere. Polls count only until a poll does
     not succeed, because that poll may have consumed and committed messages which the history does not show.
     """
-    polls = [step for step in steps if isinstance(step, Poll) and step.operation.f != POLL_ALL]
+    polls = [step for step in steps if isinstance(step, PollStep) and step.operation.f != POLL_ALL]
     if any(poll.start_by_key is not None for poll in polls):
         return {}
     first_failure = min((_began(poll) for poll in polls if poll.operation.type != "ok"), default=NEVER)
-    furthest: dict[str, tuple[int, Poll]] = {}
+    furthest: dict[str, tuple[int, PollStep]] = {}
     for poll in polls:
         if end_of(poll.operation) < first_failure:
             for key, pairs in poll.pairs_by_key.items():

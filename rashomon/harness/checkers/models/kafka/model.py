@@ -1,32 +1,18 @@
-"""The `kafka` model and its checker.
-
-The check makes a fixed number of passes over the history, and sorts the offsets of each log once:
-
-    steps.py      converts operations into sends, polls and assignments
-    logs.py       reconstructs each log, and compares its messages with the sends
-    clients.py    follows each client through the logs
-    lost.py       looks for the acknowledged messages
-"""
+"""The `kafka` model and its checker."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import pairwise
 
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.final_reads import final_reads_begin, were_cut_short
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.models.kafka.clients import ClientOrder, check_committed_offsets
-from rashomon.harness.checkers.models.kafka.explain import Findings
-from rashomon.harness.checkers.models.kafka.logs import Logs
-from rashomon.harness.checkers.models.kafka.lost import LostMessages
-from rashomon.harness.checkers.models.kafka.steps import Malformed, Poll, Send, Step, all_steps, steps_of
+from rashomon.harness.checkers.models.kafka.steps import Malformed, steps_of
 from rashomon.harness.checkers.models.rule_model import RuleModel
-from rashomon.harness.checkers.result import CheckResult, sort_findings
+from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.rule_checker import RuleChecker, check_run_by_rules
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
-from rashomon.harness.history.values import show
 
 
 class Kafka(RuleModel):
@@ -65,63 +51,9 @@ class Kafka(RuleModel):
         return super().problem(operation)
 
     def check(self, record: PairedOperations, budget: Budget) -> CheckResult:
-        steps = all_steps(budget.checking(sorted([*record.operations, *record.failed], key=lambda call: call.began)))
-        findings = Findings(self)
-        logs = Logs(findings)
-        logs.add_sends(budget.checking(steps))
-        logs.add_polls(budget.checking(steps))
-        logs.check_origins()
-        ClientOrder(logs, findings).check(budget.checking(steps))
-        check_committed_offsets(steps, logs, findings)
-        unseen = LostMessages(steps, logs, findings).check(budget.checking(steps), self.final_polls_are_complete)
-        sent = sum(isinstance(step, Send) and step.operation.type == "ok" for step in steps)
-        polls = sum(isinstance(step, Poll) and step.operation.type == "ok" for step in steps)
-        keys = sum(bool(log.send_by_message or log.entry_by_offset) for log in logs.by_key.values())
-        statistics = {"keys": keys, "sent": sent, "polls": polls, "anomalies": findings.counts}
-        summary = f"{_counted(sent, 'acknowledged message')} in {_counted(keys, 'log')}"
-        if findings.described:
-            counts = ", ".join(f"{anomaly}: {count:,}" for anomaly, count in findings.counts.items())
-            sentence = f"{summary}; {counts}"
-            return CheckResult(self.name, "violation", sentence, sort_findings(findings.described), statistics)
-        if doubt := _transaction_doubt(steps) or _repetition_doubt(logs) or _unseen_doubt(unseen, record):
-            return CheckResult(self.name, "unknown", f"no anomaly was found, but {doubt}", statistics=statistics)
-        sentence = f"{summary}; none was lost, repeated, reordered or skipped"
-        return CheckResult(self.name, "valid", sentence, statistics=statistics)
+        from rashomon.harness.checkers.models.kafka.algorithms import check_logs  # guessing a model imports all models
 
-
-def _counted(count: int, noun: str) -> str:
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
-
-
-def _transaction_doubt(steps: Sequence[Step]) -> str:
-    if all(first.operation is not second.operation for first, second in pairwise(steps)):
-        return ""
-    return "the history has transactions, whose isolation is not checked: use one send or poll per operation"
-
-
-def _repetition_doubt(logs: Logs) -> str:
-    for key, log in logs.by_key.items():
-        for message, send in log.send_by_message.items():
-            if message in log.repeated_messages:
-                return (
-                    f"the message {show(send.message)} was sent to log {show(key)} more than once, which can hide "
-                    "duplicates and losses: send each message only once"
-                )
-    return ""
-
-
-def _unseen_doubt(unseen: Sequence[Send], record: PairedOperations) -> str:
-    if not unseen:
-        return ""
-    advice = (
-        "raise `recovery_seconds`, so that the final polls can finish on every replica"
-        if record.is_from_run
-        else "end the test with final polls that read each log from its start to its end"
-    )
-    return (
-        f"no poll confirms {_counted(len(unseen), 'acknowledged message')}, such as {show(unseen[0].message)} in log "
-        f"{show(unseen[0].key)}, which may be lost or only late: {advice}"
-    )
+        return check_logs(self, record, budget, self.final_polls_are_complete)
 
 
 class KafkaChecker(RuleChecker):

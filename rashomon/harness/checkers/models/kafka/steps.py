@@ -30,7 +30,7 @@ Pairs = Sequence[Sequence[Any]]
 """The `[offset, message]` pairs that a poll returned for one key."""
 
 
-class Send(NamedTuple):
+class SendStep(NamedTuple):
     operation: HistoryOperation
     key: str
     message: Any
@@ -38,7 +38,7 @@ class Send(NamedTuple):
     """None if the send was not acknowledged, or was acknowledged without an offset."""
 
 
-class Poll(NamedTuple):
+class PollStep(NamedTuple):
     operation: HistoryOperation
     start_by_key: Mapping[str, int] | None
     """The requested offsets, or None if the history does not record them."""
@@ -46,7 +46,7 @@ class Poll(NamedTuple):
     """The response, which is empty unless the poll succeeded."""
 
 
-class Assign(NamedTuple):
+class AssignStep(NamedTuple):
     """An `assign` or a `subscribe`."""
 
     operation: HistoryOperation
@@ -54,7 +54,7 @@ class Assign(NamedTuple):
     committed_by_key: Mapping[str, int]
 
 
-Step = Send | Poll | Assign
+Step = SendStep | PollStep | AssignStep
 
 
 class Malformed(Exception):
@@ -69,18 +69,18 @@ def steps_of(operation: HistoryOperation) -> list[Step]:
     if f == SEND:
         is_acknowledged = operation.type == "ok"
         _expect(not is_acknowledged or type(operation.result) is int, "a send returns an offset", operation.result)
-        return [Send(operation, operation.key, operation.value, operation.result if is_acknowledged else None)]
+        return [SendStep(operation, operation.key, operation.value, operation.result if is_acknowledged else None)]
     if f == POLL:
         starts = None if operation.value is None else _offsets(operation.value, "the value of a poll")
-        return [Poll(operation, starts, _response(operation.result))]
+        return [PollStep(operation, starts, _response(operation.result))]
     if f == POLL_ALL:
         limit = operation.value
         _expect(limit is None or type(limit) is int, "the value of poll_all is a number of messages, or null", limit)
-        return [Poll(operation, {operation.key: 0}, _response({operation.key: operation.result}))]
+        return [PollStep(operation, {operation.key: 0}, _response({operation.key: operation.result}))]
     if f in (ASSIGN, SUBSCRIBE):
         _expect(type(operation.value) is list, f"the value of {f} is a list of keys", operation.value)
         committed = _offsets(operation.result, f"the result of {f}") if type(operation.result) is dict else {}
-        return [Assign(operation, list(map(_key, operation.value)), committed)]
+        return [AssignStep(operation, list(map(_key, operation.value)), committed)]
     return []
 
 
@@ -125,18 +125,18 @@ def _micro_operation(operation: HistoryOperation, request: list[Any], result: li
     if request[0] == POLL:
         done = request if result is None else result  # a table may have the response in its only column of values
         _expect(done[:1] == [POLL] and len(done) <= 2, "a poll returns [:poll {key [[offset message] ...]}]", done)
-        return Poll(operation, None, _response(done[1]) if done[1:] and operation.type == "ok" else {})
+        return PollStep(operation, None, _response(done[1]) if done[1:] and operation.type == "ok" else {})
     _expect(len(request) == 3, "a send has the form [:send key message]", request)
     _, key, message = request
     if result is None or result == request:
-        return Send(operation, _key(key), message, None)
+        return SendStep(operation, _key(key), message, None)
     pair = result[2] if len(result) == 3 and result[:2] == request[:2] else None
     _expect(
         type(pair) is list and len(pair) == 2 and (pair[0] is None or type(pair[0]) is int) and pair[1] == message,
         f"the send of {show(message)} returns [:send key [offset {show(message)}]]",
         result,
     )
-    return Send(operation, _key(key), message, result[2][0])
+    return SendStep(operation, _key(key), message, result[2][0])
 
 
 def _response(response: Any) -> dict[str, Pairs]:
