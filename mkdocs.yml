@@ -36,6 +36,7 @@ nav:
       - tutorial/test-your-service.md
       - tutorial/find-and-shrink.md
       - tutorial/run-in-ci.md
+      - tutorial/write-a-node.md
   - How-to guides:
       - how-to/write-a-campaign.md
       - how-to/inject-faults.md
@@ -103,6 +104,7 @@ nav:
       - reference/checkers.md
       - reference/files.md
       - reference/history-formats.md
+      - reference/maelstrom-protocol.md
       - reference/http.md
       - reference/python-api.md
   - Benchmarks: benchmarks.md

@@ -22,6 +22,8 @@ from pathlib import Path
 import pytest
 
 SOURCES = Path(__file__).parent.parent / "programs"
+_CACHE = Path(tempfile.gettempdir(), f"rashomon-test-programs-{os.getuid()}")
+"""Chosen at import, because some tests get a temporary directory of their own."""
 
 BROADCAST_NODES = (
     "c/broadcast",
@@ -127,10 +129,9 @@ def _executable(name: str) -> Path:
     language, _, stem = name.partition("/")
     toolchain = _TOOLCHAINS[language]
     tool = _find_tool(toolchain)
-    cache = Path(tempfile.gettempdir(), f"rashomon-test-programs-{os.getuid()}")
-    cache.mkdir(mode=0o755, exist_ok=True)
-    assert cache.lstat().st_uid == os.getuid(), f"{cache} belongs to another user"
-    directory = cache / f"{language}-{stem}-{_fingerprint(tool, SOURCES / language)}"
+    _CACHE.mkdir(mode=0o755, exist_ok=True)
+    assert _CACHE.lstat().st_uid == os.getuid(), f"{_CACHE} belongs to another user"
+    directory = _CACHE / f"{language}-{stem}-{_fingerprint(tool, SOURCES / language)}"
     directory.mkdir(exist_ok=True)
     with (directory / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

@@ -1,3 +1,4 @@
+#!/usr/bin/env python3
 """A broadcast node with threads. It sends each value from a client to all peers, and repeats it until the peer acknowledges it.
 
 Bug `no-retries`: each value is sent only once.
