@@ -41,13 +41,20 @@ class _OperationInProgress:
 
 
 @dataclass(slots=True)
-class SetupRequest:
-    """A request that a node must respond to before it gets operations."""
+class SentRequest:
+    """A request that has reached a node."""
 
     node: Node
-    incarnation: int
     type: str
     line: bytes
+    sent_ns: int
+
+
+@dataclass(slots=True)
+class SetupRequest(SentRequest):
+    """A request that a node must respond to before it gets operations."""
+
+    incarnation: int
     later: list[Body]
     """The setup requests that follow this one."""
 
@@ -60,6 +67,8 @@ class ProgramClients:
     ) -> None:
         self.pending_setups: dict[tuple[str, int], SetupRequest] = {}
         """The setup requests that have no response yet, by client and `msg_id`."""
+        self.first_request: SentRequest | None = None
+        """The first request of an operation that has reached a node."""
         self.responsive_nodes: set[str] = set()
         """The nodes that have responded to an operation in time."""
         self._world = world
@@ -102,7 +111,9 @@ class ProgramClients:
         client = f"c{list(self._nodes).index(node.name)}"
         msg_id = self._next_id(client)
         line = self._router.setup_line(client, node.name, encode_json({**requests[0], "msg_id": msg_id}))
-        setup = SetupRequest(node, node.incarnation, requests[0]["type"], line.rstrip(), requests[1:])
+        setup = SetupRequest(
+            node, requests[0]["type"], line.rstrip(), self._world.loop.now, node.incarnation, requests[1:]
+        )
         self.pending_setups[client, msg_id] = setup
         node.receive(line)
 
@@ -164,6 +175,8 @@ class ProgramClients:
             node.add_step("request", client=progress.process, sequence=progress.number, operation=progress.operation)
         progress.arrived = key[1]
         if node.is_ready:
+            if self.first_request is None:
+                self.first_request = SentRequest(node, progress.request_type, line.rstrip(), self._world.loop.now)
             node.allow_response()
             node.receive(line)
         elif node.process is not None:

@@ -83,7 +83,7 @@ def failed_setup(node: str, line: bytes, request_type: str) -> ProgramMistake:
     return _with_line(f"{node} must respond to `{request_type}` with the type `{request_type}_ok`", line)
 
 
-def no_setup_response(node: str, request: bytes, request_type: str, seconds: float, log: str) -> ProgramMistake:
+def no_response(node: str, request: bytes, request_type: str, seconds: float, log: str) -> ProgramMistake:
     last_output = f" Its last output on stderr was: {quote(log.encode())}" if log else ""
     return ProgramMistake(
         f"{node} did not respond to `{request_type}` within {seconds:g} s: read stdin line by line, print a response of "

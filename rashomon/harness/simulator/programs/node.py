@@ -46,6 +46,10 @@ class Node:
         """Whether this incarnation has responded to `init` and the other setup requests."""
         self.handled = 0
         """How many messages the node has received."""
+        self.last_line_ns = 0
+        """The time at which the node last printed a line to its standard output."""
+        self.was_stopped = False
+        """Whether the node was ever killed or paused."""
         self.deaths: list[Death] = []
         self.partial_line = bytearray()
         """The program's output since its last newline."""
@@ -56,6 +60,7 @@ class Node:
         self._directory = hosting.directory / name
         self._process: NodeProcess | None = None
         self._is_paused = False
+        self._is_input_closed = False
         self._is_advance_scheduled = False
         self._wake_ns: int | None = None
         """The time of the earliest scheduled call of `advance` for a timeout of the program."""
@@ -100,6 +105,7 @@ class Node:
 
     def kill(self) -> None:
         if self._process is not None:
+            self.was_stopped = True
             self.add_step("kill", incarnation=self.incarnation)
             self.stop()
 
@@ -113,7 +119,7 @@ class Node:
 
     def pause(self) -> None:
         if self._process is not None and not self._is_paused:
-            self._is_paused = True
+            self._is_paused = self.was_stopped = True
             self._process.pause()
             self.add_step("pause")
 
@@ -125,7 +131,9 @@ class Node:
             self._schedule_advance()
 
     def close_input(self) -> None:
+        """Ask the program to exit. Its exit is then not a death."""
         if self._process is not None:
+            self._is_input_closed = True
             self._process.close_input()
             self._schedule_advance()
 
@@ -147,6 +155,9 @@ class Node:
     def notice_exit(self) -> None:
         """Record a death if the program has exited."""
         if self._process is None or (exit_code := self._process.exit_code) is None:
+            return
+        if self._is_input_closed:
+            self.stop()
             return
         death = describe_death(self.name, exit_code, self.log.tail, {}, _QUOTED_LINES)
         if exit_code == 0:
@@ -221,6 +232,7 @@ class Node:
             raise self._flood(lines[-1])
         for line in lines:
             if line and line != b"\r":
+                self.last_line_ns = self._loop.now
                 self.on_line(self, line)
 
     def allow_response(self) -> None:

@@ -10,6 +10,7 @@ from rashomon.harness.checkers.liveness import DIED, observation
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND
 from rashomon.harness.simulator.programs import mistakes
+from rashomon.harness.simulator.programs.clients import SentRequest
 from rashomon.harness.simulator.programs.cluster import ProgramCluster
 from rashomon.harness.simulator.programs.hosting import open_hosting
 from rashomon.harness.simulator.programs.node import Node
@@ -32,6 +33,13 @@ def simulate_programs(spec: RunSpec, controls: RunControls, directory: Path | No
         simulation = _ProgramSimulation(spec, controls, directory, cleanup)
         simulation.run()
     return simulation.result()
+
+
+class _NoOutput(Exception):
+    """Ends the event loop, because no node has printed anything for a long time since the first operation arrived."""
+
+    def __init__(self, request: SentRequest) -> None:
+        self.request = request
 
 
 class _ProgramSimulation(Simulation):
@@ -59,6 +67,8 @@ class _ProgramSimulation(Simulation):
     def run(self) -> None:
         try:
             super().run()
+        except _NoOutput as silence:
+            raise self._explain_silence(silence.request) from None
         finally:
             self.history.append(self.cluster.router.counts.as_event())
             if (skipped_ns := self._hosting.skipped_ns) >= _NOTED_DELAY_NS:
@@ -81,13 +91,12 @@ class _ProgramSimulation(Simulation):
         # The time limit starts again whenever a node becomes ready, because the nodes share the machine's cores.
         while count := unready():
             if not self.runtime.run_loop(seconds, lambda: unready() < count, every_ms=5):
-                raise self._explain_silence(seconds)
+                raise self._explain_silence(next(iter(self.cluster.clients.pending_setups.values())))
 
-    def _explain_silence(self, seconds: float) -> mistakes.ProgramMistake:
-        setup = next(iter(self.cluster.clients.pending_setups.values()))
-        log = last_line(setup.node.log.tail)
-        silence = mistakes.no_setup_response(setup.node.name, setup.line, setup.type, seconds, log)
-        return self._find_withheld_output(setup.node) or silence
+    def _explain_silence(self, request: SentRequest) -> mistakes.ProgramMistake:
+        node, seconds = request.node, self.cluster.options.init_timeout_seconds
+        silence = mistakes.no_response(node.name, request.line, request.type, seconds, last_line(node.log.tail))
+        return self._find_withheld_output(node) or silence
 
     def _find_withheld_output(self, node: Node) -> mistakes.ProgramMistake | None:
         """Return the mistake of a silent node if it has written responses that never arrived as complete lines.
@@ -121,7 +130,17 @@ class _ProgramSimulation(Simulation):
         if self.world.begun:
             for node in self.cluster.nodes.values():
                 node.log.flush()
+            self._check_for_output()
         loop.call_later(_WATCH_NS, self._watch)
+
+    def _check_for_output(self) -> None:
+        """Raise `_NoOutput` if the programs ignore their first operation. The user should not wait for the whole run."""
+        request, nodes = self.cluster.clients.first_request, self.cluster.nodes.values()
+        seconds = self.cluster.options.init_timeout_seconds
+        if request is None or self.world.loop.now < request.sent_ns + seconds * SECOND:
+            return
+        if all(node.last_line_ns <= request.sent_ns and not node.was_stopped for node in nodes):
+            raise _NoOutput(request)
 
     def _record_deaths(self) -> None:
         for death in self.cluster.deaths():
