@@ -77,11 +77,13 @@ class RunContext:
     """Whether only faults change the members, so that any difference from `members` may be undone."""
     is_running: bool = False
     """Whether the cluster has already started, so that error messages must not suggest other settings for it."""
+    capabilities: ClusterKind | None = None
+    """The capabilities of the cluster, if the system makes them differ from the usual ones of its kind."""
 
     @property
     def cluster_kind(self) -> ClusterKind:
         """The capabilities of this run's kind of cluster."""
-        return CLUSTER_KINDS[self.cluster]
+        return self.capabilities or CLUSTER_KINDS[self.cluster]
 
     @property
     def members(self) -> tuple[str, ...]:

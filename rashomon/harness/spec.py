@@ -516,6 +516,11 @@ class SimulationSpec(ExtensibleSpec):
                 )
         return between
 
+    @property
+    def mean_latency_ms(self) -> float:
+        """The average one-way latency of a message within one site."""
+        return self.delay_ms + self.jitter_ms / (2 if self.distribution == "uniform" else 1)
+
     def distance_ms(self, source: str, target: str) -> float:
         """Return the extra delay, in addition to `delay_ms`, of a message between two replicas at different sites."""
         here, there = (

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Mapping, Sequence, Set
+from dataclasses import replace
 from itertools import combinations
 from typing import Any
 
@@ -392,6 +393,8 @@ def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFa
         raise validation_error(problem, *key_path)
     parts, hits_packets = case.part_by_replica if case.parts else {}, uses_network_namespaces(case.cluster, system)
     context = run_context(case.cluster, case.replica_names, system, short_name(case.system.name), parts, hits_packets)
+    if case.cluster_kind.runs_programs:
+        context = replace(context, capabilities=case.cluster_kind, can_be_simulated=False)
     fault_class = FAULTS[choice.fault]
     if reason := fault_class(fault_class.Options.model_validate(choice.options)).unsupported_reason(context):
         raise validation_error(reason, *key_path)

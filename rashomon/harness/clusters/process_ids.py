@@ -65,11 +65,10 @@ def kill(process: ProcessId) -> bool:
 def find_marked(mark: str) -> list[ProcessId]:
     """Return this user's processes that have `mark` (`NAME=value`) in their environment. Empty on systems without /proc."""
     processes, entry = [], mark.encode()
-    for directory in _PROC.glob("[0-9]*"):
-        with contextlib.suppress(OSError):  # the process has exited, or belongs to another user
-            if entry in (directory / "environ").read_bytes().split(b"\0") and (
-                process := identify(int(directory.name))
-            ):
+    for pid in filter(str.isdigit, os.listdir(_PROC) if _PROC.is_dir() else ()):  # noqa: PTH208 (paths are slow to create)
+        # The process may have exited, or belong to another user.
+        with contextlib.suppress(OSError), open(f"{_PROC}/{pid}/environ", "rb", buffering=0) as file:  # noqa: PTH123
+            if entry in file.read().split(b"\0") and (process := identify(int(pid))):
                 processes.append(process)
     return processes
 

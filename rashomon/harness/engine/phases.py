@@ -145,6 +145,7 @@ class Phases:
             parts=spec.part_by_replica if spec.parts else {},
             changes_members=cluster.changes_members,
             roles=cluster.roles,
+            capabilities=spec.cluster_kind,
         )
         self.nemesis = Nemesis(
             spec.nemesis, context, cluster, history, planned_injections(spec), runtime.tasks(), order

@@ -95,11 +95,16 @@ class RealTimeProcess(NodeProcess):
         self._close(self._stdin)
 
     def kill(self) -> None:
+        if not self._is_killed:
+            self.kill_group()
+            # A descendant may start another process before its own signal arrives, so search until nothing is left.
+            wait_until(lambda: not sum(map(kill, find_marked(self._mark))), _SIGNAL_SECONDS, poll_seconds=0.001)
+
+    def kill_group(self) -> None:
+        """Like `kill`, but leave the slow search for descendants outside the process group to the caller."""
         if self._is_killed:
             return
         self._signal_group(signal.SIGKILL)
-        # A descendant may start another process before its own signal arrives, so search until nothing is left.
-        wait_until(lambda: not sum(map(kill, find_marked(self._mark))), _SIGNAL_SECONDS, poll_seconds=0.001)
         self._is_killed = True
         with suppress(subprocess.TimeoutExpired):
             self._child.wait(_SIGNAL_SECONDS)

@@ -382,8 +382,13 @@ class VirtualNetwork:
         if delivery != "on time" and direction.link.source != CLIENT:
             self._affected[delivery][kind] += 1
         if self._trace is not None:
-            self._trace_message(direction, "send", name, text, delivery, late_ns)
-        mode, condition_delay = direction.condition.mode, self._queued_delay(direction, len(text) + _ENVELOPE_BYTES)
+            fate = None if delivery == "on time" and late_ns is None else _describe_fate(delivery, late_ns)
+            time_ns = self._loop.now - self.began_ns
+            self._trace.add_message(time_ns, "send", direction.source, direction.target, name, text, fate)
+        mode = direction.condition.mode
+        condition_delay = (
+            0 if direction.condition is CLEAR else self._queued_delay(direction, len(text) + _ENVELOPE_BYTES)
+        )
         if delivery == "lost" or condition_delay is None:
             condition = f"the link's condition: {direction.condition}"
             self._trace_loss(direction, name, "it was lost on the way" if delivery == "lost" else condition)
@@ -393,7 +398,7 @@ class VirtualNetwork:
             arrival += late_ns
         elif order_roll >= self._overtaking:
             queue = message_type if message_type.extra_ns else direction
-            arrival = queue.latest = max(arrival, queue.latest)
+            arrival = queue.latest = arrival if arrival > queue.latest else queue.latest
         self._loop.call_at(arrival, self._arrive_named, direction, name, text, deliver, arguments)
         if self._old_copies_share and self.begun and direction.link.source != CLIENT:
             if message_type.sent_at + _RARE_AFTER_NS < self._loop.now:
@@ -480,8 +485,6 @@ class VirtualNetwork:
     def _queued_delay(self, direction: LinkDirection, size: int) -> int | None:
         """Return the delay in nanoseconds that the link's condition adds to a message, or None if the message is lost."""
         condition, now = direction.condition, self._loop.now
-        if condition is CLEAR:
-            return 0
         if condition.mode in _CUTTING:
             return None
         if condition.mode is not Mode.SLOW:
@@ -503,7 +506,8 @@ class VirtualNetwork:
             self._trace_loss(direction, name, f"the link was cut meanwhile ({direction.condition})")
             return
         if self._trace is not None:
-            self._trace_message(direction, "deliver", name, text)
+            time_ns = self._loop.now - self.began_ns
+            self._trace.add_message(time_ns, "deliver", direction.target, direction.source, name, text, None)
         deliver(*arguments, text)
 
     def _add_type(self, direction: LinkDirection, kind: str) -> _MessageType:
@@ -538,24 +542,11 @@ class VirtualNetwork:
             time_ns = self._loop.now - self.began_ns
             self._trace.add(time_ns, "lost", direction.source, peer=direction.target, key=name, why=why)
 
-    def _trace_message(
-        self,
-        direction: LinkDirection,
-        step_kind: str,
-        name: str,
-        text: bytes,
-        delivery: Delivery = "on time",
-        late_ns: int | None = None,
-    ) -> None:
-        assert self._trace is not None
-        more: dict[str, Any] = {} if delivery == "on time" else {"fate": delivery}
-        if late_ns is not None:
-            more["late_ns"] = late_ns
-        replica, peer = direction.source, direction.target
-        if step_kind == "deliver":
-            replica, peer = peer, replica
-        time_ns = self._loop.now - self.began_ns
-        self._trace.add_message(time_ns, step_kind, replica, peer, name, text, more)
+
+def _describe_fate(delivery: Delivery, late_ns: int | None) -> Step:
+    """Return the fields of a `send` step that say how a packet fault or an override affected the message."""
+    fields: Step = {} if delivery == "on time" else {"fate": delivery}
+    return fields if late_ns is None else {**fields, "late_ns": late_ns}
 
 
 def _parse_override(text: str) -> Override:

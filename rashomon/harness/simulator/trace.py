@@ -36,6 +36,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from rashomon.node.codec import decode, encode
 
 Step = dict[str, Any]
@@ -43,6 +45,8 @@ Step = dict[str, Any]
 MAX_STEPS = 500_000  # a longer run keeps only its last steps
 MAX_MESSAGE_BYTES = 128 * 2**20  # the total size of the messages in the steps that a `CompactTrace` keeps
 DROPPED = "dropped"
+
+_encode_string = msgspec.json.Encoder().encode
 
 
 class Trace:
@@ -60,10 +64,10 @@ class Trace:
         self.steps.append({"time": time_ns, "what": step_kind, "replica": replica, **more})
 
     def add_message(
-        self, time_ns: int, step_kind: str, replica: str, peer: str, key: str, text: bytes, more: Step
+        self, time_ns: int, step_kind: str, replica: str, peer: str, key: str, text: bytes, more: Step | None
     ) -> None:
         """Add a `send` or `deliver` step for the encoded message `text`."""
-        self.add(time_ns, step_kind, replica, peer=peer, key=key, message=decode(text), **more)
+        self.add(time_ns, step_kind, replica, peer=peer, key=key, message=decode(text), **(more or {}))
 
     def last_step(self) -> Step:
         """Return a mapping through which fields can be added to the last step, now or later."""
@@ -106,7 +110,7 @@ class CompactTrace(Trace):
     def __init__(self, max_steps: int = MAX_STEPS, max_bytes: int = MAX_MESSAGE_BYTES) -> None:
         super().__init__(0)
         self._entries: deque[_Entry] = deque()
-        self._max_entries = max_steps - 1  # leaves room for the step `dropped`
+        self._steps_left = max_steps - 1  # leaves room for the step `dropped`
         self._bytes_left = max_bytes
         self._dropped = 0
 
@@ -114,13 +118,14 @@ class CompactTrace(Trace):
         self.add_message(time_ns, step_kind, replica, "", "", b"", more)
 
     def add_message(
-        self, time_ns: int, step_kind: str, replica: str, peer: str, key: str, text: bytes, more: Step
+        self, time_ns: int, step_kind: str, replica: str, peer: str, key: str, text: bytes, more: Step | None
     ) -> None:
-        entries = self._entries
-        entries.append((time_ns, step_kind, replica, peer, key, text, more or None))
+        self._entries.append((time_ns, step_kind, replica, peer, key, text, more))
+        self._steps_left -= 1
         self._bytes_left -= len(text)
-        while len(entries) > self._max_entries or (self._bytes_left < 0 and len(entries) > 1):
-            self._bytes_left += len(entries.popleft()[5])
+        while self._steps_left < 0 or (self._bytes_left < 0 and len(self._entries) > 1):
+            self._bytes_left += len(self._entries.popleft()[5])
+            self._steps_left += 1
             self._dropped += 1
 
     def last_step(self) -> Step:
@@ -141,13 +146,19 @@ class CompactTrace(Trace):
     def _lines(self) -> Iterator[bytes]:
         if self._dropped:
             yield encode({"time": self._entries[0][0], "what": DROPPED, "replica": "", "count": self._dropped}) + b"\n"
+        templates: dict[tuple[str, str, str], bytes] = {}
         for time_ns, step_kind, replica, peer, key, text, more in self._entries:
             if not text:
                 yield encode({"time": time_ns, "what": step_kind, "replica": replica, **(more or {})}) + b"\n"
                 continue
-            step = {"time": time_ns, "what": step_kind, "replica": replica, "peer": peer, "key": key}
-            # A carriage return is white space in JSON, but would end the line for a reader.
-            yield b'%b,"message":%b}\n' % (encode(step | more if more else step)[:-1], text.replace(b"\r", b" "))
+            template = templates.get((step_kind, replica, peer))
+            if template is None:
+                fields = encode({"what": step_kind, "replica": replica, "peer": peer})[1:-1].replace(b"%", b"%%")
+                template = templates[step_kind, replica, peer] = b'{"time":%d,' + fields + b',"key":%b,"message":%b%b\n'
+            line = template % (time_ns, _encode_string(key), text, b"," + encode(more)[1:] if more else b"}")
+            yield line.replace(
+                b"\r", b" "
+            )  # a carriage return is white space in JSON, but would end the line for a reader
 
 
 def _is_fault(step: Step) -> bool:

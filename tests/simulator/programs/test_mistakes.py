@@ -43,7 +43,7 @@ def test_a_mistake_is_named_with_its_line(tmp_path: Path, mode: str, sentence: s
         run_node(tmp_path, mode, options, replicas=1, duration_seconds=600, clients=clients)
     message = str(raised.value)
     assert sentence in message and line in message and message.isprintable() and len(message) < 800
-    result = read_results(tmp_path / "run")
+    result = read_results(tmp_path / "run", [])
     assert (result.verdict, result.error) == ("unknown", message)
 
 

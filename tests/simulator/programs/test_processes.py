@@ -86,7 +86,7 @@ def test_a_timeout_does_not_expire_while_the_harness_is_suspended() -> None:
 def test_a_trace_is_bounded_and_says_that_it_is_incomplete(tmp_path: Path, limits: dict[str, int]) -> None:
     trace = CompactTrace(**limits)
     for time_ns in range(10):
-        trace.add_message(time_ns, "send", "n0", "n1", "n0->n1 a 1", b'{"type":\r"abcd"}', {})
+        trace.add_message(time_ns, "send", "n0", "n1", "n0->n1 a 1", b'{"type":\r"abcd"}', None)
     trace.save(tmp_path / "trace.jsonl")
     recorded = read_step_file(tmp_path / "trace.jsonl")
     assert recorded is not None and not recorded.is_whole

@@ -42,11 +42,11 @@ def test_the_python_api_runs_a_program_and_counts_its_messages(
     caplog.set_level(logging.DEBUG, "rashomon.programs")
     write_program(tmp_path / "node.py")
     (tmp_path / "echo.yaml").write_text(yaml.safe_dump(campaign_of("gossip", names=["left", "right"])))
-    (result,) = rashomon.run(tmp_path / "echo.yaml", results=tmp_path / "results")
+    (result,) = rashomon.run(tmp_path / "echo.yaml", results=tmp_path / "results").runs
     assert result.verdict == "valid" and result.messages is not None
     operations = result.operations.ok
     assert (result.messages.clients, result.messages.servers) == (2 * operations + 4, operations)  # 4 for `init`
-    assert read_results(result.directory).messages == result.messages
+    assert read_results(result.directory, []).messages == result.messages
     assert "I am left of ['left', 'right']" in (result.directory / "logs" / "left.log").read_text()
     assert {"type": "gossip"} in [step.get("message") for step in trace_of(result.directory)]
     assert Counter(record.name for record in caplog.records)["rashomon.programs.send"] == result.messages.total

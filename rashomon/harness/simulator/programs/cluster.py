@@ -33,6 +33,7 @@ class ProgramCluster(BaseCluster):
             node = self.nodes[name] = Node(world, hosting, name, self.options, logs and logs / f"{name}.log")
             cleanup.callback(node.log.close)
             cleanup.callback(node.stop)
+        cleanup.callback(hosting.stop_all)
         self.router = Router(world, self.nodes)
         self.clients = ProgramClients(world, self.router, self.nodes, spec, self.options)
         self._ready_by_ns = dict.fromkeys(self.replicas, 0)

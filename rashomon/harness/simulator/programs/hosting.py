@@ -14,7 +14,7 @@ from rashomon.harness.clusters.process_ids import allow_open_files
 from rashomon.harness.clusters.records import ClusterRecord
 from rashomon.harness.node_processes.process import Launch, NodeProcess
 from rashomon.harness.node_processes.real_time import RealTimeProcess
-from rashomon.harness.simulator.event_loop import EventLoop
+from rashomon.harness.simulator.event_loop import MILLISECOND, EventLoop
 from rashomon.harness.simulator.programs.paced_loop import PacedLoop
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.builtin_replicas import python_path
@@ -35,6 +35,9 @@ class Hosting(ABC):
     def start(self, node: str, launch: Launch) -> NodeProcess:
         """Start a program. Raises `OSError`."""
 
+    def stop_all(self) -> None:  # noqa: B027
+        """End all programs, if that is faster than killing them one by one."""
+
     @property
     def skipped_ns(self) -> int:
         """The real time for which the clock of the run has stopped because the harness was behind."""
@@ -47,7 +50,9 @@ class _RealTimeHosting(Hosting):
     loop: PacedLoop
 
     def __init__(self, spec: RunSpec, cleanup: ExitStack) -> None:
-        self.loop = PacedLoop()
+        # Serving the pipes in batches is much cheaper, and adds about a hundredth to the latency.
+        self.loop = PacedLoop(round(min(1.0, spec.simulation.mean_latency_ms / 100) * MILLISECOND))
+        self._processes: dict[str, RealTimeProcess] = {}
         cleanup.callback(self.loop.selector.close)
         self._record = ClusterRecord.begin(spec.cluster, title=str(spec.system))
         cleanup.callback(self._record.remove)
@@ -56,13 +61,14 @@ class _RealTimeHosting(Hosting):
         self.environment = {**os.environ, **self._record.mark}
 
     def start(self, node: str, launch: Launch) -> NodeProcess:
-        process = RealTimeProcess(launch, self.loop.now, self.loop.selector)
-        try:
-            self._record.add_process(node, process.pid)
-        except BaseException:
-            process.kill()
-            raise
+        process = self._processes[node] = RealTimeProcess(launch, self.loop.now, self.loop.selector)
+        self._record.add_process(node, process.pid)
         return process
+
+    def stop_all(self) -> None:
+        for process in self._processes.values():
+            process.kill_group()
+        self._record.stop_children()
 
     @property
     def skipped_ns(self) -> int:

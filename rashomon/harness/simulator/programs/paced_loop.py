@@ -27,8 +27,10 @@ _LONGEST_OVERLOAD_STEP_NS = 5 * SECOND
 class PacedLoop(EventLoop):
     """Runs events in real time. The `data` of each key in `selector` is called when its file is ready."""
 
-    def __init__(self) -> None:
+    def __init__(self, batch_ns: int = 0) -> None:
+        """The pipes are served at most once every `batch_ns`."""
         super().__init__()
+        self._batch_ns = batch_ns if batch_ns > _EARLY_NS else 0
         self.selector = selectors.DefaultSelector()
         self.skipped_ns = 0
         """The real time for which the loop's clock has stopped because the harness was behind."""
@@ -57,7 +59,10 @@ class PacedLoop(EventLoop):
 
     def _serve_pipes(self, wake_ns: int, until_ns: int) -> None:
         """Sleep until `wake_ns` or until a pipe is ready, read the clock, and serve the pipes that are ready."""
-        sleep_ns = wake_ns - _EARLY_NS - (time.monotonic_ns() - self._origin_ns)
+        began_ns = time.monotonic_ns() - self._origin_ns
+        if (batch_left_ns := self._clock_ns + self._batch_ns - began_ns) > 0:
+            time.sleep(batch_left_ns / SECOND)
+        sleep_ns = wake_ns - _EARLY_NS - began_ns - max(0, batch_left_ns)
         ready = self.selector.select(sleep_ns / SECOND)
         clock_ns = time.monotonic_ns() - self._origin_ns
         late_ns = clock_ns - (wake_ns if sleep_ns > 0 else self._clock_ns) - MAX_DELAY_NS

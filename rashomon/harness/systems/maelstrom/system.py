@@ -112,12 +112,10 @@ class Maelstrom(System):
 
     def with_defaults(self, case: RunSpec) -> RunSpec:
         """Name the nodes from `n0`, give each node a client, and use Maelstrom's timeout."""
-        settings = case.simulation
-        latency_ms = settings.delay_ms + settings.jitter_ms / (2 if settings.distribution == "uniform" else 1)
         defaults = {
             "concurrency": case.replicas * (2 if case.replicas <= 5 else 1),
             "rate_per_second": _RATE_PER_SECOND,
-            "timeout_seconds": CLIENTS[case.workload.name].timeout_seconds(latency_ms / 1000),
+            "timeout_seconds": CLIENTS[case.workload.name].timeout_seconds(case.simulation.mean_latency_ms / 1000),
             "attempts": 1,
         }
         unstated = {key: value for key, value in defaults.items() if key not in case.clients.model_fields_set}
@@ -138,7 +136,7 @@ class Maelstrom(System):
     def problem_of_fault(self, case: RunSpec, name: str, traits: FaultTraits, options: Mapping[str, Any]) -> str | None:
         if traits.category == "clock" and not case.cluster_kind.has_virtual_time:
             return f"{name}: a program that runs in real time reads this machine's clock: use the fault `pause`"
-        if traits.category == "disk" or options.get("power") or options.get("unnoticed"):
+        if options.get("power") or options.get("unnoticed"):
             return (
                 f"{name}: a program writes to this machine's disk, which Rashomon does not tamper with: use a plain "
                 "`kill`, which keeps the node's working directory, or a plain `wipe`, which empties it"
