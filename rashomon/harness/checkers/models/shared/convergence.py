@@ -108,8 +108,11 @@ def _find_final_reads(operations: Sequence[HistoryOperation], record: PairedOper
     reads = [read for read in successes if read.ended is not None and read.ended > last_began[node_of(read)]]
     if are_marked or record.has_times:
         return FinalReads(reads, silent_nodes, are_marked, were_quiet)
-    # Without times, only a last read by every remaining client indicates that the test reached its final phase.
-    has_final_phase = set(_expected_nodes(operations, record, all_processes=True)) <= set(map(node_of, attempts))
+    # Without times, only a completed last read by every remaining client indicates that the test reached its final phase.
+    completed = {node_of(read) for read in attempts if read.type != "info" or read.error}
+    has_final_phase = set(_expected_nodes(operations, record, all_processes=True)) <= completed and len(
+        completed
+    ) == len(attempts)
     return FinalReads(reads, silent_nodes, False, has_final_phase)
 
 
