@@ -9,6 +9,7 @@ clock to the next event. docs/concepts/virtual-time.md describes the behavior; t
 |---|---|
 | support     | says whether this machine can use virtual time |
 | process     | `VirtualProcess`, the public class |
+| environment | removes the environment variables that differ between two runs |
 | dispatcher  | runs threads, and passes their system calls and signals to the handlers |
 | calls/      | one module of handlers for each family of system calls |
 | startup     | starts a program under the tracer, and prepares each new address space |

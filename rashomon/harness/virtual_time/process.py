@@ -87,6 +87,9 @@ class VirtualProcess(NodeProcess):
             self._program.pipes.flush_input()
             end_delays(self._program)
 
+    def close_input(self) -> None:
+        self._program.pipes.close_input()
+
     @property
     def buffered_bytes(self) -> int:
         return len(self._program.pipes.pending_input)

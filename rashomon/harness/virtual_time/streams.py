@@ -37,6 +37,9 @@ class StandardPipes:
 
     def flush_input(self) -> None:
         """Move as much pending input into the pipe as fits. The input is dropped if the program has closed the pipe."""
+        if self._input not in self._own_ends:
+            self.pending_input.clear()
+            return
         try:
             del self.pending_input[: os.write(self._input, self.pending_input)]
         except BlockingIOError:
@@ -51,6 +54,12 @@ class StandardPipes:
         for descriptor, receiver in self._receivers_by_descriptor.items():
             while self._own_ends and (data := _read_available(descriptor)):
                 receiver(data)
+
+    def close_input(self) -> None:
+        """Let the program see the end of its input after the bytes that are in the pipe."""
+        if self._input in self._own_ends:
+            self._own_ends.remove(self._input)
+            os.close(self._input)
 
     def close_program_ends(self) -> None:
         while self.program_ends:

@@ -16,17 +16,17 @@ _OLDEST_KERNEL = (5, 6)  # introduced pidfd_getfd(2)
 
 @functools.cache
 def unavailable_reason() -> str | None:
-    """Return why virtual time cannot be used here, as a clause without a final period, or None if it can be used.
+    """Return why virtual time cannot be used here, as a clause that can follow "because", or None if it can be used.
 
     Containers and security modules can forbid any of the system calls that are needed, so the test is to run a small program.
     """
     system, machine = platform.system(), platform.machine()
     if system != "Linux" or machine != "x86_64" or struct.calcsize("P") != 8:
-        return f"virtual time needs Linux on x86-64 and a 64-bit Python, and this is {system} on {machine}"
+        return f"this is {system} on {machine}, not Linux on x86-64 with a 64-bit Python"
     if not hasattr(os, "pidfd_open") or _kernel_version() < _OLDEST_KERNEL:
-        return "virtual time needs Linux {}.{} or later, and a Python that was built for it".format(*_OLDEST_KERNEL)
+        return "the kernel, or the one that Python was built for, is older than Linux {}.{}".format(*_OLDEST_KERNEL)
     try:
-        return None if _shell_works() else "a test program did not work in virtual time on this kernel"
+        return None if _shell_works() else "a test program did not work under the tracer on this kernel"
     except VirtualTimeUnavailable as error:
         return str(error)
     except OSError as error:

@@ -6,9 +6,10 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
+from rashomon.faults.cluster import ClockReading, ClusterError, ReplicaState, WipeResult
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.simulator.base_cluster import BaseCluster
+from rashomon.harness.simulator.event_loop import SECOND
 from rashomon.harness.simulator.programs.clients import ProgramClients
 from rashomon.harness.simulator.programs.hosting import Hosting
 from rashomon.harness.simulator.programs.mistakes import ProgramMistake
@@ -75,6 +76,18 @@ class ProgramCluster(BaseCluster):
 
     def resume(self, replica: str) -> None:
         self.nodes[replica].resume()
+
+    def set_clock(self, replica: str, offset_seconds: float, rate: float) -> None:
+        """Set the clocks of a program in virtual time. Its wall clock can jump back, as a real machine's can."""
+        if (state := self.state(replica)) != "up":
+            raise ClusterError(f"{replica} is {state}, so its clock can't be set")
+        self.nodes[replica].set_clock(offset_seconds, rate)
+
+    def clock(self, replica: str) -> ClockReading | None:
+        if self.state(replica) != "up" or (process := self.nodes[replica].process) is None:
+            return None
+        now_ns = self.world.loop.now
+        return ClockReading(now_ns / SECOND, process.wall_clock_ns(now_ns) / SECOND)
 
     def wipe(self, replica: str, unnoticed: bool = False) -> WipeResult:
         return self.nodes[replica].wipe()

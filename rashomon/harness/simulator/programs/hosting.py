@@ -12,14 +12,18 @@ from pathlib import Path
 from rashomon.harness.clusters.guard import start_guard
 from rashomon.harness.clusters.process_ids import allow_open_files
 from rashomon.harness.clusters.records import ClusterRecord
-from rashomon.harness.node_processes.process import Launch, NodeProcess
+from rashomon.harness.node_processes.process import Launch, NodeProcess, VirtualTimeUnavailable
 from rashomon.harness.node_processes.real_time import RealTimeProcess
 from rashomon.harness.simulator.event_loop import MILLISECOND, EventLoop
 from rashomon.harness.simulator.programs.paced_loop import PacedLoop
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.builtin_replicas import python_path
+from rashomon.harness.virtual_time.environment import repeatable_environment
+from rashomon.harness.virtual_time.process import VirtualProcess
+from rashomon.harness.virtual_time.support import unavailable_reason
 
 _FILES_PER_NODE = 4  # three pipes and a log
+_FILES_PER_TRACED_NODE = 64  # also copies of the descriptors that the program uses
 _OTHER_FILES = 128
 
 
@@ -75,8 +79,27 @@ class _RealTimeHosting(Hosting):
         return self.loop.skipped_ns
 
 
+class _VirtualTimeHosting(Hosting):
+    """Runs programs under the tracer. The kernel kills them if the harness is killed, so no guard process is needed."""
+
+    def __init__(self, spec: RunSpec, cleanup: ExitStack) -> None:
+        if reason := unavailable_reason():
+            raise VirtualTimeUnavailable(reason)
+        self.loop = EventLoop()
+        record = ClusterRecord.begin(spec.cluster, title=str(spec.system))
+        cleanup.callback(record.remove)
+        self.directory = record.data
+        self.environment = repeatable_environment(os.environ)
+
+    def start(self, node: str, launch: Launch) -> NodeProcess:
+        return VirtualProcess(launch, self.loop.now)
+
+
 def open_hosting(spec: RunSpec, cleanup: ExitStack) -> Hosting:
-    """Return the hosting for a run. `cleanup` releases its resources."""
+    """Return the hosting for a run. `cleanup` releases its resources. Raises `VirtualTimeUnavailable`."""
+    if spec.cluster_kind.has_virtual_time:
+        allow_open_files(_OTHER_FILES + _FILES_PER_TRACED_NODE * spec.replicas)
+        return _VirtualTimeHosting(spec, cleanup)
     allow_open_files(_OTHER_FILES + _FILES_PER_NODE * spec.replicas)
     return _RealTimeHosting(spec, cleanup)
 

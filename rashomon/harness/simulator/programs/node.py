@@ -130,6 +130,11 @@ class Node:
             self.add_step("resume")
             self._schedule_advance()
 
+    def set_clock(self, offset_seconds: float, rate: float) -> None:
+        if self._process is not None:
+            self._process.set_clock(self._loop.now, offset_seconds, rate)
+            self._schedule_advance()
+
     def close_input(self) -> None:
         """Ask the program to exit. Its exit is then not a death."""
         if self._process is not None:

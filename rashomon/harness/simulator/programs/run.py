@@ -7,7 +7,8 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from rashomon.harness.checkers.liveness import DIED, observation
-from rashomon.harness.errors import RunFailed
+from rashomon.harness.errors import MissingAbility, RunFailed
+from rashomon.harness.node_processes.process import VirtualTimeUnavailable
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND
 from rashomon.harness.simulator.programs import mistakes
 from rashomon.harness.simulator.programs.clients import SentRequest
@@ -29,9 +30,12 @@ _NOTED_DELAY_NS = SECOND
 
 def simulate_programs(spec: RunSpec, controls: RunControls, directory: Path | None) -> SimulationResult:
     """Run the spec. See `rashomon.harness.simulator.run.simulate`."""
-    with ExitStack() as cleanup:
-        simulation = _ProgramSimulation(spec, controls, directory, cleanup)
-        simulation.run()
+    try:
+        with ExitStack() as cleanup:
+            simulation = _ProgramSimulation(spec, controls, directory, cleanup)
+            simulation.run()
+    except VirtualTimeUnavailable as error:
+        raise MissingAbility(f"virtual time can't be used, because {error}: use `clock: real`") from error
     return simulation.result()
 
 

@@ -42,7 +42,11 @@ class MaelstromOptions(SystemOptions):
     topology: str = Field(
         default="grid", description=f"the neighbors that the workload `broadcast` suggests: {', '.join(TOPOLOGIES)}"
     )
-    clock: Literal["real"] = Field(default="real", description="the clock that the program sees")
+    clock: Literal["real", "virtual"] = Field(
+        default="real",
+        description="the clock that the program sees: this machine's (`real`), or the simulator's (`virtual`), which makes "
+        "runs faster and repeatable, and needs Linux on x86-64",
+    )
     init_timeout_seconds: float = Field(
         default=10.0, gt=0, le=600, description="how long a node may take to start and respond to `init`"
     )
