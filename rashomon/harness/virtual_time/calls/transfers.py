@@ -172,8 +172,8 @@ def _deliver(call: SystemCall, receiver: OnOutput) -> int:
 def _write_all(call: SystemCall, file: DescriptorCopy) -> WaitingResult:
     deadline = _socket_deadline(call, file, socket.SO_SNDTIMEO)
     if _has_address_or_control_data(call):
-        end = yield from wait_until(call, deadline, files={int32(call.arguments[0]): _WRITABLE})
-        return -errno.EAGAIN if end is WaitEnd.TIMED_OUT else None
+        files = {int32(call.arguments[0]): _WRITABLE}
+        return -errno.EAGAIN if (yield from wait_until(call, deadline, files=files)) is WaitEnd.TIMED_OUT else None
     written = 0
     for chunk in _chunks(call):
         count, end = yield from _write_chunk(call, chunk, deadline)
