@@ -40,6 +40,7 @@ def run_campaign(
     fields: JsonFields | None = None,
     rerun: Callable[[RunResult], str] | None = None,
     stops_at_unexpected: bool = False,
+    out: Console | None = None,
 ) -> int:
     """Run the cases of a campaign in order, and return the exit code.
 
@@ -49,7 +50,7 @@ def run_campaign(
     default, the stories are printed if there are few scenarios. The fields of `--json` are added to `fields`. `rerun` returns
     the command that the Markdown summary shows for running a case again.
     """
-    out, fields, campaign = console(), {} if fields is None else fields, cases[0].campaign
+    out, fields, campaign = out or console(), {} if fields is None else fields, cases[0].campaign
     title, directory = f"rashomon run {campaign}", campaign_directory(results, campaign)
     simulate = simulate_here if executor is None else SimulateAhead(executor, cases)
     code, client_bugs = EXIT_AS_EXPECTED, dict[str, str]()
@@ -64,8 +65,9 @@ def run_campaign(
         return code
     whole_stories = has_few_scenarios(cases) if stories is None else stories
     runner = _PrintedRunner(out, cases, results, interrupt, simulate, whole_stories)
+    runner.stops_at_unexpected = stops_at_unexpected
     try:
-        runner.run(stops_at_unexpected)
+        runner.run()
     finally:
         runs = [runner.result_by_directory[path] for path in runner.directories]
         fields.update(

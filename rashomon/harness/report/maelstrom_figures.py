@@ -63,10 +63,11 @@ class MaelstromFigures:
                 for quantile, name in _HIGH_QUANTILES.items()
                 if quantile in latencies
             ]
+            lost = f"; without the lost elements ({self.stability.lost:,})" if self.stability.lost else ""
             yield FigureText(
                 "stable-latencies",
                 f"{latencies[0.5]:,.0f} ms",
-                f"median; {', '.join(others)}",
+                f"median; {', '.join(others)}{lost}",
                 "the time from when an element was first acknowledged or read until the last read that lacked it",
             )
 

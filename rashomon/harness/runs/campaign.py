@@ -22,6 +22,8 @@ class CampaignRunner:
         self.cases = cases
         self.results = results
         self.interrupt = interrupt
+        self.stops_at_unexpected = False
+        """Whether the remaining cases are skipped after a case that fails or does not end as expected."""
         self.finished: list[RunResult] = []
         self.errors: list[RashomonError] = []
         """The errors that ended the other runs."""
@@ -44,7 +46,7 @@ class CampaignRunner:
     def show_early_stop(self, not_started: int) -> None:
         """Show that the remaining cases are skipped, because a case did not end as expected."""
 
-    def run(self, stops_at_unexpected: bool = False) -> None:
+    def run(self) -> None:
         """Run the cases in order. A failed case stops the campaign only if `stops_at_unexpected` is set.
 
         If a case sets `until_violation`, its remaining seeds are skipped once one seed has produced the violation that
@@ -73,7 +75,8 @@ class CampaignRunner:
             if self.interrupt.is_set():
                 self.show_interruption(len(waiting))
                 break
-            if stops_at_unexpected and waiting and (isinstance(outcome, RashomonError) or not outcome.as_expected):
+            is_unexpected = isinstance(outcome, RashomonError) or not outcome.as_expected
+            if self.stops_at_unexpected and is_unexpected and waiting:
                 self.show_early_stop(len(waiting))
                 break
 

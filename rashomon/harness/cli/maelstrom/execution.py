@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -57,9 +58,12 @@ class Execution:
         check_results_writable(self.results)
         path.parent.mkdir(exist_ok=True)
         fields["campaign_file"] = str(write_atomically(path, _FILE_HEADER + text))
+        out = console()
+        if (self.log_stderr or self.log_net_send or self.log_net_recv) and sys.stderr.isatty():
+            out.is_interactive = False  # redrawing the progress bar below each line would slow the run down
         with interruptible() as interrupt, printing_live(self.log_stderr, self.log_net_send, self.log_net_recv):
-            code = run_campaign(cases, self.results, interrupt, fields=fields, stops_at_unexpected=True)
-        console().print(f"As a campaign: rashomon run {shlex.quote(str(path))}", markup=False, soft_wrap=True)
+            code = run_campaign(cases, self.results, interrupt, fields=fields, stops_at_unexpected=True, out=out)
+        out.print(f"As a campaign: rashomon run {shlex.quote(str(path))}", markup=False, soft_wrap=True)
         return code
 
 

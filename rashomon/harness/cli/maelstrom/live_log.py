@@ -13,11 +13,15 @@ _LOGGER_PREFIX = "rashomon.programs."
 
 
 class _StandardError(logging.Handler):
-    """Writes to the current `sys.stderr`, which the progress bar replaces so that lines appear above it."""
+    """Writes each line to standard error, after a word for its kind."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._stream = sys.stderr  # during a run, the progress bar redirects `sys.stderr` to standard output
 
     def emit(self, record: logging.LogRecord) -> None:
         with suppress(OSError):  # a closed pipe must not end the run
-            sys.stderr.write(f"{record.name.removeprefix(_LOGGER_PREFIX):<6} {visible(record.getMessage())}\n")
+            self._stream.write(f"{record.name.removeprefix(_LOGGER_PREFIX):<6} {visible(record.getMessage())}\n")
 
 
 @contextmanager
