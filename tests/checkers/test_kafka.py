@@ -13,9 +13,12 @@ from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.final_reads import LAST_ROUND, REPEATING
 from rashomon.harness.checkers.maelstrom_remarks import add_maelstrom_remarks
 from rashomon.harness.checkers.models.kafka import KafkaChecker
+from rashomon.harness.checkers.models.kafka.lost import keys_with_missing_messages
+from rashomon.harness.checkers.models.kafka.steps import all_steps
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import FINAL_READS, HARNESS
+from rashomon.harness.history.operations import pair_events
 
 Call = dict[str, Any]
 
@@ -64,6 +67,25 @@ def test_gaps_short_polls_and_late_messages_are_valid() -> None:
 def test_a_send_with_an_unknown_outcome_may_or_may_not_appear() -> None:
     calls = [send(7, None, 5, type="info"), send(8, 1)]
     assert verdict(*calls, poll_all([0, 7], [1, 8])) == verdict(*calls, poll_all([1, 8])) == "valid"
+
+
+@pytest.mark.parametrize(
+    ("logs", "is_awaited"),
+    [
+        ([], True),
+        ([[]], True),
+        ([[[0, 7]]], True),
+        ([[[0, 7], [2, 9]], [[0, 7]]], True),
+        ([[[0, 7], [2, 9]]], False),
+        ([[[0, 7], [1, 9]]], False),
+    ],
+)
+def test_final_polls_wait_for_a_message_only_if_a_log_may_lag(logs: list[list[Any]], is_awaited: bool) -> None:
+    final_polls = [poll_all(*pairs, replica=f"n{number}") for number, pairs in enumerate(logs)]
+    calls = [send(7, 0), send(9, None, 5, type="info"), send(8, 1), *final_polls]
+    steps = all_steps(pair_events(events_of(*calls)).operations)
+    assert bool(keys_with_missing_messages(steps)) == is_awaited
+    assert is_awaited or verdict(*calls) == "violation"
 
 
 def test_two_messages_at_one_offset() -> None:

@@ -27,6 +27,13 @@ class _WholeLog:
     last_by_replica: dict[str | None, PollStep] = field(default_factory=dict)
     """The last operation that reached the end of the log, for each replica."""
 
+    def may_still_show(self, send: SendStep) -> bool:
+        """Whether the message is missing, and some replica's log ends before the message's offset and may only lag."""
+        if canonical(send.message) in self.messages:
+            return False
+        logs = [poll.pairs_by_key.get(send.key) for poll in self.last_by_replica.values()]
+        return not logs or any(not pairs or send.offset is None or pairs[-1][0] < send.offset for pairs in logs)
+
 
 def _whole_logs(steps: Iterable[Step]) -> dict[str, _WholeLog]:
     whole_logs: dict[str, _WholeLog] = defaultdict(_WholeLog)
@@ -45,9 +52,12 @@ def _acknowledged(steps: Iterable[Step]) -> list[SendStep]:
 
 
 def keys_with_missing_messages(steps: Sequence[Step]) -> set[str]:
-    """Return the keys with an acknowledged message that no `poll_all` has returned."""
+    """Return the keys with an acknowledged message that no `poll_all` has returned, and that is worth waiting for.
+
+    Waiting cannot change the verdict if every replica has skipped the message's offset, or has another message there.
+    """
     whole_logs = _whole_logs(steps)
-    return {send.key for send in _acknowledged(steps) if canonical(send.message) not in whole_logs[send.key].messages}
+    return {send.key for send in _acknowledged(steps) if whole_logs[send.key].may_still_show(send)}
 
 
 class LostMessages:
