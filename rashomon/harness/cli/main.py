@@ -15,6 +15,7 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.harness.cli.options import signals_interrupt
 from rashomon.harness.database_url import hide_passwords
 from rashomon.harness.errors import EXIT_BAD_INPUT, EXIT_INTERRUPTED, EXIT_RUN_FAILED, RashomonError
+from rashomon.harness.history.gc_pause import garbage_collection_paused
 from rashomon.harness.history.values import visible
 from rashomon.node.registry import renamed, unknown_name
 
@@ -72,7 +73,8 @@ class _Group(click.Group):
         if name not in COMMANDS:
             return None
         module, _, attribute = COMMANDS[name][0].partition(":")
-        command: click.Command = getattr(import_module(f"rashomon.harness.cli.{module}"), attribute)
+        with garbage_collection_paused():  # nearly all objects that imports create stay alive
+            command: click.Command = getattr(import_module(f"rashomon.harness.cli.{module}"), attribute)
         return command
 
     def format_commands(self, context: click.Context, formatter: click.HelpFormatter) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Collection, Iterator, Sequence
+from copy import deepcopy
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -90,7 +91,7 @@ def promised_keys(protocol: str) -> dict[str, Any]:
     A user's protocol inherits these keys from the built-in protocol that it is derived from. If there is no such
     protocol, it is expected to tolerate all the default faults of `tolerance.yaml`.
     """
-    campaign = yaml.safe_load(TOLERANCE.read_text("utf-8"))
+    campaign = deepcopy(_parse_tolerance())
     promised: dict[str, dict[str, Any]] = {}
     for case in campaign["cases"]:
         systems = case.pop("systems")
@@ -227,6 +228,11 @@ def _count_faults(names: Collection[str], spec: RunSpec) -> int:
 
 def _faults(spec: RunSpec) -> list[FaultChoice]:
     return [choice for stream in spec.nemesis.streams for choice in stream.choices]
+
+
+@functools.cache
+def _parse_tolerance() -> Any:
+    return yaml.safe_load(TOLERANCE.read_text("utf-8"))
 
 
 @functools.cache
