@@ -34,7 +34,7 @@ from rashomon.harness.history.operations import HistoryOperation, PairedOperatio
 from tests.support.brute import linearizable, operation
 from tests.support.histories import MAKERS, history_with_single_anomaly, linearizable_history
 from tests.support.snapshots import wording
-from tests.support.soundness import history_count, report
+from tests.support.soundness import REQUESTED_COUNT, history_count, report
 
 
 def at(process: int, f: str, value: object, result: object, call: float, returned: float | None) -> HistoryOperation:
@@ -684,7 +684,9 @@ def test_a_part_of_a_linearizable_history_is_linearizable(name: str) -> None:
     report(f"{name}, parts", wanted, wanted)
 
 
-LONG = ("counter, amounts", "kv, few values", "queue, few values", "stack, few values", "mailbox")
+COSTLY = ("queue, few values", "stack, few values")
+"""The proof of one finding in 100 operations can take a minute for these histories."""
+LONG = ("counter, amounts", "kv, few values", "mailbox", *COSTLY)
 
 
 @pytest.mark.parametrize(
@@ -693,14 +695,15 @@ LONG = ("counter, amounts", "kv, few values", "queue, few values", "stack, few v
 def test_findings_are_small(name: str) -> None:
     """Findings on random corrupted histories have a median of at most 4 operations and a maximum of 8.
 
-    Setting `RASHOMON_SOUNDNESS` raises the number of histories to 200.
+    Setting `RASHOMON_SOUNDNESS` raises the number of histories to 200, and gives all of them 100 operations.
     """
-    seed, wanted = 62, history_count(2 if name in ("queue, few values", "stack, few values") else 4, at_most=200)
+    seed, wanted = 62, history_count(4, at_most=200)
+    length = 50 if name in COSTLY and REQUESTED_COUNT is None else 100
     chance, model = random.Random(seed), MAKERS[name].model
     sizes: list[int] = []
     unverified = 0
     while len(sizes) < wanted:
-        history = history_with_single_anomaly(name, chance, 100)
+        history = history_with_single_anomaly(name, chance, length)
         # A long limit: a busy machine takes longer than the usual minute, and would leave the finding unverified.
         for finding in run_check(model, history, Limits(time_seconds=250)).findings[:1]:
             sizes.append(len(finding.operations))

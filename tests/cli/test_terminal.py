@@ -11,7 +11,7 @@ import pytest
 
 from rashomon.harness.cli.terminal import console, plain_table, print_indented
 
-RUN = "{cluster: simulated, systems: primary-backup, replicas: 3, duration_seconds: 2}"
+RUN = "{cluster: simulated, systems: primary-backup, replicas: 3, duration_seconds: 2, clients: {rate_per_second: 100}}"
 
 
 def in_terminal(*arguments: object) -> tuple[int, str]:

@@ -125,6 +125,7 @@ def test_any_message_and_record_of_an_unknown_protocol_may_be_a_trigger() -> Non
 @pytest.mark.long
 @pytest.mark.parametrize("protocol", [name for name in PROTOCOLS.paths if protocol_traits(name).trigger_messages])
 def test_all_listed_messages_and_records_exist(protocol: str) -> None:
+    traits = protocol_traits(protocol)
     sent, written = set(), set()
     for seed in range(12):
         for step in simulate(generate_run(promised_cases(protocol)[0], seed), trace=True).trace or []:
@@ -132,5 +133,7 @@ def test_all_listed_messages_and_records_exist(protocol: str) -> None:
                 sent.add(step["message"].get("type"))
             elif step["what"] == "append":
                 written.add(step["record"].get("type"))
-    assert set(protocol_traits(protocol).trigger_messages) <= sent
-    assert set(protocol_traits(protocol).trigger_records) <= written
+        if set(traits.trigger_messages) <= sent and set(traits.trigger_records) <= written:
+            break
+    assert set(traits.trigger_messages) <= sent
+    assert set(traits.trigger_records) <= written
