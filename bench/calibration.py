@@ -1,13 +1,14 @@
 """Compares the figures of `rashomon maelstrom test` with those that Maelstrom's guide publishes for the same test.
 
     python bench/calibration.py                       the topologies grid, line and tree4
+    python bench/calibration.py --clock virtual       independent of the machine's load
     python bench/calibration.py --topologies total    580,000 messages in 20 seconds: needs a fast, idle machine
 
 25 nodes forward each broadcast message once to their neighbors, without retries (tests/programs/go/flood, which needs Go).
 Clients send 100 requests per second for 20 seconds, and each message between nodes takes 100 ms. The published figures are
 from doc/03-broadcast/02-performance.md in Maelstrom's repository.
 
-The nodes run in real time, so a busy machine adds to the latencies. Each row therefore shows the load average. The exit code
+In real time, a busy machine adds to the latencies. Each row therefore shows the load average. The exit code
 is 1 if a figure deviates by more than 10%.
 """
 
@@ -21,6 +22,8 @@ import sys
 import tempfile
 from pathlib import Path
 
+import yaml
+
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from tests.support.programs import program
@@ -32,17 +35,25 @@ PUBLISHED = {
     "tree4": {"msgs-per-op": 12.0, "median ms": 386, "max ms": 505},
     "total": {"msgs-per-op": 290.6, "median ms": 77, "max ms": 97},
 }
-TEST = "maelstrom test -w broadcast --node-count 25 --time-limit 20 --rate 100 --latency 100 --json"
+TEST = "maelstrom test -w broadcast --node-count 25 --time-limit 20 --rate 100 --latency 100"
 
 
-def measure(topology: str, seed: int) -> dict[str, float]:
-    with tempfile.TemporaryDirectory() as results:
-        options = ["--bin", *program("go/flood"), "--topology", topology, "--seed", str(seed), "--results", results]
-        command = [sys.executable, "-m", "rashomon", *TEST.split(), *options]
-        finished = subprocess.run(command, capture_output=True, text=True, check=False)
+def rashomon(*arguments: str | Path) -> str:
+    command = [sys.executable, "-m", "rashomon", *arguments]
+    finished = subprocess.run(command, capture_output=True, text=True, check=False)
     if finished.returncode:
         sys.exit(finished.stderr)
-    figures = json.loads(finished.stdout)["runs"][0]["figures"]
+    return finished.stdout
+
+
+def measure(topology: str, seed: int, clock: str) -> dict[str, float]:
+    options = ["--bin", *program("go/flood"), "--topology", topology, "--seed", str(seed)]
+    campaign = yaml.safe_load(rashomon(*TEST.split(), *options, "--dry-run"))
+    campaign["systems"]["maelstrom"]["clock"] = clock
+    with tempfile.TemporaryDirectory() as directory:
+        path = Path(directory, "calibration.yaml")
+        path.write_text(yaml.safe_dump(campaign), "utf-8")
+        figures = json.loads(rashomon("run", path, "--results", directory, "--json"))["runs"][0]["figures"]
     latencies = figures["stable-latencies"]
     return {"msgs-per-op": figures["msgs-per-op"]["servers"], "median ms": latencies["0.5"], "max ms": latencies["1"]}
 
@@ -51,12 +62,13 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--topologies", nargs="+", choices=PUBLISHED, default=["grid", "line", "tree4"])
     parser.add_argument("--seeds", nargs="+", type=int, default=[1])
+    parser.add_argument("--clock", choices=["real", "virtual"], default="real")
     arguments = parser.parse_args()
     deviations = []
     for topology in arguments.topologies:
         for seed in arguments.seeds:
             cells = []
-            for name, value in measure(topology, seed).items():
+            for name, value in measure(topology, seed, arguments.clock).items():
                 cells.append(f"{name} {value:.1f}")
                 if published := PUBLISHED[topology].get(name):
                     deviations.append(value / published - 1)

@@ -92,7 +92,7 @@ class _Number(click.FloatRange):
         return int(number) if number.is_integer() else number
 
 
-class _Name(click.ParamType):
+class _Name(click.types.StringParamType):
     """One of several known names. A misspelled name gets a suggestion."""
 
     def __init__(self, kind: str, known: Iterable[str]) -> None:
