@@ -9,9 +9,12 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.harness.spec import ClientsSpec
 from rashomon.harness.systems.maelstrom.clients.client import TIMEOUT, Body, MalformedResponse
 from rashomon.harness.systems.maelstrom.clients.kafka import KafkaClient
+from rashomon.harness.workloads.client_process import ClientContext, OutcomeCounts, WorkloadClient
 from rashomon.harness.workloads.maelstrom.kafka import KafkaOptions, KafkaWorkload
+from rashomon.harness.workloads.pacing import Pace
 from rashomon.node.protocol import Outcome
 
 
@@ -22,17 +25,36 @@ def make(clients: int = 4, **options: Any) -> KafkaWorkload:
 @pytest.mark.parametrize(("clients", "keys", "writes_per_key"), [(4, 10, 16), (1, 1, 1), (3, 2, 5), (5, 3, 100)])
 def test_messages_are_unique_and_no_log_gets_too_many(clients: int, keys: int, writes_per_key: int) -> None:
     workload = make(clients, keys=keys, writes_per_key=writes_per_key)
-    operations = [workload.plan(process, number) for process in range(clients) for number in range(200)]
+    operations = [
+        workload.plan_in_step(process, number, lag=number * process // 7)
+        for process in range(clients)
+        for number in range(200)
+    ]
     sends = [operation for operation in operations if operation["f"] == "send"]
     assert len({send["value"] for send in sends}) == len(sends) > 0.45 * len(operations)
-    assert 0.9 * writes_per_key <= max(Counter(send["key"] for send in sends).values()) <= writes_per_key
+    assert 0.7 * writes_per_key <= max(Counter(send["key"] for send in sends).values()) <= writes_per_key
+
+
+def test_a_slow_client_sends_to_the_same_logs_as_a_fast_one() -> None:
+    spec = ClientsSpec(concurrency=2)
+    context = ClientContext(make(2), spec, ("n0",), 1, lambda event: {**event, "time": 0}, lambda: 0.0, OutcomeCounts())
+    fast, slow = (WorkloadClient(context, process, Pace(1, 2, 0)) for process in range(2))
+    keys: dict[WorkloadClient, set[str]] = {fast: set(), slow: set()}
+    for client in [fast, fast, slow] * 300:
+        operation = client.next_operation()
+        keys[client].add(operation["key"])
+        task = client.perform(operation)
+        next(task)
+        with pytest.raises(StopIteration):
+            task.send(Outcome.ok(None))
+    assert len(keys[slow] & keys[fast]) > 0.8 * len(keys[fast])
 
 
 def test_a_consumer_starts_at_its_own_offset_or_else_at_the_committed_one() -> None:
     workload, memory, starts = make(), dict[str, Any](), list[Any]()
     poll: Any = {"f": "poll", "key": "", "value": {"0": 0, "1": 0, "2": 0}}
     for _ in range(40):
-        workload.observe(poll, {"0": [[6, "x"], [8, "y"]]}, memory)
+        workload.observe(workload.bind(poll, memory), {"0": [[6, "x"], [8, "y"]]}, memory)
         workload.observe({"f": "assign", "key": "", "value": ["0", "1", "2"]}, {"0": 4, "1": 5, "2": -1}, memory)
         starts.append(tuple(workload.bind(poll, memory)["value"].values()))
     assert [offsets for offsets, _ in Counter(starts).most_common()] == [(9, 5, 0), (4, 5, 0)]

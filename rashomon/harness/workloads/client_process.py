@@ -360,6 +360,8 @@ class ClientContext:
     activity: ReplicaActivity = field(default_factory=ReplicaActivity)
     delays_retries: bool = True
     """Whether clients delay some retries to test late duplicates. Such delays would distort outages and latency."""
+    furthest_number: int = 0
+    """The highest operation number that a client has planned, including its lag. See `Workload.plan_in_step`."""
 
     @property
     def present_replicas(self) -> Sequence[str]:
@@ -379,6 +381,7 @@ class ClientProcess(ABC):
         """Maps each key that the client has used to the invocation time of its latest operation on that key."""
         self._number = 0
         """The number of operations that the client has sent, across all its process numbers."""
+        self._lag = 0
         self._memory: Memory = {}
         first = client_of(process, context.spec.concurrency)
         rng = rng_for(context.seed, "backoff", process)
@@ -393,8 +396,10 @@ class ClientProcess(ABC):
         """Return the task that performs all of this client's operations."""
 
     def next_operation(self) -> Operation:
-        workload = self.context.workload
-        return workload.bind(workload.plan(self.process, self._number), self._memory)
+        context, workload = self.context, self.context.workload
+        self._lag = max(self._lag, context.furthest_number - self._number)
+        context.furthest_number = self._number + self._lag
+        return workload.bind(workload.plan_in_step(self.process, self._number, self._lag), self._memory)
 
     def perform(self, operation: Operation, selector: ReplicaSelector | None = None) -> Task[Outcome | None]:
         """Send an operation, record it in the history, and return its outcome. Returns None if the history is closed."""

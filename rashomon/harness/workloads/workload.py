@@ -158,6 +158,14 @@ class Workload(ABC):
         arguments.
         """
 
+    def plan_in_step(self, process: int, number: int, lag: int) -> Operation:
+        """Like `plan`, for a client that has fallen `lag` operations behind the fastest client. The lag never decreases.
+
+        A workload whose keys are short-lived uses `number + lag` to choose the key, so that slow and fast clients still
+        compete for the same keys. Its `planned_part` must then omit the key. The default ignores the lag.
+        """
+        return self.plan(process, number)
+
     def bind(self, planned: Operation, memory: Mapping[str, Any]) -> Operation:
         """Return the operation to send, after adapting the planned operation to the results stored in `memory`.
 

@@ -2,7 +2,7 @@
 
 Keys are `"0"`, `"1"` and so on. There are `keys` active logs at any time. The first gets half of the sends, the second a
 quarter, and so on, and several clients in a row send to the same log. A log that has had `writes_per_key` sends is replaced by
-a new log.
+a new log. A client that falls behind skips ahead to the logs that the other clients use.
 
 Every 32nd operation of a client is an `assign` of up to three logs that are in use at about that time. Its polls then ask for
 these logs, starting at the client's own offset if it already had the log, else at the committed offset, else at 0. One in four
@@ -22,6 +22,7 @@ from rashomon.harness.checkers.models.kafka.steps import ASSIGN, POLL, POLL_ALL,
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import pair_events
 from rashomon.harness.workloads.eventual import EventualOptions, EventualWorkload
+from rashomon.harness.workloads.pacing import client_of
 from rashomon.harness.workloads.workload import FinalOperation, Memory, WorkloadTraits
 from rashomon.node.machine import Operation
 
@@ -65,31 +66,36 @@ class KafkaWorkload(EventualWorkload):
     options: KafkaOptions
 
     def plan(self, process: int, number: int) -> Operation:
-        assignment, place = divmod(number, _OPERATIONS_PER_ASSIGNMENT)
-        serial = self.unique_number(process, number)
+        return self.plan_in_step(process, number, 0)
+
+    def plan_in_step(self, process: int, number: int, lag: int) -> Operation:
+        place, client = number % _OPERATIONS_PER_ASSIGNMENT, client_of(process, self.clients)
+        # One operation of each pair is a send, so every send has its own place in the order, and no log gets too many.
+        pair, is_second = divmod(number, 2)
+        if place and is_second == (random_share_for(self.seed, "send", client, pair) < 0.5):
+            key = self._key_of_send(self.unique_number(process, pair + lag // 2))
+            return {"f": SEND, "key": key, "value": self.unique_number(process, number)}
+        keys = self._assigned_keys(client, number - place + lag)
         if place == 0:
-            return {"f": ASSIGN, "key": "", "value": self._assigned_keys(process, assignment)}
-        # Exactly one of every two consecutive operations is a send, so that no log gets too many.
-        if serial % 2 == (random_share_for(self.seed, "sender", serial // 2) < 0.5):
-            return {"f": SEND, "key": self._key_of_send(serial // 2), "value": serial}
-        return {"f": POLL, "key": "", "value": dict.fromkeys(self._assigned_keys(process, assignment), 0)}
+            return {"f": ASSIGN, "key": "", "value": keys}
+        return {"f": POLL, "key": "", "value": dict.fromkeys(keys, 0)}
 
     def bind(self, planned: Operation, memory: Mapping[str, Any]) -> Operation:
-        if planned["f"] != POLL:
-            return planned
-        offset_by_key = memory.get("offsets", {})
-        return {**planned, "value": {key: offset_by_key.get(key, 0) for key in planned["value"]}}
+        """Make a poll continue at the client's offsets. A client that has none keeps the planned keys, and starts at 0."""
+        if planned["f"] == POLL and memory.get("offsets"):
+            return {**planned, "value": dict(memory["offsets"])}
+        return planned
 
     def observe(self, operation: Operation, result: Any, memory: Memory) -> None:
         if operation["f"] == ASSIGN:
             self._assign(operation["value"], result if isinstance(result, dict) else {}, memory)
         elif operation["f"] == POLL:
-            offset_by_key = memory.setdefault("offsets", {})
-            for key, highest in highest_offsets(result).items():
-                offset_by_key[key] = max(highest + 1, offset_by_key.get(key, 0))
+            highest_by_key = highest_offsets(result)
+            starts = operation["value"].items()
+            memory["offsets"] = {key: max(start, highest_by_key.get(key, -1) + 1) for key, start in starts}
 
     def planned_part(self, operation: Operation) -> Any:
-        return {**operation, "value": sorted(operation["value"])} if operation["f"] == POLL else operation
+        return operation["f"], operation["value"] if operation["f"] == SEND else None
 
     def final_operations(self, keys: Sequence[str], replicas: Sequence[str]) -> list[FinalOperation]:
         limit = 2 * self.options.writes_per_key + 1  # leaves room for duplicates
@@ -111,12 +117,11 @@ class KafkaWorkload(EventualWorkload):
         known |= {} if is_replaced else memory.get("offsets", {})
         memory["offsets"] = {key: known.get(key, 0) for key in keys}
 
-    def _assigned_keys(self, process: int, assignment: int) -> list[str]:
-        """Return the keys of a few random sends during this assignment, or during the second half of the previous one."""
-        sends = _OPERATIONS_PER_ASSIGNMENT * self.clients / 2
-        client = self.unique_number(process, 0)
-        shares = (random_share_for(self.seed, "key", client, assignment, draw) for draw in range(_KEYS_PER_ASSIGNMENT))
-        return sorted({self._key_of_send(max(0, int((assignment - 0.5 + 1.5 * share) * sends))) for share in shares})
+    def _assigned_keys(self, client: int, start: int) -> list[str]:
+        """Return the keys of a few random sends during the assignment that begins with operation `start`, or shortly before."""
+        shares = (random_share_for(self.seed, "key", client, start, draw) for draw in range(_KEYS_PER_ASSIGNMENT))
+        numbers = (max(0.0, start + (1.5 * share - 0.5) * _OPERATIONS_PER_ASSIGNMENT) for share in shares)
+        return sorted({self._key_of_send(int(number * self.clients / 2)) for number in numbers})
 
     def _key_of_send(self, send: int) -> str:
         """Return the key for the run's sends, which are numbered from 0.
