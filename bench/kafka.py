@@ -26,7 +26,7 @@ OPERATIONS = 20_000
 CLIENTS = 4
 CASES = {
     "short logs, JSON lines": (KafkaOptions(), "jsonl", "valid"),
-    "short logs, EDN": (KafkaOptions(), "edn", "valid"),
+    "Maelstrom's EDN": (KafkaOptions(), "edn", "valid"),
     "logs of 1,000 messages": (KafkaOptions(writes_per_key=1_000), "jsonl", "valid"),
     "every tenth message lost": (KafkaOptions(), "jsonl", "violation"),
 }
@@ -52,10 +52,25 @@ def operation_events(process: int, operation: Any, result: Any, serial: int) -> 
     yield {"type": "ok", "process": process, "time": serial * 1_000_000 + 500_000, **operation, "result": result}
 
 
+def with_micro_operations(history: Iterator[dict[str, Any]]) -> Iterator[dict[str, Any]]:
+    """Convert sends and polls to Jepsen's notation. Each `assign` starts a new process, because it may replace the consumer."""
+    processes = list(range(CLIENTS + 1))
+    for event in history:
+        client, f, key, value, result = event["process"], event["f"], event["key"], event["value"], event.get("result")
+        if f == "assign" and event["type"] == "invoke":
+            processes[client] += len(processes)
+        if f == "send":
+            event |= {"key": "", "value": [[f, key, value]], "result": [[f, key, [result, value]]]}
+        elif f == "poll":
+            event |= {"value": [[f]], "result": [[f, result]]}
+        yield event | {"process": processes[client]}
+
+
 def cpu_seconds(operations: int, options: KafkaOptions, format: str, expected: str) -> float:
     with tempfile.TemporaryDirectory() as directory:
         file = Path(directory) / f"history.{format}"
-        write_history(events(operations, options, expected == "violation"), file, format)
+        history = events(operations, options, expected == "violation")
+        write_history(with_micro_operations(history) if format == "edn" else history, file, format)
         began = time.process_time()
         result = check(file)
         seconds = time.process_time() - began
@@ -66,7 +81,7 @@ def cpu_seconds(operations: int, options: KafkaOptions, format: str, expected: s
 
 def main() -> None:
     largest = int(sys.argv[1]) if sys.argv[1:] else 8
-    cpu_seconds(100, *CASES["short logs, EDN"])  # loads the modules
+    cpu_seconds(100, *CASES["Maelstrom's EDN"])  # loads the modules
     print(f"{'history':<26} {'operations':>10} {'CPU seconds':>12} {'per operation, relative':>24}")
     for name, case in CASES.items():
         shortest = cpu_seconds(OPERATIONS, *case)

@@ -54,9 +54,9 @@ def test_a_consumer_starts_at_its_own_offset_or_else_at_the_committed_one() -> N
     workload, memory, starts = make(), dict[str, Any](), list[Any]()
     poll: Any = {"f": "poll", "key": "", "value": {"0": 0, "1": 0, "2": 0}}
     for _ in range(40):
-        workload.observe(workload.bind(poll, memory), {"0": [[6, "x"], [8, "y"]]}, memory)
         workload.observe({"f": "assign", "key": "", "value": ["0", "1", "2"]}, {"0": 4, "1": 5, "2": -1}, memory)
         starts.append(tuple(workload.bind(poll, memory)["value"].values()))
+        workload.observe(workload.bind(poll, memory), {"0": [[6, "x"], [8, "y"]]}, memory)
     assert [offsets for offsets, _ in Counter(starts).most_common()] == [(9, 5, 0), (4, 5, 0)]
 
 
@@ -65,6 +65,19 @@ def test_every_log_is_polled_to_its_end_on_several_replicas() -> None:
     assert {(final.operation["key"], final.replica) for final in finals} == {
         (key, replica) for key in ("3", "7") for replica in ("n0", "n1")
     }
+
+
+def test_only_a_message_that_may_still_appear_is_waited_for() -> None:
+    calls = [("send", key, 7, 1) for key in "abcd"]
+    calls += [
+        ("poll_all", key, 9, pairs) for key, pairs in zip("abcd", [[[1, 7]], [[0, 6]], [[1, 8]], []], strict=True)
+    ]
+    events = [
+        {"type": kind, "process": 0, "f": f, "key": key, "value": value, "result": result}
+        for f, key, value, result in calls
+        for kind in ("invoke", "ok")
+    ]
+    assert make().keys_with_missing_writes(events, 0) == {"b", "d"}
 
 
 def execute(f: str, key: str, value: Any, respond: Callable[[Body], Body]) -> tuple[list[Body], Outcome]:
