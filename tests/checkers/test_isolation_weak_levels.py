@@ -39,3 +39,20 @@ def test_read_uncommitted_is_unknown_if_contradictory_lists_were_not_kept() -> N
     assert result.verdict == "unknown"
     assert snapshot("were not searched for unwritten values") in wording(result.sentence)
     assert check(history, "read-committed").verdict == "violation"
+
+
+def test_interleaved_writes_to_a_register_violate_read_uncommitted() -> None:
+    (finding,) = check(events("x:1 x~2 x:3 | x:2 x~3"), "read-uncommitted").findings
+    assert finding.anomaly == "dirty write"
+    assert finding.sentence.splitlines() == snapshot(
+        [
+            "Transactions wrote to the same keys in contradictory orders.",
+            "T1 (event 3) must come before T2 (event 4), because T1 wrote 1 to x, and then read the 2 that T2 wrote.",
+            "But T2 must come before T1, because T2 wrote 2 to x, and then read the 3 that T1 wrote.",
+        ]
+    )
+
+
+@pytest.mark.parametrize("text", ["x:1 y~2 y:1 | y:2 x~1 x:2", "x:1 y:1 x~2 y~2 | x:2 y:2", "x:1 x~2 | ! x:2 x~1"])
+def test_read_uncommitted_allows_dirty_reads_that_fit_one_order_of_the_writes(text: str) -> None:
+    assert check(events(text), "read-uncommitted").verdict == "valid"

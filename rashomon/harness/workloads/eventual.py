@@ -10,6 +10,7 @@ The final reads are not repeated if they miss a write, because the promise is th
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from typing import ClassVar
 
 from pydantic import Field
 
@@ -32,6 +33,8 @@ class EventualOptions(WorkloadOptions):
 class EventualWorkload(Workload):
     """Base class that adds a quiet period, and a final read for every client at the client's own replica."""
 
+    key: ClassVar[str] = ""
+    """The key of the single object that all clients share."""
     machine = ""
     only_if_named = True
     every_function_must_succeed = True
@@ -44,7 +47,7 @@ class EventualWorkload(Workload):
 
     def final_operation(self) -> Operation:
         """Return the operation that reads the whole state of a replica."""
-        return {"f": "read", "key": "", "value": None}
+        return {"f": "read", "key": self.key, "value": None}
 
     def final_operations(self, keys: Sequence[str], replicas: Sequence[str]) -> list[FinalOperation]:
         # A replica without clients must converge too.

@@ -22,6 +22,7 @@ class PnCounter(EventualWorkload):
 
     name = "pn-counter"
     summary = "Clients increment and decrement a counter, which must eventually be correct on all replicas."
+    key = "c"
     client_functions = ("add", "read")
     model = "eventual-counter"
     checkers = ("eventual-counter", "availability", "faults")
@@ -31,7 +32,7 @@ class PnCounter(EventualWorkload):
         choice = shared_rng_for(self.seed, process, number).randrange(len(self.deltas) + _READ_WEIGHT)
         if choice >= len(self.deltas):
             return self.final_operation()
-        return {"f": "add", "key": "", "value": self.deltas[choice]}
+        return {"f": "add", "key": self.key, "value": self.deltas[choice]}
 
 
 class GrowOnlyCounter(PnCounter):

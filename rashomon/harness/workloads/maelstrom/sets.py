@@ -17,6 +17,7 @@ class GrowOnlySet(EventualWorkload):
 
     name = "g-set"
     summary = "Clients add integers to a grow-only set, which must eventually be the same on all replicas."
+    key = "s"
     client_functions = ("add", "read")
     model = "eventual-set"
     checkers = ("eventual-set", "availability", "faults")
@@ -24,7 +25,7 @@ class GrowOnlySet(EventualWorkload):
     def plan(self, process: int, number: int) -> Operation:
         if random_share_for(self.seed, "is read", process, number) < 0.5:
             return self.final_operation()
-        return {"f": "add", "key": "", "value": self.unique_number(process, number)}
+        return {"f": "add", "key": self.key, "value": self.unique_number(process, number)}
 
 
 class Broadcast(GrowOnlySet):
