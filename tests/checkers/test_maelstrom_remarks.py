@@ -28,7 +28,13 @@ def gaps_of(history: Any, model: str) -> list[MaelstromGap]:
 )
 def test_a_key_that_vanishes(last: tuple[str, Any, Any], gaps: list[MaelstromGap]) -> None:
     history = []
-    for f, value, result in [("read", None, None), ("write", 0, None), ("cas", [3, 4], False), ("write", 1, None), last]:
+    for f, value, result in [
+        ("read", None, None),
+        ("write", 0, None),
+        ("cas", [3, 4], False),
+        ("write", 1, None),
+        last,
+    ]:
         event = {"process": 0, "f": f, "key": "7", "value": value}
         history += [{"type": "invoke", **event}, {"type": "ok", **event, "result": result}]
     assert gaps_of(history, "register") == gaps

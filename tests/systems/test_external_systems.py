@@ -84,6 +84,7 @@ def test_the_replicas_themselves_are_left_alone(tmp_path: Path, campaign: str, s
         (f"{ADDRESSES}\nprepare: ls", READ, snapshot("`prepare` is for replicas that Rashomon starts")),
         ("addresses: ['http://db1']", READ, snapshot("'http://db1' is not a valid address: write host:port")),
         (ADDRESSES, 'read: {request: "GET /value", result: ""}', snapshot("'read' has no {key}")),
+        (ADDRESSES, 'generate: {request: "POST /id"}', snapshot("'generate' has no `result`")),
         (
             "run: ls",
             'read: {request: "GET /{kye}", result: ""}',

@@ -201,7 +201,13 @@ def test_a_totally_available_store_is_read_committed_but_not_serializable(last_w
 def test_every_replica_is_read_after_the_quiet_period(tmp_path: Path, clients: int, reads: list[int]) -> None:
     """The replicas of this store never exchange their data."""
     workload = f"{{'{__name__}:SetOnStateMachine': {{quiet_seconds: 7}}}}"
-    spec = case(tmp_path, Correct, workload, f"clients: {{concurrency: {clients}, mode: pinned, rate_per_second: 50}}", replicas=3)
+    spec = case(
+        tmp_path,
+        Correct,
+        workload,
+        f"clients: {{concurrency: {clients}, mode: pinned, rate_per_second: 50}}",
+        replicas=3,
+    )
     events = simulate(spec).events
     begin = final_reads_begin(events)
     last_return = max(

@@ -16,12 +16,13 @@ from rashomon.node.registry import unknown_name
 
 _ADDRESS = re.compile(r"([\w.-]+|\[[\w.:%]+\])(:\d{1,5})?")
 HTTP_ARGUMENTS = ("key", "value", "old", "new")
+_OPERATIONS_WITHOUT_KEY = ("role", "echo", "generate")
 _REQUIRED_ARGUMENTS = {
-    **dict.fromkeys(("write", "enqueue", "append", "remove", "contains"), ("value",)),
+    **dict.fromkeys(("write", "enqueue", "append", "remove", "contains", "echo"), ("value",)),
     "cas": ("old", "new"),
 }
 """The placeholders that the HTTP request of each operation must contain, in addition to `{key}`."""
-_NEED_RESULT = ("read", "cas", "contains", "dequeue", "list", "look")
+_NEED_RESULT = ("read", "cas", "contains", "dequeue", "list", "look", "echo", "generate")
 _PROGRAM_SUFFIXES = (".py", ".js", ".mjs", ".cjs", ".ts", ".jar", ".sh", ".rb", ".pl", ".php", ".lua", ".exs", ".dll")
 _PLACEHOLDER = re.compile(r"(?<!\$)\{(\w+)\}")
 
@@ -149,7 +150,7 @@ class HttpDescription(BaseModel):
             if unknown := sorted((used | _placeholders_of(operation.headers)) - {*known}):
                 available = ", ".join(f"{{{placeholder}}}" for placeholder in known)
                 raise _problem(f"unknown placeholder {{{unknown[0]}}}: use one of {available}", name)
-            if name != "role" and "key" not in used:
+            if name not in _OPERATIONS_WITHOUT_KEY and "key" not in used:
                 sentence = (
                     f"{name!r} has no {{key}}: without it, the system cannot distinguish the keys that clients use"
                 )
