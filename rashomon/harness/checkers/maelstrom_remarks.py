@@ -31,8 +31,11 @@ def _derived_gap(finding: Finding, result: CheckResult) -> MaelstromGap | None:
         return None if has_appends else MaelstromGap.WRITE_CYCLES
     if finding.anomaly == "own write missed" and level == "read-committed":
         return MaelstromGap.OWN_WRITES
+    is_about_registers = "model" in result.statistics and all(
+        operation["f"] in ("read", "write", "cas") for operation in finding.operations
+    )
     # A minimal proof lists an operation that writes nothing only if the proof needs it.
-    if result.statistics.get("model") == "register" and finding.minimal and any(map(_is_rejection, finding.operations)):
+    if is_about_registers and finding.minimal and any(map(_is_rejection, finding.operations)):
         return MaelstromGap.REJECTED_REQUESTS
     return None
 

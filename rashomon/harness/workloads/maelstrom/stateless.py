@@ -9,7 +9,7 @@ from rashomon.node.machine import Operation
 _PAYLOADS = 1_000_000
 
 
-class Echo(Workload):
+class EchoWorkload(Workload):
     """Clients send a string, and expect the same string back.
 
     This workload shows that a node starts, reads requests and responds to them. The client of an external system needs the
@@ -30,7 +30,7 @@ class Echo(Workload):
         return {"f": "echo", "key": "", "value": f"Hello {payload}"}
 
 
-class UniqueIds(Workload):
+class UniqueIdsWorkload(Workload):
     """Clients request IDs, and no ID may be returned twice. An ID is any JSON value.
 
     This workload finds generators that collide across replicas, or that start again from the beginning after a restart. The
