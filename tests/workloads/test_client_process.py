@@ -25,7 +25,7 @@ from rashomon.harness.workloads.client_process import (
     WorkloadClient,
     send_with_retries,
 )
-from rashomon.harness.workloads.final_readers import FinalReads
+from rashomon.harness.workloads.final_readers import FinalReadRound
 from rashomon.harness.workloads.pacing import Pace
 from rashomon.harness.workloads.register import Register, RegisterOptions
 from rashomon.harness.workloads.workload import Workload
@@ -229,7 +229,7 @@ def test_clients_follow_the_leader_that_the_harness_knows() -> None:
     assert validate(world.events) == []
     world._stop_at = 100.0
     before = len(world.events)
-    world.run(list(FinalReads(world.context, world.clients, 50.0).readers))
+    world.run(list(FinalReadRound(world.context, world.clients, 50.0).readers))
     assert {event["replica"] for event in world.events[before:]} == {"n3"}
 
 
@@ -267,7 +267,7 @@ def test_final_reads_share_the_keys_and_count_the_unread_keys() -> None:
     world = World(ok)
     world.run(world.clients)
     world._stop_at = 100.0
-    final = FinalReads(world.context, world.clients, 5.0)
+    final = FinalReadRound(world.context, world.clients, 5.0)
     before = len(world.events)
     world.run(list(final.readers))
     assert final.failed_count == 0
@@ -285,7 +285,7 @@ def test_final_reads_give_up_in_time() -> None:
     world.run(world.clients)
     world._stop_at = 100.0
     began = world.seconds
-    final = FinalReads(world.context, world.clients, 3.0)
+    final = FinalReadRound(world.context, world.clients, 3.0)
     world.run(list(final.readers))
     requested_keys = {event["key"] for event in world.events}
     assert final.failed_count == 3 * len(requested_keys)

@@ -70,7 +70,7 @@ _MINIMIZED = ("overwritten in its past", "replicas disagree", "causal cycle")
 
 
 @dataclass(eq=False)
-class Node:
+class CausalOperation:
     """An operation in the causality graph."""
 
     operation: HistoryOperation
@@ -79,9 +79,9 @@ class Node:
     """The position of the operation in its session, starting at 1."""
     read: Any = NO_VALUE
     written: Any = NO_VALUE
-    previous: Node | None = None
+    previous: CausalOperation | None = None
     """The previous operation of the same session."""
-    source: Node | None = None
+    source: CausalOperation | None = None
     """The write whose value this operation read."""
     clock: list[int] = field(default_factory=list)
     """The vector clock of this operation.
@@ -94,7 +94,7 @@ class Node:
     def key(self) -> str:
         return self.operation.key
 
-    def causes(self) -> list[tuple[Node, int]]:
+    def causes(self) -> list[tuple[CausalOperation, int]]:
         """Return the immediate causal predecessors, each with its distance: 0 within the same session, and 1 otherwise."""
         previous = [] if self.previous is None else [(self.previous, 0)]
         return previous if self.source is None else [*previous, (self.source, 1)]
@@ -104,7 +104,7 @@ class _SessionWrites(NamedTuple):
     """The writes of one session to one key, in session order."""
 
     numbers: list[int]
-    nodes: list[Node]
+    nodes: list[CausalOperation]
 
 
 class CausalGraph:
@@ -113,14 +113,14 @@ class CausalGraph:
     def __init__(self, record: PairedOperations, final_from: float = float("inf")) -> None:
         """`final_from` is the position in the history at which the final reads begin."""
         self.skipped = ambiguous_keys(record.operations)
-        self.nodes: list[Node] = []
-        self.unexplained: list[tuple[Anomaly, str, Node, list[HistoryOperation]]] = []
+        self.nodes: list[CausalOperation] = []
+        self.unexplained: list[tuple[Anomaly, str, CausalOperation, list[HistoryOperation]]] = []
         """The reads that no valid write explains, as tuples of (anomaly, text of the finding, read, operations of the
         proof).
         """
         self.sessions = 0
-        self._writes_by_value: dict[tuple[str, Hashable], Node] = {}
-        self._effects: dict[Node, list[tuple[Node, int]]] = {}
+        self._writes_by_value: dict[tuple[str, Hashable], CausalOperation] = {}
+        self._effects: dict[CausalOperation, list[tuple[CausalOperation, int]]] = {}
         self._add_nodes(record, final_from)
         self._find_sources(record)
         self._columns: dict[int, int] = {}
@@ -140,7 +140,7 @@ class CausalGraph:
             for read in record.operations
             if read.type == "ok" and _read_value(read) is not NO_VALUE and _read_value(read) is not None
         }
-        latest_by_process: dict[int | str, Node] = {}
+        latest_by_process: dict[int | str, CausalOperation] = {}
         for operation in record.operations:
             written = written_value(operation)
             if operation.key in self.skipped:
@@ -152,9 +152,9 @@ class CausalGraph:
             previous = latest_by_process.get(operation.process) if operation.began < final_from else None
             if previous is None:
                 self.sessions += 1
-                node = Node(operation, self.sessions, 1)
+                node = CausalOperation(operation, self.sessions, 1)
             else:
-                node = Node(operation, previous.session, previous.number + 1, previous=previous)
+                node = CausalOperation(operation, previous.session, previous.number + 1, previous=previous)
             if operation.type == "ok":
                 latest_by_process[operation.process] = node
             else:
@@ -187,7 +187,7 @@ class CausalGraph:
             elif source is not node:
                 node.source = source
 
-    def effects(self, node: Node) -> list[tuple[Node, int]]:
+    def effects(self, node: CausalOperation) -> list[tuple[CausalOperation, int]]:
         """Return the immediate causal successors of a node, each with its distance: 0 within the same session, and 1
         otherwise.
         """
@@ -197,17 +197,19 @@ class CausalGraph:
                     self._effects.setdefault(cause, []).append((effect, distance))
         return self._effects.get(node, [])
 
-    def sorted(self, earlier: Mapping[Node, Sequence[Node]] | None = None) -> list[Node]:
+    def sorted(
+        self, earlier: Mapping[CausalOperation, Sequence[CausalOperation]] | None = None
+    ) -> list[CausalOperation]:
         """Return the nodes in topological order. `earlier` maps a node to additional nodes that must precede it.
 
         Raises `graphlib.CycleError` if the graph has a cycle.
         """
-        sorter: TopologicalSorter[Node] = TopologicalSorter()
+        sorter: TopologicalSorter[CausalOperation] = TopologicalSorter()
         for node in self.nodes:
             sorter.add(node, *(cause for cause, _ in node.causes()), *((earlier or {}).get(node, ())))
         return list(sorter.static_order())
 
-    def set_clocks(self, nodes: Iterable[Node], budget: Budget) -> None:
+    def set_clocks(self, nodes: Iterable[CausalOperation], budget: Budget) -> None:
         """Compute the vector clocks. `nodes` must be in topological order."""
         empty = [0] * len(self._columns)
         for node in nodes:
@@ -219,13 +221,13 @@ class CausalGraph:
             node.clock = list(map(max, node.clock, source.clock))
             node.clock[self._columns[source.session]] = source.number
 
-    def is_cause(self, write: Node, node: Node) -> bool:
+    def is_cause(self, write: CausalOperation, node: CausalOperation) -> bool:
         """Return whether `write` causally precedes `node`."""
         if write.session == node.session:
             return write.number < node.number
         return node.clock[self._columns[write.session]] >= write.number
 
-    def other_writes(self, node: Node) -> list[Node]:
+    def other_writes(self, node: CausalOperation) -> list[CausalOperation]:
         """Return each session's last write to the node's key within the node's causal past.
 
         The write whose value the node read is omitted.
@@ -349,7 +351,7 @@ class Causal(Checker):
                 index += 1
         return smaller
 
-    def _add_cycle(self, cycle: list[Node]) -> None:
+    def _add_cycle(self, cycle: list[CausalOperation]) -> None:
         self._broken += 1
         lines = [
             "Operations depend on each other in a causal cycle.",
@@ -359,9 +361,9 @@ class Causal(Checker):
         sentence = "\n".join(lines)
         self._add("causal cycle", sentence, cycle[0].key, [node.operation for node in cycle])
 
-    def _add_overwritten(self, graph: CausalGraph, read: Node) -> None:
+    def _add_overwritten(self, graph: CausalGraph, read: CausalOperation) -> None:
         """Add a finding for a stale read, using the overwriting write whose causal path crosses the fewest sessions."""
-        back = _shortest_paths(read, Node.causes)
+        back = _shortest_paths(read, CausalOperation.causes)
         onward = {} if read.source is None else _shortest_paths(read.source, graph.effects)
         overwriting = [
             node
@@ -426,9 +428,9 @@ class Convergent(Causal):
         return replace(result, verdict="violation", sentence=sentence, findings=[*self._findings, *result.findings])
 
     def _check_reads(self, graph: CausalGraph, budget: Budget) -> None:
-        earlier: dict[Node, list[Node]] = {}
+        earlier: dict[CausalOperation, list[CausalOperation]] = {}
         """For each write, the writes that must precede it according to the reads."""
-        shown_by: dict[tuple[Node, Node], Node] = {}
+        shown_by: dict[tuple[CausalOperation, CausalOperation], CausalOperation] = {}
         """For each pair of an earlier and a later write, the read that establishes their order."""
         for node in graph.nodes:
             budget.check()
@@ -450,13 +452,15 @@ class Convergent(Causal):
         except CycleError as error:
             self._add_disagreement(error.args[1][:-1], shown_by)
 
-    def _add_disagreement(self, cycle: list[Node], shown_by: dict[tuple[Node, Node], Node]) -> None:
+    def _add_disagreement(
+        self, cycle: list[CausalOperation], shown_by: dict[tuple[CausalOperation, CausalOperation], CausalOperation]
+    ) -> None:
         self._broken += 1
         proof, parts = [], []
         for node, following in zip(cycle, [*cycle[1:], cycle[0]], strict=True):
             read = shown_by.get((node, following))
             if read is not None:
-                path = _path_from(_shortest_paths(read, Node.causes), node)
+                path = _path_from(_shortest_paths(read, CausalOperation.causes), node)
                 proof += [*_without_detours(path), following]
                 value, before = show(written_value(following.operation)), show(written_value(node.operation))
                 parts.append(
@@ -494,10 +498,12 @@ class _Step(NamedTuple):
     """The length of a shortest path to a node, and the previous node on that path."""
 
     distance: int
-    previous: Node | None
+    previous: CausalOperation | None
 
 
-def _shortest_paths(start: Node, neighbors: Callable[[Node], list[tuple[Node, int]]]) -> dict[Node, _Step]:
+def _shortest_paths(
+    start: CausalOperation, neighbors: Callable[[CausalOperation], list[tuple[CausalOperation, int]]]
+) -> dict[CausalOperation, _Step]:
     """Return the shortest paths from `start` to all reachable nodes. Each edge has a length of 0 or 1."""
     steps = {start: _Step(0, None)}
     queue = deque([start])
@@ -514,7 +520,7 @@ def _shortest_paths(start: Node, neighbors: Callable[[Node], list[tuple[Node, in
     return steps
 
 
-def _path_from(steps: dict[Node, _Step], end: Node) -> list[Node]:
+def _path_from(steps: dict[CausalOperation, _Step], end: CausalOperation) -> list[CausalOperation]:
     """Return the path from `end` back to the start of the shortest paths, both included."""
     path = [end]
     while (previous := steps[path[-1]].previous) is not None:
@@ -522,7 +528,7 @@ def _path_from(steps: dict[Node, _Step], end: Node) -> list[Node]:
     return path
 
 
-def _without_detours(path: Sequence[Node]) -> list[Node]:
+def _without_detours(path: Sequence[CausalOperation]) -> list[CausalOperation]:
     """Shorten a causal path by keeping only the first and last node of each consecutive run of nodes in one session."""
     inner = zip(path, path[1:], path[2:], strict=False)
     ends = [node for before, node, after in inner if not before.session == node.session == after.session]
@@ -532,12 +538,12 @@ def _without_detours(path: Sequence[Node]) -> list[Node]:
 # ---- sentences
 
 
-def _describe(node: Node) -> str:
+def _describe(node: CausalOperation) -> str:
     """Format an operation as a clause: `p3 wrote 5 to x (n1)`."""
     return f"{who(node.operation)} {_describe_action(node)}"
 
 
-def _describe_action(node: Node) -> str:
+def _describe_action(node: CausalOperation) -> str:
     """Format an operation without its process: `wrote 5 to x (n1)`."""
     operation = node.operation
     if node.read is NO_VALUE or operation.f not in READS:
@@ -547,10 +553,10 @@ def _describe_action(node: Node) -> str:
     return f"{verb} {single_line(operation.key)}{via(operation)}"
 
 
-def _describe_path(nodes: Sequence[Node]) -> list[str]:
+def _describe_path(nodes: Sequence[CausalOperation]) -> list[str]:
     """Describe a causal path with one sentence per session, such as `p1 wrote 1 to x (n1) and then wrote 2 to y (n1).`"""
     parts: list[str] = []
-    previous: Node | None = None
+    previous: CausalOperation | None = None
     for node in nodes:
         if previous is not None and previous.session == node.session:
             parts[-1] += f" and then {_describe_action(node)}"

@@ -10,7 +10,7 @@ from rashomon.harness.engine.scenario import scenario_clients
 from rashomon.harness.history.events import Event
 from rashomon.harness.spec import ClientsSpec, ScenarioSpec
 from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, OutcomeCounts, WorkloadClient
-from rashomon.harness.workloads.final_readers import FinalReads, ReplicaReader, used_keys
+from rashomon.harness.workloads.final_readers import FinalReadRound, ReplicaReader, used_keys
 from rashomon.harness.workloads.pacing import Pace
 from rashomon.harness.workloads.replica_activity import ReplicaActivity
 from rashomon.harness.workloads.workload import FinalOperation, Workload
@@ -111,9 +111,11 @@ class Clients:
         """Send the workload's final operations once, from new clients. Returns the number that did not succeed in time."""
         return self.send_final_operations(None, timeout_seconds).failed_count
 
-    def send_final_operations(self, operations: Sequence[FinalOperation] | None, timeout_seconds: float) -> FinalReads:
+    def send_final_operations(
+        self, operations: Sequence[FinalOperation] | None, timeout_seconds: float
+    ) -> FinalReadRound:
         """Send one round of final operations from new clients, wait until the round is over, and return it."""
-        reads = FinalReads(self._context, self._clients, timeout_seconds, operations)
+        reads = FinalReadRound(self._context, self._clients, timeout_seconds, operations)
         self._run_to_the_end(reads.readers, timeout_seconds)
         return reads
 

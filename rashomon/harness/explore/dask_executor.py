@@ -36,7 +36,13 @@ from pebble import ProcessExpired
 
 import rashomon
 from rashomon.harness.errors import BadInput, RashomonError
-from rashomon.harness.explore.executor import CallFailed, LocalExecutor, RemoteExecutor, WorkersLost, describe_error
+from rashomon.harness.explore.executor import (
+    LocalExecutor,
+    RemoteCallFailed,
+    RemoteExecutor,
+    WorkersLost,
+    describe_error,
+)
 
 CONNECT_SECONDS = 10.0
 WORKER_SECONDS = 60.0  # how long to wait for the first worker: some clusters start workers only when they are needed
@@ -55,7 +61,7 @@ Results = list[tuple[Any, BaseException | None]]
 class DaskExecutor(RemoteExecutor):
     """Executes calls on a running Dask cluster. Unfinished calls are abandoned at the end of the `with` block.
 
-    A future raises `WorkersLost` if the connection to the cluster is lost, and `CallFailed` if the call raised an
+    A future raises `WorkersLost` if the connection to the cluster is lost, and `RemoteCallFailed` if the call raised an
     exception other than a `RashomonError`. Other errors are the same as for `LocalExecutor`.
     """
 
@@ -174,7 +180,7 @@ class DaskExecutor(RemoteExecutor):
 def _batch_error(error: BaseException) -> Exception:
     """Convert the Dask error of a failed batch into the exception that each of its futures raises."""
     if type(error).__name__ == "KilledWorker":
-        return CallFailed("every Dask worker that tried to execute this task died")
+        return RemoteCallFailed("every Dask worker that tried to execute this task died")
     return WorkersLost(f"a Dask worker cannot execute runs: {error}")
 
 
@@ -304,7 +310,7 @@ def _result(future: Future[Any]) -> tuple[Any, BaseException | None]:
     can_send_as_is = isinstance(error, ProcessExpired | RashomonError) or (
         isinstance(error, TimeoutError) and error.__cause__ is None
     )
-    return None, error if can_send_as_is else CallFailed(describe_error(error))
+    return None, error if can_send_as_is else RemoteCallFailed(describe_error(error))
 
 
 def end_processes(token: str, only_idle: bool = False) -> None:

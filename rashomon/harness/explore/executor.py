@@ -71,7 +71,7 @@ class LocalExecutor(Executor):
         self.shutdown(cancel_futures=True)
 
 
-class CallFailed(Exception):
+class RemoteCallFailed(Exception):
     """A call raised an exception on a remote machine. The message is the formatted traceback or other description of it."""
 
 
@@ -111,7 +111,7 @@ def executor_or_local(
 
 def describe_error(error: BaseException) -> str:
     """Describe why a call failed: with a sentence if its process timed out or died, and otherwise with the traceback."""
-    if isinstance(error, CallFailed):
+    if isinstance(error, RemoteCallFailed):
         return str(error)
     if isinstance(error, ProcessExpired):
         code = error.exitcode

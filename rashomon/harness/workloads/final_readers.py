@@ -23,7 +23,7 @@ _FIRST_PAUSE_SECONDS = 0.05
 _MAX_PAUSE_SECONDS = 1.0
 
 
-class FinalReads:
+class FinalReadRound:
     """One round of final reads, distributed among new client processes. A failed read is retried on other replicas."""
 
     def __init__(
@@ -86,7 +86,7 @@ class FinalReads:
 class FinalReader(ClientProcess):
     """Takes final operations from its round's queue, and retries each operation until it succeeds or a limit is reached."""
 
-    def __init__(self, context: ClientContext, process: int, round: FinalReads) -> None:
+    def __init__(self, context: ClientContext, process: int, round: FinalReadRound) -> None:
         super().__init__(context, process, moves=True)
         self._round = round
         self._any_replica = ReplicaSelector(context.replicas, 0, True, rng_for(context.seed, "any replica", process))

@@ -14,7 +14,7 @@ import click
 
 from rashomon.harness.cli.json_output import json_option
 from rashomon.harness.cli.maelstrom.nemesis import VARIANTS_BY_FAULT
-from rashomon.harness.cli.maelstrom.settings import Concurrency, MaelstromSettings
+from rashomon.harness.cli.maelstrom.settings import ClientCount, MaelstromSettings
 from rashomon.harness.cli.options import results_option
 from rashomon.harness.errors import BadInput
 from rashomon.harness.spec import MAX_PROGRAM_REPLICAS
@@ -109,11 +109,11 @@ def _split_list(text: str) -> tuple[str, ...]:
     return tuple(filter(None, (item.strip() for item in text.split(","))))
 
 
-def _parse_concurrency(context: click.Context, parameter: click.Parameter, text: str) -> Concurrency:
+def _parse_concurrency(context: click.Context, parameter: click.Parameter, text: str) -> ClientCount:
     match = re.fullmatch(r"([0-9]{1,9})(n?)", text)
     if match is None or not int(match[1]):
         raise BadInput(f"--concurrency {text}: give a number of clients such as 10, or a number per node such as 2n")
-    return Concurrency(int(match[1]), is_per_node=bool(match[2]))
+    return ClientCount(int(match[1]), is_per_node=bool(match[2]))
 
 
 def _parse_availability(context: click.Context, parameter: click.Parameter, text: str | None) -> float | None:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 
-class Concurrency(NamedTuple):
+class ClientCount(NamedTuple):
     """The value of `--concurrency`: a number of clients, either in total (`10`) or for each node (`2n`)."""
 
     clients: int
@@ -25,7 +25,7 @@ class MaelstromSettings:
     """The names of the nodes, from `--node-count`, or else from `--nodes-file`, `--nodes` and `--node`."""
     time_limit: float
     rate: float
-    concurrency: Concurrency
+    concurrency: ClientCount
     latency: float
     latency_dist: str
     topology: str

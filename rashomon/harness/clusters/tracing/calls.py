@@ -46,7 +46,7 @@ class Descriptor(NamedTuple):
 
 
 @dataclass(eq=False, slots=True)
-class SystemCall:
+class LoggedCall:
     """A system call. `result` and `is_interrupted` are valid once it has ended."""
 
     thread: int
@@ -100,7 +100,7 @@ def parse_path(text: bytes) -> str:
     return os.fsdecode(_unescape(text) if b"\\" in text else text)
 
 
-def read_calls(traces: Iterable[Path]) -> Iterator[tuple[SystemCall, bool]]:
+def read_calls(traces: Iterable[Path]) -> Iterator[tuple[LoggedCall, bool]]:
     """Yield `(call, False)` when a call begins and `(call, True)` when it ends, for all traces in time order.
 
     A call that creates a thread or process already has its result (the child's ID) when its beginning is yielded,
@@ -109,7 +109,7 @@ def read_calls(traces: Iterable[Path]) -> Iterator[tuple[SystemCall, bool]]:
     with ExitStack() as stack:
         files = [stack.enter_context(trace.open("rb", buffering=2**20)) for trace in traces]
         lines = heapq.merge(*files, key=lambda line: line[:40].split()[1:2])
-        held_back: list[tuple[SystemCall, bool]] = []
+        held_back: list[tuple[LoggedCall, bool]] = []
         unfinished_forks = 0
         for call, has_ended in _parse(lines):
             if call.name in FORKS:
@@ -120,8 +120,8 @@ def read_calls(traces: Iterable[Path]) -> Iterator[tuple[SystemCall, bool]]:
                 held_back.clear()
 
 
-def _parse(lines: Iterable[bytes]) -> Iterator[tuple[SystemCall, bool]]:
-    unfinished: dict[int, SystemCall] = {}
+def _parse(lines: Iterable[bytes]) -> Iterator[tuple[LoggedCall, bool]]:
+    unfinished: dict[int, LoggedCall] = {}
     for line in lines:
         if (head := _LINE.match(line)) is None:
             if line.endswith(b"\n"):
@@ -142,7 +142,7 @@ def _parse(lines: Iterable[bytes]) -> Iterator[tuple[SystemCall, bool]]:
             call.text += text
             has_result = _take_result(call)
         elif name or resumed_name.startswith(b"execve"):  # `execve` ends under the id of the process's main thread
-            call = SystemCall(thread, float(head[2]), (name or resumed_name).decode(), text)
+            call = LoggedCall(thread, float(head[2]), (name or resumed_name).decode(), text)
             has_result = _take_result(call)
             yield call, False
         else:
@@ -156,7 +156,7 @@ def _parse(lines: Iterable[bytes]) -> Iterator[tuple[SystemCall, bool]]:
         yield call, True
 
 
-def _take_result(call: SystemCall) -> bool:
+def _take_result(call: LoggedCall) -> bool:
     """Move the result from the end of the call's text to its fields. Returns whether there is a result."""
     match = _RESULT.search(call.text, max(0, len(call.text) - _MAX_RESULT_BYTES))
     if match is None:

@@ -47,7 +47,7 @@ class WorkingDirectory:
 
 
 @dataclass
-class AddressSpace:
+class FileMappings:
     """The shared file mappings of a process.
 
     `munmap` is not traced, so an unmapped range stays in the model until a new mapping replaces it. This is harmless,
@@ -75,7 +75,7 @@ class Thread:
     descriptors: dict[int, Slot] = field(default_factory=dict)
     """The thread's descriptor table. It contains only the descriptors of modeled files."""
     cwd: WorkingDirectory = field(default_factory=WorkingDirectory)
-    memory: AddressSpace = field(default_factory=AddressSpace)
+    memory: FileMappings = field(default_factory=FileMappings)
 
     def clone(self, flags: bytes) -> Thread:
         """Return a new thread or process. It shares the state that the clone(2) flags select, and gets a copy of the rest."""
@@ -93,7 +93,7 @@ class Thread:
 
     def execute(self) -> None:
         self.descriptors = {number: slot for number, slot in self.descriptors.items() if not slot.close_on_exec}
-        self.memory = AddressSpace(is_known=True)
+        self.memory = FileMappings(is_known=True)
 
     def open_file(self, number: int) -> OpenFile | None:
         slot = self.descriptors.get(number)

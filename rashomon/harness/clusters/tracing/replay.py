@@ -20,7 +20,7 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.tracing.calls import (
     FORKS,
     Descriptor,
-    SystemCall,
+    LoggedCall,
     parse_descriptor,
     parse_path,
     read_calls,
@@ -38,7 +38,7 @@ _MAYBE_SYNCED = "{} may have synced it"
 _OWN_DESCRIPTOR = re.compile(r"/(?:proc/(?:self|thread-self|(\d+))|dev)/fd/(\d+)")
 
 _Steps = Iterator[None]
-_Handler = Callable[[SystemCall, Thread], _Steps]
+_Handler = Callable[[LoggedCall, Thread], _Steps]
 
 
 @dataclass(eq=False)
@@ -68,7 +68,7 @@ class Replay:
     def play(self, traces: Iterable[Path]) -> None:
         """Apply the system calls in the trace files. Raises `ClusterError` if the traces may be missing syncs."""
         handlers = self._handlers()
-        in_progress: dict[SystemCall, _Steps] = {}
+        in_progress: dict[LoggedCall, _Steps] = {}
         for call, has_ended in read_calls(traces):
             self._now += 1
             if has_ended:
@@ -110,7 +110,7 @@ class Replay:
     def _file_for_copy(self, copy: Path) -> File:
         return File(copy, copy.stat().st_size, replays_content=copy in self._wanted)
 
-    def _new_file(self, call: SystemCall) -> File:
+    def _new_file(self, call: LoggedCall) -> File:
         synced = self._record / f"new-{next(self._file_numbers)}"
         return File(synced, replays_content=synced in self._wanted, created_at=call.started_at)
 
@@ -165,7 +165,7 @@ class Replay:
         parent, _, name = shown_path.rpartition("/")
         return Location(self.names.directory_at(parent), name)
 
-    def _paths_in(self, call: SystemCall, thread: Thread) -> list[tuple[Directory | None, str]]:
+    def _paths_in(self, call: LoggedCall, thread: Thread) -> list[tuple[Directory | None, str]]:
         """Return each path among the arguments, with the directory that it is relative to."""
         paths, start = [], thread.cwd.directory
         for argument in call.arguments():
@@ -188,26 +188,26 @@ class Replay:
 
     # Threads and descriptors
 
-    def _fork(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _fork(self, call: LoggedCall, thread: Thread) -> _Steps:
         if call.result > 0:
             self._threads[call.result] = thread.clone(call.text)
         yield
 
-    def _unshare(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _unshare(self, call: LoggedCall, thread: Thread) -> _Steps:
         yield
         if call.succeeded and call.name == "unshare":
             thread.unshare(call.text)
         elif call.succeeded:
             thread.execute()
 
-    def _chdir(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _chdir(self, call: LoggedCall, thread: Thread) -> _Steps:
         yield
         if call.succeeded and call.name == "fchdir":
             thread.cwd.directory = self._directory_of(parse_descriptor(call.text))
         elif call.succeeded:
             thread.cwd.directory = self.names.enter(self.names.locate(*self._paths_in(call, thread)[0]))
 
-    def _open(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _open(self, call: LoggedCall, thread: Thread) -> _Steps:
         if thread.cwd.directory is None and call.text.startswith(b"AT_FDCWD<"):
             thread.cwd.directory = self._directory_of(parse_descriptor(call.text))
         yield
@@ -231,7 +231,7 @@ class Replay:
         if b"O_TRUNC" in flags and file.size:
             self._add(call, file, FileChange(0))
 
-    def _opened_file(self, call: SystemCall, descriptor: Descriptor, flags: set[bytes]) -> File | None:
+    def _opened_file(self, call: LoggedCall, descriptor: Descriptor, flags: set[bytes]) -> File | None:
         """Return the file that a call has opened or created. None if it is not modeled."""
         path, changes_file = descriptor.path, bool(flags & {b"O_WRONLY", b"O_RDWR", b"O_CREAT", b"O_TRUNC"})
         if flags & {b"O_TMPFILE", b"__O_TMPFILE"}:
@@ -263,12 +263,12 @@ class Replay:
         directory.put(name, file)
         return file
 
-    def _close(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _close(self, call: LoggedCall, thread: Thread) -> _Steps:
         # Release the number now, because another thread can reuse it before this call ends.
         thread.assign(parse_descriptor(call.text).number, None)
         yield
 
-    def _close_range(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _close_range(self, call: LoggedCall, thread: Thread) -> _Steps:
         before = dict(thread.descriptors)
         yield
         if not call.succeeded:
@@ -281,7 +281,7 @@ class Replay:
             if number in numbers and thread.descriptors.get(number) is slot:
                 thread.assign(number, slot.open_file if b"CLOEXEC" in flags else None, close_on_exec=True)
 
-    def _dup(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _dup(self, call: LoggedCall, thread: Thread) -> _Steps:
         original = parse_descriptor(call.text).number
         open_file = thread.open_file(original)
         yield
@@ -289,7 +289,7 @@ class Replay:
             close_on_exec = any(flag in (b"O_CLOEXEC", b"F_DUPFD_CLOEXEC") for flag in call.arguments())
             thread.assign(call.result, open_file, close_on_exec)
 
-    def _fcntl(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _fcntl(self, call: LoggedCall, thread: Thread) -> _Steps:
         if b", F_DUPFD" in call.text:
             yield from self._dup(call, thread)
             return
@@ -305,7 +305,7 @@ class Replay:
             open_file.appends = b"O_APPEND" in flags
             open_file.file.uses_direct_io |= b"O_DIRECT" in flags
 
-    def _ioctl(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _ioctl(self, call: LoggedCall, thread: Thread) -> _Steps:
         yield
         if not call.succeeded:
             return
@@ -320,7 +320,7 @@ class Replay:
                 self._location_of(descriptor.path), "it has the file attribute for synchronous writes (`chattr +S`)"
             )
 
-    def _move_offset(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _move_offset(self, call: LoggedCall, thread: Thread) -> _Steps:
         open_file = thread.open_file(parse_descriptor(call.text).number)
         yield
         if open_file is None or not call.succeeded:
@@ -332,14 +332,14 @@ class Replay:
 
     # Content
 
-    def _add(self, call: SystemCall, file: File, change: FileChange, concurrent: Iterable[FileChange] = ()) -> None:
+    def _add(self, call: LoggedCall, file: File, change: FileChange, concurrent: Iterable[FileChange] = ()) -> None:
         change.ended_at = self._now
         if call.is_interrupted:
             file.interrupted.append(change)
         else:
             file.add(change, concurrent)
 
-    def _write(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _write(self, call: LoggedCall, thread: Thread) -> _Steps:
         descriptor = parse_descriptor(call.text)
         open_file = self._open_file(descriptor, thread)
         if open_file is None:  # if it is one of the replica's files, it was passed over a socket, with unknown flags
@@ -370,7 +370,7 @@ class Replay:
         change.is_durable = call.succeeded and (open_file.is_synchronous or b"SYNC" in flags)
         self._add(call, file, change, concurrent)
 
-    def _resize(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _resize(self, call: LoggedCall, thread: Thread) -> _Steps:
         location = Location(None, "")
         if call.name != "truncate":
             files, is_certain = self._possible_files(parse_descriptor(call.text), thread)
@@ -398,7 +398,7 @@ class Replay:
             elif b"KEEP_SIZE" not in arguments[0] and (size := int(arguments[1]) + int(arguments[2])) > file.size:
                 self._add(call, file, FileChange(size), concurrent)
 
-    def _copy(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _copy(self, call: LoggedCall, thread: Thread) -> _Steps:
         yield
         arguments = call.arguments()
         indexes = [index for index, argument in enumerate(arguments) if b"<" in argument]
@@ -412,7 +412,7 @@ class Replay:
 
     # Syncs
 
-    def _fsync(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _fsync(self, call: LoggedCall, thread: Thread) -> _Steps:
         began_at = self._now
         files, is_certain = self._possible_files(parse_descriptor(call.text), thread)
         yield
@@ -422,7 +422,7 @@ class Replay:
             else:
                 file.maybe_sync(_MAYBE_SYNCED.format(call.name))
 
-    def _sync(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _sync(self, call: LoggedCall, thread: Thread) -> _Steps:
         began_at = self._now
         yield
         if not call.succeeded:
@@ -436,7 +436,7 @@ class Replay:
             elif applies is None:
                 file.maybe_sync(_MAYBE_SYNCED.format(call.name))
 
-    def _asynchronous_io(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _asynchronous_io(self, call: LoggedCall, thread: Thread) -> _Steps:
         yield
         if call.succeeded:  # strace is configured to make these calls fail
             raise ClusterError(
@@ -445,7 +445,7 @@ class Replay:
 
     # Memory mappings
 
-    def _mmap(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _mmap(self, call: LoggedCall, thread: Thread) -> _Steps:
         yield
         if not call.succeeded or not (thread.memory.mappings or b"MAP_SHARED" in call.text):
             return
@@ -460,7 +460,7 @@ class Replay:
             if b"PROT_WRITE" in protection:
                 file.give_up(_MAPPED)
 
-    def _mremap(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _mremap(self, call: LoggedCall, thread: Thread) -> _Steps:
         address = parse_descriptor(call.text).number
         moved = thread.memory.within(address, address + 1)
         yield
@@ -469,13 +469,13 @@ class Replay:
             thread.memory.unmap(start, end)
             thread.memory.mappings += [Mapping(start, end, mapping.file, mapping.offset) for mapping in moved]
 
-    def _mprotect(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _mprotect(self, call: LoggedCall, thread: Thread) -> _Steps:
         yield
         if call.succeeded and b"PROT_WRITE" in call.text:
             for mapping in self._mappings_in(call, thread):
                 mapping.file.give_up(_MAPPED)
 
-    def _msync(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _msync(self, call: LoggedCall, thread: Thread) -> _Steps:
         began_at = self._now
         yield
         if not call.succeeded or b"MS_SYNC" not in call.text:  # `MS_ASYNC` does nothing on Linux
@@ -485,13 +485,13 @@ class Replay:
         for file in () if thread.memory.is_known else self._mapped_files:
             file.maybe_sync(_MAYBE_SYNCED.format(call.name))
 
-    def _mappings_in(self, call: SystemCall, thread: Thread) -> list[Mapping]:
+    def _mappings_in(self, call: LoggedCall, thread: Thread) -> list[Mapping]:
         address, length = call.arguments()[:2]
         return thread.memory.within(*_pages(parse_descriptor(address).number, int(length)))
 
     # Names
 
-    def _make_name(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _make_name(self, call: LoggedCall, thread: Thread) -> _Steps:
         paths = self._paths_in(call, thread)
         yield
         if not call.succeeded:
@@ -506,7 +506,7 @@ class Replay:
             if not is_used:
                 self.names.put(location, Directory(is_complete=is_modeled))
 
-    def _change_name(self, call: SystemCall, thread: Thread) -> _Steps:
+    def _change_name(self, call: LoggedCall, thread: Thread) -> _Steps:
         kind = call.name.removesuffix("2").removesuffix("at")
         paths = self._paths_in(call, thread)
         if len(paths) < (1 if kind == "unlink" else 2):
@@ -549,7 +549,7 @@ class Replay:
             self.names.put(source, replaced if b"RENAME_EXCHANGE" in flags.split(b"|") else None)
             self.names.put(target, entry)
 
-    def _file_linked_by_descriptor(self, call: SystemCall, thread: Thread, source: str) -> File | None:
+    def _file_linked_by_descriptor(self, call: LoggedCall, thread: Thread, source: str) -> File | None:
         """Return the file that `linkat(fd, "", ...)` or `linkat(..., "/proc/self/fd/N", ...)` links, or None for any
         other form of the call. Programs use these forms to give a name to a file opened with `O_TMPFILE`.
         """

@@ -19,7 +19,7 @@ from rashomon.harness.simulator.programs.router import HOP_NS, Router
 from rashomon.harness.simulator.world import BaseWorld
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.maelstrom.clients import CLIENTS
-from rashomon.harness.systems.maelstrom.clients.client import TIMEOUT, Body, MalformedResponse, WorkloadClient
+from rashomon.harness.systems.maelstrom.clients.client import TIMEOUT, Body, MaelstromClient, MalformedResponse
 from rashomon.harness.systems.maelstrom.system import MaelstromOptions
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
@@ -74,12 +74,12 @@ class ProgramClients:
         self._world = world
         self._router = router
         self._nodes = nodes
-        self._make_client: Callable[[str], WorkloadClient] = lambda node: CLIENTS[spec.workload.name](
+        self._make_client: Callable[[str], MaelstromClient] = lambda node: CLIENTS[spec.workload.name](
             node, list(nodes), options.topology
         )
         self._timeout_ns = round(spec.clients.timeout_seconds * SECOND)
         self._timeout_error = no_response(spec.clients.timeout_seconds)
-        self._workload_clients: dict[tuple[str, str], WorkloadClient] = {}
+        self._workload_clients: dict[tuple[str, str], MaelstromClient] = {}
         self._last_ids: dict[str, int] = {}
         self._pending: dict[tuple[str, int], _OperationInProgress] = {}
         self._held: dict[str, list[tuple[tuple[str, int], bytes]]] = {name: [] for name in nodes}

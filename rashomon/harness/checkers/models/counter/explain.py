@@ -107,11 +107,11 @@ def _out_of_bounds(
 ) -> Explanation | None:
     """Explain a sum outside the bounds that follow from an earlier sum, or from the initial value 0.
 
-    See `_Bounds` for the meaning of `counted` and `by_sums`.
+    See `_SumBounds` for the meaning of `counted` and `by_sums`.
     """
     for late in observers:
         for early in (None, *(observer for observer in observers if precedes(observer, late))):
-            bounds = _Bounds(early, late, counted, adds, by_sums)
+            bounds = _SumBounds(early, late, counted, adds, by_sums)
             before = [] if early is None else [fact(early, _did)]
             if late.result < bounds.lowest:
                 applied = bounds.applied
@@ -134,7 +134,7 @@ def _out_of_bounds(
     return None
 
 
-class _Bounds:
+class _SumBounds:
     """The lowest and the highest sum that the operation `late` can return, given a single earlier sum."""
 
     def __init__(

@@ -15,8 +15,8 @@ from rashomon.harness.checkers.models.counter.model import Counter as Linearizab
 from rashomon.harness.checkers.models.eventual_counter.sums import SubsetSums
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS
 from rashomon.harness.checkers.models.shared.convergence import (
-    Assessment,
     EventualModel,
+    KeyAssessment,
     KeyOperations,
     describe_nodes,
     list_names,
@@ -75,9 +75,9 @@ class EventualCounter(EventualModel):
         keys = split_operations(record)
         return self.conclude(keys, [self._assess(operations, budget) for operations in keys])
 
-    def _assess(self, operations: KeyOperations, budget: Budget) -> Assessment:
+    def _assess(self, operations: KeyOperations, budget: Budget) -> KeyAssessment:
         final_reads = operations.final.reads
-        assessment = Assessment(final_reads_agree=len({read.result for read in final_reads}) <= 1)
+        assessment = KeyAssessment(final_reads_agree=len({read.result for read in final_reads}) <= 1)
         acknowledged = sum(add.type == "ok" for add in operations.updates)
         assessment.counts.update(acknowledged=acknowledged, reads=len(operations.reads))
         wrong_final_reads = set()
@@ -96,7 +96,7 @@ class EventualCounter(EventualModel):
         return assessment
 
     def _check_final_reads(
-        self, operations: KeyOperations, assessment: Assessment, budget: Budget
+        self, operations: KeyOperations, assessment: KeyAssessment, budget: Budget
     ) -> Iterator[tuple[HistoryOperation, Finding]]:
         """Yield each wrong final read with its finding."""
         final_reads = set(operations.final.reads)
@@ -184,7 +184,7 @@ def _begun_before(adds: Sequence[HistoryOperation], read: HistoryOperation) -> S
 
 
 def _impossible_reads(
-    operations: KeyOperations, assessment: Assessment, budget: Budget
+    operations: KeyOperations, assessment: KeyAssessment, budget: Budget
 ) -> Iterator[tuple[HistoryOperation, _Bounds]]:
     """Yield each read whose result is not the sum of any subset of the adds that had begun when the read returned."""
     sums, unseen = _empty_sums(operations.updates), operations.updates[::-1]

@@ -15,8 +15,8 @@ from rashomon.harness.checkers.models.eventual_set.elements import Element, Elem
 from rashomon.harness.checkers.models.eventual_set.stability import Stability, measure_stability
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS
 from rashomon.harness.checkers.models.shared.convergence import (
-    Assessment,
     EventualModel,
+    KeyAssessment,
     KeyOperations,
     describe_nodes,
     list_names,
@@ -63,7 +63,7 @@ class EventualSet(EventualModel):
         )
         return replace(result, statistics=result.statistics | stability.as_statistics())
 
-    def _assess(self, operations: KeyOperations, elements: Elements) -> Assessment:
+    def _assess(self, operations: KeyOperations, elements: Elements) -> KeyAssessment:
         missing = [element for element in elements.added.values() if element.lacking_reads]
         unexpected = islice(elements.unexpected.items(), MAX_FINDINGS)
         counts = Counter(
@@ -71,7 +71,7 @@ class EventualSet(EventualModel):
             missing=len(missing) if operations.final.can_prove_violation else 0,
             unexpected=len(elements.unexpected),
         )
-        return Assessment(
+        return KeyAssessment(
             [self._explain_missing(element, operations.final.reads) for element in missing[:MAX_FINDINGS]],
             [self._explain_unexpected(value, read, operations) for value, read in unexpected],
             counts,

@@ -147,7 +147,7 @@ def _expected_nodes(operations: Sequence[HistoryOperation], record: PairedOperat
 
 
 @dataclass
-class Assessment:
+class KeyAssessment:
     """What the reads of one key show."""
 
     final_findings: list[Finding] = field(default_factory=list)
@@ -173,7 +173,7 @@ class EventualModel(RuleModel):
     def summarize(self, counts: Counter[str], is_violated: bool) -> str:
         """Return the sentence of a result. `counts` has the counts of the assessments, `nodes` and `final_reads`."""
 
-    def conclude(self, keys: Sequence[KeyOperations], assessments: Sequence[Assessment]) -> CheckResult:
+    def conclude(self, keys: Sequence[KeyOperations], assessments: Sequence[KeyAssessment]) -> CheckResult:
         """Combine the assessments of all keys into a result."""
         counts = Counter(nodes=len({node_of(read) for operations in keys for read in operations.final.reads}))
         final_findings, other_findings, doubts = [], [], []
@@ -195,7 +195,7 @@ class EventualModel(RuleModel):
         return CheckResult(self.name, "valid", self.summarize(counts, False), statistics=statistics)
 
 
-def _doubt(final: FinalReads, assessment: Assessment) -> str:
+def _doubt(final: FinalReads, assessment: KeyAssessment) -> str:
     """Return why the reads of a key do not show that its nodes have converged, or "" if they do."""
     if not final.can_prove_violation and assessment.final_findings:
         return (

@@ -19,4 +19,4 @@ CLIENTS = Registry(
         "unique-ids": "rashomon.harness.systems.maelstrom.clients.unique_ids:UniqueIdsClient",
     },
 )
-"""Maps the name of each workload that a Maelstrom node can run to its `WorkloadClient` class."""
+"""Maps the name of each workload that a Maelstrom node can run to its `MaelstromClient` class."""

@@ -28,7 +28,7 @@ class MalformedResponse(Exception):
     """
 
 
-class WorkloadClient(ABC):
+class MaelstromClient(ABC):
     """One client, such as `c3`. It is bound to one node, and has at most one pending request."""
 
     def __init__(self, node: str, nodes: Sequence[str], topology: str) -> None:

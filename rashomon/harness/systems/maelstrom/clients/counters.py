@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Generator
 
-from rashomon.harness.systems.maelstrom.clients.client import Body, WorkloadClient
+from rashomon.harness.systems.maelstrom.clients.client import Body, MaelstromClient
 from rashomon.harness.systems.maelstrom.clients.responses import as_integer, call
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
 
-class CounterClient(WorkloadClient):
+class CounterClient(MaelstromClient):
     """Sends `add {delta}` and `read`, which returns the sum as `value`."""
 
     def execute(self, operation: Operation) -> Generator[Body, Body, Outcome]:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Generator
 
-from rashomon.harness.systems.maelstrom.clients.client import Body, WorkloadClient
+from rashomon.harness.systems.maelstrom.clients.client import Body, MaelstromClient
 from rashomon.harness.systems.maelstrom.clients.responses import call
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
 
-class EchoClient(WorkloadClient):
+class EchoClient(MaelstromClient):
     """Sends `echo {echo}`, and expects `echo_ok {echo}`."""
 
     def execute(self, operation: Operation) -> Generator[Body, Body, Outcome]:

@@ -13,13 +13,13 @@ from collections.abc import Generator
 from typing import Any
 
 from rashomon.harness.history.values import show
-from rashomon.harness.systems.maelstrom.clients.client import Body, MalformedResponse, WorkloadClient
+from rashomon.harness.systems.maelstrom.clients.client import Body, MaelstromClient, MalformedResponse
 from rashomon.harness.systems.maelstrom.clients.responses import as_integer, as_list, call, wrong_type
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
 
-class KafkaClient(WorkloadClient):
+class KafkaClient(MaelstromClient):
     """Sends and polls messages. The workload remembers each consumer's offsets, so this client has no state."""
 
     def execute(self, operation: Operation) -> Generator[Body, Body, Outcome]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Generator
 
-from rashomon.harness.systems.maelstrom.clients.client import Body, WorkloadClient
+from rashomon.harness.systems.maelstrom.clients.client import Body, MaelstromClient
 from rashomon.harness.systems.maelstrom.clients.responses import call, key_in_request, outcome_of
 from rashomon.harness.systems.maelstrom.errors import ErrorCode, error_code
 from rashomon.node.machine import Operation
@@ -13,7 +13,7 @@ from rashomon.node.protocol import Outcome
 _TIMEOUT_IN_LATENCIES = 10
 
 
-class KeyValueClient(WorkloadClient):
+class KeyValueClient(MaelstromClient):
     """Sends `read {key}`, `write {key, value}` and `cas {key, from, to}`.
 
     The errors "key does not exist" and "precondition failed" are observations of the store's state, and so count as results: a

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Generator
 
-from rashomon.harness.systems.maelstrom.clients.client import Body, WorkloadClient
+from rashomon.harness.systems.maelstrom.clients.client import Body, MaelstromClient
 from rashomon.harness.systems.maelstrom.clients.responses import as_list, call
 from rashomon.harness.systems.maelstrom.topology import neighbors
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
 
-class BroadcastClient(WorkloadClient):
+class BroadcastClient(MaelstromClient):
     """Sends `topology {topology}` once, and then `broadcast {message}` and `read`, which returns `messages`."""
 
     def setup_requests(self) -> list[Body]:
@@ -23,7 +23,7 @@ class BroadcastClient(WorkloadClient):
         return call({"type": "read"}, "messages", as_list)
 
 
-class GrowOnlySetClient(WorkloadClient):
+class GrowOnlySetClient(MaelstromClient):
     """Sends `add {element}` and `read`, which returns the elements as `value`."""
 
     def execute(self, operation: Operation) -> Generator[Body, Body, Outcome]:

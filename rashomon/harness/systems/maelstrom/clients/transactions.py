@@ -7,13 +7,13 @@ from functools import partial
 from typing import Any
 
 from rashomon.harness.history.values import canonical, show
-from rashomon.harness.systems.maelstrom.clients.client import Body, MalformedResponse, WorkloadClient
+from rashomon.harness.systems.maelstrom.clients.client import Body, MaelstromClient, MalformedResponse
 from rashomon.harness.systems.maelstrom.clients.responses import as_list, call, key_in_request, wrong_type
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
 
-class TransactionClient(WorkloadClient):
+class TransactionClient(MaelstromClient):
     """Sends `txn {txn}`, and expects the same steps in `txn_ok {txn}`, with the values of the reads filled in."""
 
     def execute(self, operation: Operation) -> Generator[Body, Body, Outcome]:
