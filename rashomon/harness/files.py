@@ -14,6 +14,9 @@ from typing import TextIO
 
 from rashomon.harness.errors import BadInput
 
+PACKAGE_DIRECTORY = Path(__file__).parents[1]
+"""The directory of the package `rashomon`, in a checkout or wherever it is installed."""
+
 
 @contextmanager
 def atomic_file(path: Path) -> Iterator[TextIO]:

@@ -57,7 +57,6 @@ from typing import Annotated, Any, Literal
 import yaml
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, PlainValidator, ValidationError, ValidationInfo
 
-import rashomon
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.faults.targets import part_problem
 from rashomon.harness.campaign.case_names import with_unique_names
@@ -80,6 +79,7 @@ from rashomon.harness.campaign.validate import (
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker
 from rashomon.harness.errors import BadInput
+from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.history.values import show
 from rashomon.harness.require_spec import RequireSpec
 from rashomon.harness.sources import is_description_path, short_name, source_of
@@ -112,7 +112,7 @@ from rashomon.node.registry import RenamedWord, renamed, unknown_name
 
 _log = logging.getLogger(__name__)
 
-BUILTIN_CAMPAIGNS = Path(rashomon.__file__).parent / "campaigns"
+BUILTIN_CAMPAIGNS = PACKAGE_DIRECTORY / "campaigns"
 LATEST = "latest"
 """The name of the symbolic link in the results directory that points to the newest run."""
 MAX_CASES = 10_000

@@ -34,7 +34,6 @@ from typing import Any, NamedTuple, ParamSpec, TypeVar
 
 from pebble import ProcessExpired
 
-import rashomon
 from rashomon.harness.errors import BadInput, RashomonError
 from rashomon.harness.explore.executor import (
     LocalExecutor,
@@ -43,6 +42,7 @@ from rashomon.harness.explore.executor import (
     WorkersLost,
     describe_error,
 )
+from rashomon.harness.files import PACKAGE_DIRECTORY
 
 CONNECT_SECONDS = 10.0
 WORKER_SECONDS = 60.0  # how long to wait for the first worker: some clusters start workers only when they are needed
@@ -192,9 +192,8 @@ def _version_mismatch_message(worker: str) -> str:
 def code_digest() -> str:
     """Return the SHA-256 of Rashomon's source code. Workers must have identical code to produce identical findings."""
     digest = hashlib.sha256()
-    package_directory = Path(rashomon.__file__).parent
     for part in ("node", "faults", "harness"):
-        for path in sorted((package_directory / part).rglob("*.py")):
+        for path in sorted((PACKAGE_DIRECTORY / part).rglob("*.py")):
             digest.update(path.read_bytes())
     return digest.hexdigest()
 

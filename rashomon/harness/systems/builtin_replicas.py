@@ -17,9 +17,9 @@ from typing import Any, ClassVar, Literal
 
 import requests
 
-import rashomon
 from rashomon.faults.cluster import ClockReading, ClusterError, Link, Ping, WipeResult
 from rashomon.faults.parallel import in_parallel
+from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.invariants.declaration import invariants_of
 from rashomon.harness.systems.builtin_client import HttpClient, OnceAdapter
 from rashomon.harness.systems.client import Client, Connect
@@ -32,7 +32,7 @@ from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import UnknownName
 from rashomon.node.runtime import EXIT_BAD_INPUT, EXIT_CORRUPT, EXIT_JOURNAL_FAILED
 
-PROJECT = Path(rashomon.__file__).resolve().parents[1]
+PROJECT = PACKAGE_DIRECTORY.resolve().parent
 """The directory that contains the `rashomon` package."""
 _CALL_SECONDS = 10.0
 

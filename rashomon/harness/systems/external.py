@@ -42,10 +42,10 @@ from pydantic import (
     create_model,
 )
 
-import rashomon
 from rashomon.faults.cluster import CLIENT, ClusterError
 from rashomon.harness.checkers.isolation.settings import level_of_setting
 from rashomon.harness.errors import BadInput
+from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.systems.client_class import ClientClass, read_class
 from rashomon.harness.systems.description import (
     Description,
@@ -73,7 +73,7 @@ from rashomon.node.protocol import SPARE, Outcome
 from rashomon.node.registry import UnknownName
 
 _PROGRAMS = Path(__file__).with_name("programs")
-BUILTIN_SYSTEMS_DIRECTORY = Path(rashomon.__file__).parent / "systems"
+BUILTIN_SYSTEMS_DIRECTORY = PACKAGE_DIRECTORY / "systems"
 SQL_LEVELS = ("read uncommitted", "read committed", "repeatable read", "serializable")
 """The isolation levels of the SQL standard."""
 _TRACING_SLOWDOWN = 4

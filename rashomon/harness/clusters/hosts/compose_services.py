@@ -20,7 +20,6 @@ from typing import Any
 
 import yaml
 
-import rashomon
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.hosts.docker.compose import run_compose
@@ -30,6 +29,7 @@ from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.processes import copy_logs
 from rashomon.harness.clusters.records import ClusterRecord, records
 from rashomon.harness.clusters.waiting import wait_until
+from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.system import Place, System
@@ -38,7 +38,7 @@ _CONFIG_SECONDS = 60
 _UP_SECONDS = 900
 """The timeout for `docker compose up`. It is long because images may have to be pulled or built."""
 _STOP_SECONDS = 10.0
-_CODE = Path(rashomon.__file__).parent.parent
+_CODE = PACKAGE_DIRECTORY.parent
 _PROGRAM = (
     f"import sys; sys.path.insert(0, {str(_CODE)!r}); "
     "from rashomon.harness.clusters.programs.container_network import main; main()"

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import yaml
 
-import rashomon
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.cluster_kinds import MAX_DOCKER_REPLICAS
 from rashomon.harness.clusters.hosts.docker.context import engine_address
+from rashomon.harness.files import PACKAGE_DIRECTORY
 
 FILE, LARGE_FILE = "docker-compose.yml", "docker-compose.nine.yml"
 _REPLICAS_IN_FILE = 5
@@ -38,7 +38,7 @@ def compose_file(services: Sequence[str] = ()) -> Path:
     """
     large = {f"n{number}" for number in range(_REPLICAS_IN_FILE + 1, MAX_DOCKER_REPLICAS + 1)}
     name = FILE if large.isdisjoint(services) else LARGE_FILE
-    for directory in (Path(rashomon.__file__).resolve().parents[1], Path.cwd()):
+    for directory in (PACKAGE_DIRECTORY.resolve().parent, Path.cwd()):
         if (directory / name).is_file():
             return directory / name
     raise ClusterError(
