@@ -23,8 +23,8 @@ from rashomon.harness.runs.run import NoProgress, run
 STORED_KEYS = """
 format campaign case seed cluster replicas system machine workload nemesis expect verdict as_expected expected_anomalies
 tolerated_anomalies anomalies mismatch silent_replicas failover_seconds failover reason rests_on caveats headline question client_checked kept gone
-interrupted error tainted started seconds operations client_errors log_warnings checks findings_total faults audit notes replay interactive
-proxy versions
+interrupted error tainted started seconds operations messages client_errors log_warnings checks findings_total faults audit notes
+replay interactive proxy versions
 """
 CAMPAIGN = """
 cluster: simulated

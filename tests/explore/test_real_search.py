@@ -79,7 +79,8 @@ def test_every_shape_comes_at_both_paces_and_the_seed_repeats_the_plan(tmp_path)
     path = describe(tmp_path)
     done = play(search_of(path), lambda case: VALID, 30)
     paces = {(trial.words, case.clients.concurrency) for trial, case in done}
-    possible = set(SHAPES) - {"the leader is replaced"}
+    need_a_simulated_network = {"messages are lost", "messages are reordered", "messages are duplicated"}
+    possible = set(SHAPES) - {"the leader is replaced"} - need_a_simulated_network
     assert paces == {(shape, clients) for shape in possible for clients in (10, 100)} - {("all lose power", 100)}
     assert [search_of(path).shape(draw) for draw in (1, 2)] == [trial for trial, _ in done[1:3]]
     assert search_of(path, seed=2).shape(1) != done[1][0]

@@ -737,8 +737,8 @@ def test_names_and_summaries() -> None:
             "partition",
             {"shape": "star"},
             snapshot(
-                "fault 'partition': option 'shape': Input should be 'halves', 'random-halves', 'isolate', 'bridge', "
-                "'ring', 'one-way' or 'clients', and not 'star'"
+                "fault 'partition': option 'shape': Input should be 'halves', 'random-halves', 'minority-third', "
+                "'isolate', 'bridge', 'ring', 'one-way' or 'clients', and not 'star'"
             ),
         ),
         (
