@@ -86,6 +86,7 @@ nav:
       - concepts/fault-evidence.md
       - concepts/clusters.md
       - concepts/simulation.md
+      - concepts/virtual-time.md
       - concepts/linearizability-checker.md
       - concepts/isolation-checker.md
       - concepts/known-bugs.md
