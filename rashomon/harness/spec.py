@@ -651,7 +651,7 @@ class ScenarioSpec(ExtensibleSpec):
     You can write a scenario by hand, and `rashomon shrink` produces one as its result.
     """
 
-    added = ("point",)
+    added = ("point", "binds_operations", "workload_resumes_at")
 
     name: str = Field(
         default="scenario",
@@ -683,6 +683,17 @@ class ScenarioSpec(ExtensibleSpec):
     point: PointSpec | None = Field(
         default=None,
         description="What the scenario demonstrates, and the events that show it. The point never changes the verdict.",
+    )
+    binds_operations: bool = Field(
+        default=False,
+        description="Whether the workload adapts each operation to its client's earlier results, as `kafka` does with the "
+        "offsets of a poll. `rashomon shrink` sets this, so that a smaller run has no request that a client could not send.",
+    )
+    workload_resumes_at: int | None = Field(
+        default=None,
+        ge=0,
+        description="If set, the run tests recovery: after all faults are healed, clients send the workload's operations "
+        "from this sequence number on, until one succeeds. `rashomon shrink` sets this for a program that stalled.",
     )
 
     def operations_by_time(self) -> list[ScenarioOperation]:

@@ -149,9 +149,9 @@ def test_replicas_are_swapped() -> None:
 
 
 def test_a_scenario_for_fewer_replicas_names_no_others() -> None:
-    few = keep_replicas(swap_replicas(SCRIPT, "n1", "n3"), 2)
+    few = keep_replicas(swap_replicas(SCRIPT, "n1", "n3"), ("n1", "n2"))
     assert {op.replica for op in few.operations} == {"n1"} and few.faults == [] and few.messages == {}
-    assert keep_replicas(SCRIPT, 2) == SCRIPT
+    assert keep_replicas(SCRIPT, ("n1", "n2")) == SCRIPT
 
 
 def test_a_run_begins_later_with_another_leader_if_the_finding_stays(monkeypatch: pytest.MonkeyPatch) -> None:

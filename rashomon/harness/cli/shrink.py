@@ -34,8 +34,8 @@ from rashomon.harness.cli.terminal import LiveDisplay, console, counted, print_f
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, BadInput
 from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.explore.shrink.budget import EXTRA_SECONDS, ShrinkBudget
-from rashomon.harness.explore.shrink.passes import RunSize
 from rashomon.harness.explore.shrink.shrink import ShrinkResult, out_of_time_error, shrink, shrink_in_parallel
+from rashomon.harness.explore.shrink.size import RunSize
 from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, check_run
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 from rashomon.harness.report.narration.details import narrate_details
@@ -119,7 +119,26 @@ def shrink_run(
     searches: int = 1,
     fields: JsonFields | None = None,
 ) -> int:
-    """Shrink a stored simulated run, save and print the smallest run found, and return the exit code.
+    """Call `shrink_and_print`, publish its result for `--json` and CI, and return the exit code."""
+    shrunk, result = shrink_and_print(
+        directory, wanted, limit_seconds, min_replicas, results, interrupt, executor, searches
+    )
+    code = EXIT_INTERRUPTED if interrupt.is_set() else EXIT_AS_EXPECTED
+    _publish(shrunk, result, directory, code, {} if fields is None else fields)
+    return code
+
+
+def shrink_and_print(
+    directory: Path,
+    wanted: str | None,
+    limit_seconds: float,
+    min_replicas: int,
+    results: Path,
+    interrupt: threading.Event,
+    executor: RemoteExecutor | None = None,
+    searches: int = 1,
+) -> tuple[ShrinkResult, RunResult]:
+    """Shrink a stored simulated run, and save and print the smallest run found.
 
     If `executor` is given, it runs `searches` searches in parallel.
     """
@@ -185,9 +204,7 @@ def shrink_run(
     print_sizes(out, shrunk)
     result = _save(shrunk, results)
     _print_explanation(out, shrunk, result.directory)
-    code = EXIT_INTERRUPTED if interrupt.is_set() else EXIT_AS_EXPECTED
-    _publish(shrunk, result, directory, code, {} if fields is None else fields)
-    return code
+    return shrunk, result
 
 
 def _publish(shrunk: ShrinkResult, result: RunResult, original: Path, code: int, fields: JsonFields) -> None:
@@ -219,11 +236,11 @@ def _findings_of_run(
 ) -> tuple[int, Sequence[RunFinding]]:
     """Return the number of operations in a run, and its findings.
 
-    The stored findings of a long run are used if there are any, because simulating that run would take too much time.
-    Any other run is simulated again.
+    The stored findings of a long run or a program are used if there are any, because simulating that run would take too
+    much time. Any other run is simulated again.
     """
     operations, findings = _saved_findings(directory)
-    if operations >= _LONG_RUN_OPERATIONS and findings:
+    if findings and (operations >= _LONG_RUN_OPERATIONS or spec.cluster_kind.runs_programs):
         return operations, findings
     budget = ShrinkBudget(limit_seconds / 2 + EXTRA_SECONDS, None, is_cancelled)
     simulated = simulate(spec, statuses=False, interrupt=budget.interrupt(0.5))
@@ -284,7 +301,7 @@ def print_sizes(out: Console, shrunk: ShrinkResult) -> None:
 def narrate_shrunk_run(shrunk: ShrinkResult) -> list[Line]:
     """Describe the shrunk run step by step, up to its finding."""
     simulated = shrunk.simulated
-    protocol = PROTOCOLS[shrunk.spec.system.name]
+    protocol = PROTOCOLS[shrunk.spec.system.name] if shrunk.spec.cluster_kind.simulates_protocol else None
     kind = shrunk.finding.kind
     explained = kind.anomaly if is_invariant(kind.checker) else None  # the finding is printed right after these steps
     return narrate_details(simulated.trace or [], simulated.events, protocol, shrunk.finding.time_ns, explained)
@@ -315,9 +332,8 @@ def _print_explanation(out: Console, shrunk: ShrinkResult, directory: Path) -> N
     finding = split_finding(*shrunk.finding.kind, shrunk.finding.sentence)
     print_finding(out, f"[bold red]{escape(finding.qualified_label)}[/]", finding)
     path = shlex.quote(str(directory))
-    for text in (
-        f"\nReport: {directory / 'report.html'}",
-        f"Repeat exactly:    rashomon replay {path}",
-        f"On real replicas:  rashomon replay {path} --cluster local --times 5",
-    ):
+    lines = [f"\nReport: {directory / 'report.html'}", f"Repeat exactly:    rashomon replay {path}"]
+    if shrunk.spec.cluster_kind.simulates_protocol:
+        lines.append(f"On real replicas:  rashomon replay {path} --cluster local --times 5")
+    for text in lines:
         out.print(text, markup=False, soft_wrap=True)

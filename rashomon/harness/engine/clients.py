@@ -11,7 +11,7 @@ from rashomon.harness.history.events import Event
 from rashomon.harness.spec import ClientsSpec, ScenarioSpec
 from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, OutcomeCounts, WorkloadClient
 from rashomon.harness.workloads.final_readers import FinalReadRound, ReplicaReader, used_keys
-from rashomon.harness.workloads.pacing import Pace
+from rashomon.harness.workloads.pacing import Pace, first_unused_process
 from rashomon.harness.workloads.replica_activity import ReplicaActivity
 from rashomon.harness.workloads.workload import FinalOperation, Workload
 
@@ -79,6 +79,17 @@ class Clients:
 
     def start(self) -> None:
         for client in self._clients:
+            self._tasks.start(client.name, client.run())
+
+    def resume_workload(self, scenario: ScenarioSpec, first_number: int) -> None:
+        """Start new clients after a scenario. They send the workload's operations, beginning with `first_number`."""
+        count = self._spec.concurrency
+        last_process = max((operation.process for operation in scenario.operations), default=-1)
+        first_process = first_unused_process(last_process + 1, count)
+        pace = Pace(self._context.seed, count, self._spec.rate_per_second)
+        for process in range(first_process, first_process + count):
+            client = WorkloadClient(self._context, process, pace, first_number)
+            self._clients.append(client)
             self._tasks.start(client.name, client.run())
 
     def request_stop(self) -> None:

@@ -7,8 +7,8 @@
     final reads    the clients stop, and new clients read the data that the cluster has kept (`final_reads.py`)
 
 If the cluster does not recover, the final reads are skipped or tried only briefly. A run that is interrupted or stopped
-early ends after the healing phase. A scenario also ends there, because it lists all its reads itself. The exception is
-a scenario that was shrunk from a run with a lost write, which keeps its final reads.
+early ends after the healing phase. A scenario also ends there, because it lists all its reads itself. A shrunk scenario
+keeps the later phases that its finding depends on: the recovery, or the quiet period and the final reads.
 """
 
 from __future__ import annotations
@@ -170,6 +170,9 @@ class Phases:
             recovered = not self._must_end() and self._await_recovery()
             if recovered and self._spec.require.longest_wait_seconds:
                 self._await_last_failover()
+        elif (first_number := self._spec.scenario.workload_resumes_at) is not None:
+            self.clients.resume_workload(self._spec.scenario, first_number)
+            recovered = not self._must_end() and self._await_recovery() and self._spec.patient_final_reads
         else:
             recovered = self._spec.patient_final_reads
         for name in self.clients.stop():

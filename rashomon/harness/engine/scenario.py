@@ -43,7 +43,10 @@ def scenario_clients(
     for number, operation in enumerate(scenario.operations_by_time(), 1):
         client = client_of(operation.process, context.spec.concurrency)
         by_client.setdefault(client, []).append((number, operation))
-    return [ScenarioClient(context, client, operations, order) for client, operations in sorted(by_client.items())]
+    return [
+        ScenarioClient(context, client, operations, order, scenario.binds_operations)
+        for client, operations in sorted(by_client.items())
+    ]
 
 
 class ScenarioClient(ClientProcess):
@@ -56,11 +59,17 @@ class ScenarioClient(ClientProcess):
     """
 
     def __init__(
-        self, context: ClientContext, process: int, operations: NumberedOperations, order: StepOrder | None
+        self,
+        context: ClientContext,
+        process: int,
+        operations: NumberedOperations,
+        order: StepOrder | None,
+        binds: bool = False,
     ) -> None:
         super().__init__(context, process, moves=context.spec.mode == "leader")
         self._operations = operations
         self._order = order
+        self._binds = binds
 
     def run(self) -> Task[None]:
         began = self.context.now()
@@ -79,6 +88,8 @@ class ScenarioClient(ClientProcess):
             if replica in self.context.replicas:
                 self.selector.select(replica)
             operation: Operation = {"f": scripted.f, "key": scripted.key, "value": scripted.value}
+            if self._binds:
+                operation = self.context.workload.bind(operation, self._memory)
             if self._order is not None:
                 self._order.record("invoke", number)
             outcome = yield from self._stop_at(began + self._end_seconds(index), self.perform(operation))

@@ -11,9 +11,9 @@ from rashomon.harness.campaign.checks import check_options, make_checkers, run_c
 from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckerTraits, Limits
-from rashomon.harness.checkers.liveness import NO_PROGRESS
+from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.errors import BadInput, RunFailed
+from rashomon.harness.errors import BadInput, MissingAbility, RunFailed
 from rashomon.harness.explore.coverage import Coverage, count_configuration, count_events
 from rashomon.harness.explore.generate_run import generate_run
 from rashomon.harness.history.validate import validate
@@ -39,6 +39,10 @@ class FindingKind(NamedTuple):
         return self.anomaly == NO_PROGRESS
 
     @property
+    def is_crash(self) -> bool:
+        return self.anomaly == CRASHED
+
+    @property
     def is_about_performance(self) -> bool:
         """Whether the finding, such as a slow failover, says something only about the cluster as it is configured."""
         return declared_traits(CHECKERS.trusted(self.checker), CheckerTraits).measures_performance
@@ -57,14 +61,19 @@ class RunFinding:
     """The time of the last event that proves the finding, in nanoseconds on the history's clock. None if it is unknown."""
     detector_wrong: bool = False
     """Whether a live replica was suspected to be dead in this run. Some protocols do not promise to tolerate that."""
+    crash_signature: str = ""
+    """For a crash of a program, the words that identify its error."""
+    proof: tuple[tuple[int, int], ...] = ()
+    """The process and the invocation time of each operation that proves the finding."""
 
     def reproduces(self, other: RunFinding) -> bool:
         """Return whether this finding counts as a reproduction of `other`.
 
         The two findings must have the same kind. If a live replica was suspected dead in this finding's run, that must
-        also have happened in the run of `other`.
+        also have happened in the run of `other`. A program must crash with the same error.
         """
-        return self.kind == other.kind and self.detector_wrong <= other.detector_wrong
+        is_same_error = other.crash_signature in ("", self.crash_signature)
+        return self.kind == other.kind and is_same_error and self.detector_wrong <= other.detector_wrong
 
 
 @dataclass(frozen=True)
@@ -114,7 +123,7 @@ def findings_of(
     try:
         simulated = simulate(spec, stop_at_violation=stop_at_violation, statuses=False, interrupt=interrupt)
         findings = check_run(spec, simulated, interrupt)[0]
-    except (BadInput, RunFailed):
+    except (BadInput, MissingAbility, RunFailed):
         return ()
     return () if interrupt is not None and interrupt.is_set() else findings
 
@@ -151,7 +160,13 @@ def _summarize(
         for finding in result.findings if result.verdict == "violation" else ():
             kind = FindingKind(finding.checker, finding.anomaly)
             detector_wrong = simulated.detector_wrong is not None
-            findings.setdefault(kind, RunFinding(kind, finding.sentence, finding.prefix_end, detector_wrong))
+            signature = simulated.crash_signature if kind.is_crash else ""
+            proof = tuple(
+                (operation.get("process", -1), operation.get("call") or 0) for operation in finding.operations
+            )
+            findings.setdefault(
+                kind, RunFinding(kind, finding.sentence, finding.prefix_end, detector_wrong, signature, proof)
+            )
         if result.verdict == "unknown":
             undecided.append(f"{result.checker}: {result.sentence}")
     return tuple(findings.values()), tuple(undecided)

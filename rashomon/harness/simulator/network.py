@@ -180,6 +180,8 @@ class VirtualNetwork:
         self.begun = False
         self.began_ns = 0
         """The virtual time at which the run began. Times in the trace and in overrides are relative to it."""
+        self.delayed_until_ns = 0
+        """The virtual time by which all messages that faults have delayed so far will have arrived."""
         self._loop = loop
         self._seed = seed
         self._seed_names: tuple[str | int, ...] = ()
@@ -280,6 +282,10 @@ class VirtualNetwork:
             copies.clear()
         for link, direction in self.requests.items():
             self._set_packet_faults(link, direction.packet_faults)
+
+    def drop_overrides(self) -> None:
+        """Discard the overrides that have not matched a message yet."""
+        self._overrides.clear()
 
     def _set_packet_faults(self, link: Link, packet_faults: PacketFaults) -> None:
         baseline = self.baseline_packet_faults
@@ -399,6 +405,8 @@ class VirtualNetwork:
         elif order_roll >= self._overtaking:
             queue = message_type if message_type.extra_ns else direction
             arrival = queue.latest = arrival if arrival > queue.latest else queue.latest
+        if delivery == "late" or condition_delay:
+            self.delayed_until_ns = max(self.delayed_until_ns, arrival)
         self._loop.call_at(arrival, self._arrive_named, direction, name, text, deliver, arguments)
         if self._old_copies_share and self.begun and direction.link.source != CLIENT:
             if message_type.sent_at + _RARE_AFTER_NS < self._loop.now:

@@ -68,6 +68,8 @@ class SimulationResult:
     """The duration of `setup`, `work` and `recovery`, as in results.json."""
     dropped_faults: Sequence[Step] = ()
     """The faults in the part of a long run that `trace` no longer contains. See `Trace.dropped_faults`."""
+    crash_signature: str = ""
+    """The words that identify the error with which a program crashed, or an empty string."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -134,6 +136,10 @@ class Simulation(ABC):
     def replica_counts(self) -> Counter[str]:
         """Return the counter `replicas` of `SimulationResult.coverage`."""
 
+    def crash_signature(self) -> str:
+        """Return `SimulationResult.crash_signature`."""
+        return ""
+
     def run(self) -> None:
         world, loop = self.world, self.world.loop
         try:
@@ -170,6 +176,7 @@ class Simulation(ABC):
             loop_events=world.loop.events,
             seconds={"setup": self.setup_seconds, **self.phases.seconds},
             dropped_faults=() if trace is None else trace.dropped_faults(),
+            crash_signature=self.crash_signature(),
         )
 
     def _on_replica_event(self, event: str, kind: str, replica: str, peer: str) -> None:

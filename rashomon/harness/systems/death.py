@@ -56,6 +56,8 @@ _POSSIBLE_ERROR = re.compile(
 _LOW_SEVERITY = re.compile(r"\b(debug|info|note|notice|warn(ing)?)\b", re.IGNORECASE)
 _LEVEL_CHARACTERS = 80
 """The log level is expected within this many characters of the start of a line."""
+_VALUES = re.compile(r"""'[^']*'|"[^"]*"|\{.*""")
+_SIGNATURE_WORDS = 6
 
 
 class Death(NamedTuple):
@@ -123,6 +125,12 @@ def last_output_of(log: str, count: int) -> str:
     if not errors or any(_ERROR.search(line) for line in lines[-count:]):
         return last_lines(log, count)
     return f"{errors[-1]:.300} / ... / {last_lines(log, count)}"
+
+
+def error_signature(log: str) -> str:
+    """Return the first words of the last error in a log, without values, so that two crashes from one bug compare equal."""
+    errors = [line for line in ANSI_COLOR.sub("", log).splitlines() if _ERROR.search(line)]
+    return " ".join(re.findall(r"\b[A-Za-z_]+\b", _VALUES.sub("", errors[-1]))[:_SIGNATURE_WORDS]) if errors else ""
 
 
 def first_error_of(log: str) -> str:

@@ -451,8 +451,9 @@ class ClientProcess(ABC):
 class WorkloadClient(ClientProcess):
     """Sends the workload's operations at the configured rate until it is stopped."""
 
-    def __init__(self, context: ClientContext, process: int, pace: Pace) -> None:
+    def __init__(self, context: ClientContext, process: int, pace: Pace, first_number: int = 0) -> None:
         super().__init__(context, process, moves=context.spec.mode == "leader")
+        self._number = first_number
         self._pace = pace
         self._any_replica = ReplicaSelector(context.replicas, 0, True, rng_for(context.seed, "any replica", process))
         """The selector for operations that may go to any replica. These operations are distributed round-robin."""

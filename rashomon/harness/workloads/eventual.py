@@ -36,6 +36,7 @@ class EventualWorkload(Workload):
     key: ClassVar[str] = ""
     """The key of the single object that all clients share."""
     machine = ""
+    is_eventual = True
     only_if_named = True
     every_function_must_succeed = True
     Options = EventualOptions

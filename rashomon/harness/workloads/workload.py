@@ -141,6 +141,8 @@ class Workload(ABC):
     """Whether the workload runs only if a campaign names it, and is never chosen because it fits a client's methods."""
     every_function_must_succeed: ClassVar[bool] = False
     """Whether a run is `unknown` if no call of some function succeeded, however few calls there were."""
+    is_eventual: ClassVar[bool] = False
+    """Whether reads may be stale until the quiet period is over. A shrunk run then keeps that period and the final reads."""
     traits: ClassVar[WorkloadTraits] = WorkloadTraits()
     """The option values that `rashomon explore` randomizes. Subclasses do not inherit traits."""
 
@@ -173,6 +175,11 @@ class Workload(ABC):
         unchanged.
         """
         return planned
+
+    @classmethod
+    def unbind(cls, operation: Operation) -> Operation:
+        """Undo `bind`, if its result is a legal request only after the same earlier results. A shrunk run binds it again."""
+        return operation
 
     def observe(self, operation: Operation, result: Any, memory: Memory) -> None:  # noqa: B027 (most have no memory)
         """Store in `memory` anything that the process needs to remember from the result of a successful operation."""

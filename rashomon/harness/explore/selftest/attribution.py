@@ -9,8 +9,8 @@ from typing import Any
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.generate_run import generate_run
 from rashomon.harness.explore.selftest.cases import focus_faults
-from rashomon.harness.explore.shrink.passes import RunSize
 from rashomon.harness.explore.shrink.shrink import shrink
+from rashomon.harness.explore.shrink.size import RunSize
 from rashomon.harness.explore.shrink.to_scenario import as_scenario
 from rashomon.harness.explore.simulate_and_check import FindingKind, check_run, findings_of, has_finding
 from rashomon.harness.explore.targeted_faults import without_fault

@@ -6,5 +6,7 @@ The modules:
     to_scenario       lists all operations, faults and messages of a run, so that each can be removed individually
     passes            removes one thing after another, as long as the run still has the finding
     scenario_edits    the edits that the passes try; `ddmin` finds the items of a list that are needed
+    protocol_defaults the edits that undo the random options of a protocol
+    size              measures a run
     variations        generates similar runs, and shifts times at random
 """

@@ -7,20 +7,22 @@ simulated run, which is checked like any other.
 
 from __future__ import annotations
 
+import hashlib
 import random
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from itertools import combinations
 from typing import Any
 
 from rashomon.harness.explore.shrink.budget import ShrinkBudget
 from rashomon.harness.explore.shrink.ddmin import minimize
+from rashomon.harness.explore.shrink.protocol_defaults import default_sizes, default_timeouts
 from rashomon.harness.explore.shrink.scenario_edits import (
     change_times,
     clip_faults,
     join_faults,
     keep_replicas,
+    likely_operations,
     message_type,
     minimize_by_group,
     processes_in_order,
@@ -31,6 +33,7 @@ from rashomon.harness.explore.shrink.scenario_edits import (
     start_at,
     swap_replicas,
 )
+from rashomon.harness.explore.shrink.size import MAX_SMALL_FAULTS, MAX_SMALL_OPERATIONS, Progress, RunSize
 from rashomon.harness.explore.shrink.to_scenario import delays_as_messages
 from rashomon.harness.explore.shrink.variations import (
     SMALL_SIZES,
@@ -42,11 +45,7 @@ from rashomon.harness.explore.simulate_and_check import RunFinding, findings_of
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import ClientsSpec, RunSpec, ScenarioFault, ScenarioSpec, SimulationSpec
-from rashomon.node.protocols import PROTOCOLS, protocol_traits
-
-# A run of at most this size can be read step by step.
-MAX_SMALL_OPERATIONS = 12
-MAX_SMALL_FAULTS = 5
+from rashomon.harness.workloads import WORKLOADS
 
 _SKIPPED_SHARES = (0.8, 0.5, 0.25)  # fractions of the run's duration to remove from its beginning
 _MAX_PAUSES_SECONDS = (0.2, 0.5, 1.0, 2.0)  # the limits that are tried for idle periods
@@ -56,33 +55,6 @@ _MAX_BEGINNINGS = 24  # `_begin_at_event` skips a run whose events have more dis
 _FAULT_SHARES = (0.1, 0.25, 0.5)  # fractions of its duration to which a fault is shortened
 _MIN_FAULT_SECONDS = 0.2  # shorter faults, except crashes, have no effect on real replicas
 _PARTITION_MARGIN_SECONDS = 0.02  # around the lost messages that a partition replaces
-
-
-@dataclass(frozen=True)
-class RunSize:
-    """The size of a run that has a scenario, as counts of its parts and its duration."""
-
-    operations: int
-    faults: int
-    messages: int
-    """The number of messages that are lost, late or duplicated."""
-    replicas: int
-    seconds: float
-
-    @property
-    def is_small(self) -> bool:
-        """Whether a person can read the run step by step."""
-        return self.operations <= MAX_SMALL_OPERATIONS and self.faults <= MAX_SMALL_FAULTS
-
-    @classmethod
-    def from_spec(cls, spec: RunSpec) -> RunSize:
-        scenario = spec.scenario or ScenarioSpec()
-        sizes = (len(scenario.operations), len(scenario.faults), len(scenario.messages))
-        return cls(*sizes, spec.replicas, round(spec.duration_seconds, 3))
-
-
-Progress = Callable[[RunSize, int], None]
-"""A progress callback, which receives the size of the smallest run so far and the number of attempts."""
 
 
 class _BudgetUsedUp(Exception):
@@ -103,7 +75,7 @@ class Shrinker:
         """Prepare to shrink `spec`, which must have a scenario and must produce `finding`."""
         self.smallest = spec
         self.kind = finding.kind
-        self.finding = finding
+        self.finding = self._latest_finding = finding
         self.minimal = False
         """Whether `smallest` is minimal, meaning that no pass can shrink it further."""
         self._budget = budget
@@ -111,8 +83,11 @@ class Shrinker:
         self._progress = progress
         self._min_replicas = min_replicas
         self._has_begun = False
+        self._runs_programs = spec.cluster_kind.runs_programs
+        self._rejected: set[bytes] = set()
+        """The digests of the runs of a program that lacked the finding. Such runs are too slow to try twice."""
         self._rng = random.Random(f"{spec.seed}/shaken")
-        self._stop_at_violation = finding.kind.checker == "invariants" and self._has_finding(spec, True)
+        self._stop_at_violation = finding.kind.checker == "invariants" and bool(self._reproduce(spec, True))
         """Whether attempts may stop at the first violation of an invariant, which saves time."""
 
     def shrink(self, share: float = 1.0) -> None:
@@ -121,7 +96,7 @@ class Shrinker:
             return
         self._share = share
         with suppress(_BudgetUsedUp):
-            if not self._has_begun:
+            if not self._has_begun and not self._runs_programs:
                 self._has_begun = True
                 self._skip_liveness_check()
                 self._cut_after_finding()
@@ -149,6 +124,26 @@ class Shrinker:
     def _passes(self) -> Sequence[Callable[[], object]]:
         if self.kind.is_about_performance:  # with fewer replicas or other timeouts, any system could be slow
             return self._end_earlier, self._fewer_operations, self._fewer_faults, self._shorter_faults
+        if self._runs_programs:  # few attempts fit into the budget, so the passes that remove the most come first
+            return (
+                self._cut_after_finding,
+                self._guess_operations,
+                self._remove_message_types,
+                self._fewer_faults,
+                self._fewer_operations,
+                self._end_earlier,
+                self._join_faults,
+                self._begin_at_event,
+                self._partition_for_messages,
+                self._fewer_messages,
+                self._simpler_faults,
+                self._single_targets,
+                self._fewer_replicas,
+                self._shorter_pauses,
+                self._shorter_faults,
+                self._calmer_network,
+                self._fewer_processes,
+            )
         return (
             self._end_earlier,
             self._fewer_operations,
@@ -165,8 +160,7 @@ class Shrinker:
             self._simpler_faults,
             self._calmer_network,
             self._delays_as_messages,
-            self._default_timeouts,
-            self._default_sizes,
+            self._default_options,
             self._default_clients,
             self._shorter_pauses,
             self._fewer_processes,
@@ -185,18 +179,22 @@ class Shrinker:
         if self._is_used_up():
             raise _BudgetUsedUp
         candidate = clip_faults(self.smallest.model_copy(update=changes))
-        if candidate == self.smallest:
+        digest = hashlib.sha256(repr(candidate).encode()).digest() if self._runs_programs else None
+        if candidate == self.smallest or digest in self._rejected:
             return False
         self._budget.attempts += 1
-        helped = self._has_finding(candidate, self._stop_at_violation)
+        finding = self._reproduce(candidate, self._stop_at_violation)
         self._progress(RunSize.from_spec(self.smallest), self._budget.attempts)
-        if helped:
-            self.smallest = candidate
-        return helped
+        if finding is not None:
+            self.smallest, self._latest_finding = candidate, finding
+        elif digest is not None and not self._is_used_up():
+            self._rejected.add(digest)
+        return finding is not None
 
-    def _has_finding(self, spec: RunSpec, stop_at_violation: bool) -> bool:
+    def _reproduce(self, spec: RunSpec, stop_at_violation: bool) -> RunFinding | None:
+        """Simulate a run, and return its finding that reproduces the original finding, or None."""
         findings = findings_of(spec, stop_at_violation, self._budget.interrupt(self._share))
-        return any(finding.reproduces(self.finding) for finding in findings)
+        return next((finding for finding in findings if finding.reproduces(self.finding)), None)
 
     def _try_scenario(self, **changes: Any) -> bool:
         return self._try(scenario=self._scenario.model_copy(update=changes))
@@ -223,9 +221,12 @@ class Shrinker:
 
     def _cut_after_finding(self) -> None:
         """Try to remove everything after the last event that proves the finding."""
-        if self.finding.time_ns is None or self.kind.is_stall:
+        time_ns = (self._latest_finding if self._runs_programs else self.finding).time_ns
+        if time_ns is None or self.kind.is_stall:
             return
-        end = self.finding.time_ns / 1e9
+        end = time_ns / 1e9
+        if self._runs_programs and end + _SECONDS_AFTER_LAST_OPERATION[0] >= self.smallest.duration_seconds:
+            return
         earlier = [operation for operation in self._scenario.operations if operation.at_seconds <= end]
         scenario = self._scenario.model_copy(update={"operations": earlier})
         self._try(scenario=scenario, duration_seconds=round(end + _SECONDS_AFTER_LAST_OPERATION[0], 3))
@@ -297,6 +298,14 @@ class Shrinker:
             if any(self._try(scenario=candidate, duration_seconds=duration) for candidate in candidates):
                 return
 
+    def _guess_operations(self) -> None:
+        """Try to keep little more than the operations that prove the finding, and to deliver all messages."""
+        is_read = WORKLOADS[self.smallest.workload.name].is_read
+        for operations in likely_operations(self._scenario, self._latest_finding.proof, is_read):
+            if self._try_scenario(operations=operations):
+                break
+        self._try_scenario(messages={})
+
     def _fewer_operations(self) -> None:
         minimize(self._scenario.operations, lambda kept: self._try_scenario(operations=kept))
 
@@ -344,19 +353,28 @@ class Shrinker:
 
     def _fewer_replicas(self) -> None:
         """Try to remove the highest-numbered replicas, or to remove another replica by first swapping it with the last."""
-        count, min_count = self.smallest.replicas, max(1, self._min_replicas)
-        for replicas in range(min_count, count):
-            if self._try(replicas=replicas, scenario=keep_replicas(self._scenario, replicas)):
+        names, min_count = self.smallest.replica_names, max(1, self._min_replicas)
+        for count in range(min_count, len(names)):
+            if self._try_replicas(self._scenario, count):
                 return
-        for name in self.smallest.replica_names[: -1 if count > min_count else 0]:
-            scenario = keep_replicas(swap_replicas(self._scenario, name, self.smallest.replica_names[-1]), count - 1)
-            if self._try(replicas=count - 1, scenario=scenario):
+        for name in names[: -1 if len(names) > min_count else 0]:
+            if self._try_replicas(swap_replicas(self._scenario, name, names[-1]), len(names) - 1):
                 return
+
+    def _try_replicas(self, scenario: ScenarioSpec, count: int) -> bool:
+        scenario = keep_replicas(scenario, self.smallest.replica_names[:count])
+        changes = {"replicas": count, "names": self.smallest.names[:count], "scenario": scenario}
+        if self._runs_programs and (self.kind.is_stall or self.kind.is_crash):
+            # A program may not work at all in so small a cluster, which would be a different bug.
+            empty = scenario.model_copy(update={"operations": [], "faults": [], "messages": {}})
+            if self._reproduce(self.smallest.model_copy(update={**changes, "scenario": empty}), False):
+                return False
+        return self._try(**changes)
 
     def _single_targets(self) -> None:
         """Try to aim each fault at one named replica, instead of at several replicas or a role."""
         for index, fault in enumerate(self._scenario.faults):
-            if fault.options.get("target", "n1") in self.smallest.replica_names:
+            if "target" not in fault.options or fault.options["target"] in self.smallest.replica_names:
                 continue
             for replica in self.smallest.replica_names:
                 if self._try_fault(index, options={**fault.options, "target": replica}):
@@ -409,36 +427,13 @@ class Shrinker:
             if self._try(simulation=fixed.simulation, scenario=fixed.scenario):
                 self._remove_message_types()
 
-    def _default_timeouts(self) -> None:
-        """Try to reset the protocol's randomized timeouts to their defaults, with and without scaling the scenario's
-        times to match.
-        """
-        options = self.smallest.system.options
-        defaults = PROTOCOLS[self.smallest.system.name].Options().model_dump(mode="json")
-        times = {
-            name: defaults[name]
-            for name in options
-            if name.endswith("_seconds") and name in defaults and name not in self.smallest.system.stated
-        }
-        factors = {
-            default / options[name] for name, default in times.items() if options[name] != default and options[name]
-        }
-        if not factors:
-            return
-        protocol = self.smallest.system.model_copy(update={"options": {**options, **times}})
-        for factor in (1.0, max(factors)):
-            scenario = change_times(self._scenario, lambda time, factor=factor: time * factor)  # type: ignore[misc]
-            duration = round(self.smallest.duration_seconds * factor, 3)
-            if self._try(system=protocol, scenario=scenario, duration_seconds=duration):
-                return
-
-    def _default_sizes(self) -> None:
-        """Try to reset the protocol's size options, such as the snapshot interval, to their defaults."""
-        defaults = PROTOCOLS[self.smallest.system.name].Options().model_dump(mode="json")
-        sizes = protocol_traits(self.smallest.system.name).explored_values.keys() - self.smallest.system.stated
-        for name, value in self.smallest.system.options.items():
-            if name in sizes and value != defaults.get(name, value):
-                self._try(system=with_option(self.smallest, name, defaults[name]).system)
+    def _default_options(self) -> None:
+        """Try to reset the protocol's randomized timeouts and sizes to their defaults."""
+        for changes in default_timeouts(self.smallest):
+            if self._try(**changes):
+                break
+        for name, default in default_sizes(self.smallest):
+            self._try(system=with_option(self.smallest, name, default).system)
 
     def _default_clients(self) -> None:
         """Try to disable client retries, and to reset the client timeout to its default."""
@@ -456,6 +451,8 @@ class Shrinker:
 
     def _fewer_processes(self) -> None:
         """Try to renumber the client processes consecutively from 0, and to drop unused clients."""
+        if self._scenario.workload_resumes_at is not None:  # the test of recovery needs clients at all replicas
+            return
         numbers = {old: new for new, old in enumerate(processes_in_order(self._scenario))}
         operations = [
             operation.model_copy(update={"process": numbers[operation.process]})

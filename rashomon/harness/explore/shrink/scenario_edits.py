@@ -11,14 +11,42 @@ either its position or the time at which it is sent:
 from __future__ import annotations
 
 import math
-import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Any
 
 from rashomon.harness.explore.shrink.ddmin import Item, minimize
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.spec import RunSpec, ScenarioFault, ScenarioOperation, ScenarioSpec
+from rashomon.harness.workloads.workload import keys_of
+from rashomon.node.machine import Operation
+
+# Operations
+
+
+def likely_operations(
+    scenario: ScenarioSpec, proof: Iterable[tuple[int, int]], is_read: Callable[[Operation], bool]
+) -> list[list[ScenarioOperation]]:
+    """Return selections of the operations that may suffice for a finding, beginning with the boldest guess.
+
+    `proof` is the finding's `RunFinding.proof`. The other operations matter mostly if they write, or use the same keys.
+    """
+    operations = scenario.operations_by_time()
+    sent = [Operation(f=operation.f, key=operation.key, value=operation.value) for operation in operations]
+    proving: set[int] = set()
+    for process, call_ns in proof:
+        due = [
+            index
+            for index, operation in enumerate(operations)
+            if operation.process == process and operation.at_seconds <= call_ns / 1e9 + 1e-6
+        ]
+        proving.update(due[-1:])
+    keys = {key for index in proving for key in keys_of(sent[index])}
+    related = {index for index, operation in enumerate(sent) if keys.intersection(keys_of(operation))}
+    writes = {index for index, operation in enumerate(sent) if not is_read(operation)}
+    selections = (proving, proving | (related & writes), related, proving | writes)
+    return [[operations[index] for index in sorted(selection)] for selection in selections]
+
 
 # Faults
 
@@ -79,18 +107,18 @@ def processes_in_order(scenario: ScenarioSpec) -> list[int]:
     return list(dict.fromkeys(operation.process for operation in operations))
 
 
-def keep_replicas(scenario: ScenarioSpec, count: int) -> ScenarioSpec:
-    """Remove all but the first `count` replicas from a scenario.
+def keep_replicas(scenario: ScenarioSpec, replicas: Sequence[str]) -> ScenarioSpec:
+    """Remove all replicas except `replicas` from a scenario.
 
-    Operations for a removed replica are sent to n1 instead. A fault that has a target is kept only if that target is
-    the name of a remaining replica.
+    Operations for a removed replica are sent to the first replica instead. A fault that has a target is kept only if
+    that target is the name of a remaining replica.
     """
-    kept = {f"n{number}" for number in range(1, count + 1)}
+    kept = set(replicas)
     operations = [
-        operation if operation.replica in kept else operation.model_copy(update={"replica": "n1"})
+        operation if operation.replica in kept else operation.model_copy(update={"replica": replicas[0]})
         for operation in scenario.operations
     ]
-    faults = [fault for fault in scenario.faults if fault.options.get("target", "n1") in kept]
+    faults = [fault for fault in scenario.faults if fault.options.get("target", replicas[0]) in kept]
     messages = {name: delivery for name, delivery in scenario.messages.items() if _endpoints(name) <= kept | {"client"}}
     return scenario.model_copy(update={"operations": operations, "faults": faults, "messages": messages})
 
@@ -108,10 +136,7 @@ def swap_replicas(scenario: ScenarioSpec, first: str, second: str) -> ScenarioSp
         else fault
         for fault in scenario.faults
     ]
-    messages = {
-        re.sub(r"\bn\d+\b", lambda match: names.get(match[0], match[0]), name): delivery
-        for name, delivery in scenario.messages.items()
-    }
+    messages = {_rename_endpoints(name, names): delivery for name, delivery in scenario.messages.items()}
     return scenario.model_copy(update={"operations": operations, "faults": faults, "messages": messages})
 
 
@@ -188,6 +213,11 @@ def sent_seconds(name: str) -> float | None:
 def _endpoints(name: str) -> set[str]:
     """Return the sender and receiver in a message's name, such as `{n1, n2}` for `n1->n2 accept 3`."""
     return set(name.split(" ", 1)[0].replace("<-", "->").split("->"))
+
+
+def _rename_endpoints(name: str, new_names: Mapping[str, str]) -> str:
+    link, _, rest = name.partition(" ")
+    return f"{'->'.join(new_names.get(end, end) for end in link.split('->'))} {rest}"
 
 
 def _change_sent_time(name: str, new_time: Callable[[float], float]) -> str:

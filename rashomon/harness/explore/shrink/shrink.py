@@ -26,7 +26,8 @@ from functools import partial
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.executor import POLL_SECONDS, RemoteExecutor, as_rashomon_error
 from rashomon.harness.explore.shrink.budget import EXTRA_SECONDS, ShrinkBudget
-from rashomon.harness.explore.shrink.passes import Progress, RunSize, Shrinker
+from rashomon.harness.explore.shrink.passes import Shrinker
+from rashomon.harness.explore.shrink.size import Progress, RunSize
 from rashomon.harness.explore.shrink.to_scenario import as_scenario
 from rashomon.harness.explore.shrink.variations import generate_similar_run
 from rashomon.harness.explore.simulate_and_check import (
@@ -95,7 +96,8 @@ def shrink(
     if spec.scenario is not None and spec.scenario.point is not None:  # it refers to steps that shrinking removes
         spec = spec.model_copy(update={"scenario": spec.scenario.model_copy(update={"point": None})})
     budget = ShrinkBudget(limit_seconds, max_attempts, cancelled)
-    deadline = budget.interrupt(_END_OF_ORIGINAL_RUN, EXTRA_SECONDS)
+    runs_programs = spec.cluster_kind.runs_programs
+    deadline = budget.interrupt(1.0 if runs_programs else _END_OF_ORIGINAL_RUN, EXTRA_SECONDS)
     simulated, finding = _simulate_until_found(spec, kind, found_at_ns, deadline)
     search = _ShrinkSearch(spec, finding, budget, progress, min_replicas, search_number)
     scenario_run = spec if spec.scenario is not None else as_scenario(spec, simulated, finding.kind)
@@ -111,7 +113,7 @@ def shrink(
             f"the run no longer shows {str(finding.kind)!r} after it is converted to a scenario: "
             "shrink another run that has this finding"
         )
-    final_deadline = ShrinkBudget(EXTRA_SECONDS, None, lambda: False).interrupt()
+    final_deadline = ShrinkBudget(EXTRA_SECONDS + limit_seconds * runs_programs, None, lambda: False).interrupt()
     simulated, findings = simulate_and_check(best.smallest, final_deadline)
     if final_deadline.is_set():
         operations = RunSize.from_spec(best.smallest).operations
@@ -226,7 +228,8 @@ class _ShrinkSearch:
         use_similar_runs = self._spec.scenario is None and not keeps_setup
         best = original
         if best is not None:
-            best.shrink(_END_OF_ORIGINAL_RUN if use_similar_runs else 1.0)
+            is_cheap = not self._spec.cluster_kind.runs_programs
+            best.shrink(_END_OF_ORIGINAL_RUN if use_similar_runs and is_cheap else 1.0)
         while not self._budget.is_used_up() and not (best is not None and RunSize.from_spec(best.smallest).is_small):
             try_similar = use_similar_runs and (best is None or not self._budget.is_used_up(_END_OF_SIMILAR_RUNS))
             if try_similar:

@@ -29,6 +29,10 @@ from rashomon.harness.spec import (
     ScenarioOperation,
     ScenarioSpec,
 )
+from rashomon.harness.workloads import WORKLOADS
+from rashomon.harness.workloads.pacing import client_of
+from rashomon.harness.workloads.workload import Workload
+from rashomon.node.machine import Operation
 from rashomon.node.registry import declared_traits
 
 _RELIABLE_NETWORK = {"lost": 0.0, "duplicated": 0.0, "late": 0.0, "old_copies": 0.0, "old_answers": False}
@@ -40,16 +44,29 @@ def as_scenario(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | 
 
     Kills by the liveness check become faults of the scenario, unless that check found the cluster stalled. The final
     reads become operations of the scenario, unless a finding of the given `kind` depends on the final reads being
-    retried.
+    retried, or the workload is eventually consistent. A program that stalled keeps its recovery phase.
     """
     # Keep the liveness check if it found a stall, or if it cuts links instead of killing replicas.
     keeps_check = simulated.stalled is not None or spec.simulation.minority != "killed"
     begin = final_reads_begin(simulated.events)
     was_repeated = begin is not None and LAST_ROUND in harness_events(simulated.events, begin)
-    keeps_final_reads = was_repeated and kind is not None and _needs_final_reads(kind)
+    workload = WORKLOADS[spec.workload.name]
+    keeps_final_reads = workload.is_eventual or (was_repeated and kind is not None and _needs_final_reads(kind))
+    operations = _operations(spec, simulated.events[: begin if keeps_final_reads else None])
+    duration_seconds, resumes_at = _duration_seconds(simulated), None
+    if spec.cluster_kind.runs_programs and kind is not None and kind.is_stall:
+        duration_seconds = spec.duration_seconds
+        operations = [operation for operation in operations if operation.at_seconds < duration_seconds]
+        clients = Counter(client_of(operation.process, spec.clients.concurrency) for operation in operations)
+        resumes_at = max(clients.values(), default=0)
+    elif workload.is_eventual and begin is not None:
+        duration_seconds = max([spec.duration_seconds, *(operation.at_seconds + 0.001 for operation in operations)])
+    unbound = [_unbind(workload, operation) for operation in operations]
     steps = [*simulated.dropped_faults, *(simulated.trace or ())]
     scenario = ScenarioSpec(
-        operations=_operations(spec, simulated.events[: begin if keeps_final_reads else None]),
+        operations=unbound,
+        binds_operations=unbound != operations,
+        workload_resumes_at=resumes_at,
         faults=_faults(simulated) + ([] if keeps_check else _kills_of_liveness_check(spec, simulated, steps)),
         messages={
             name: _delivery(step) for name, step in _named_messages(steps) if step.get("fate", "on time") != "on time"
@@ -62,12 +79,18 @@ def as_scenario(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | 
         "explore": None,
         "patient_final_reads": keeps_final_reads,
         "minimum_operations": 0,
-        "duration_seconds": _duration_seconds(simulated),
+        "duration_seconds": duration_seconds,
         "simulation": spec.simulation.model_copy(update=simulation),
     }
     if spec.clients.replica is not None:  # each operation of the scenario already names that replica
         changes["clients"] = spec.clients.model_copy(update={"mode": "pinned"})
     return spec.model_copy(update=changes)
+
+
+def _unbind(workload: type[Workload], operation: ScenarioOperation) -> ScenarioOperation:
+    sent: Operation = {"f": operation.f, "key": operation.key, "value": operation.value}
+    planned = workload.unbind(sent)
+    return operation if planned == sent else operation.model_copy(update=planned)
 
 
 def _needs_final_reads(kind: FindingKind) -> bool:

@@ -34,6 +34,7 @@ SMALL_SIZES = (1, 2, 4, 8)
 """Small values for the `SNAPSHOT_OPTIONS`, so that even a run with only a few operations takes a snapshot."""
 
 _DURATIONS_SECONDS = (1.6, 2.5, 4.0)
+_PROGRAM_DURATIONS_SECONDS = (2.5, 5.0, 10.0)  # programs have unknown timeouts, and start without a leader
 _OPERATION_COUNTS = (3, 5, 8, 12, 20)
 _FAULT_COUNTS = (0, 1, 1, 2, 2, 3, 4)
 _FAULT_SECONDS = (0.1, 0.4, 1.0)
@@ -48,7 +49,7 @@ def generate_similar_run(spec: RunSpec, number: int, min_replicas: int = 1) -> R
     """
     rng = random.Random(f"{spec.seed}/alike/{number}")
     seed = subseed(spec.seed, "alike", number)
-    duration = rng.choice(_DURATIONS_SECONDS)
+    duration = rng.choice(_PROGRAM_DURATIONS_SECONDS if spec.cluster_kind.runs_programs else _DURATIONS_SECONDS)
     operations = rng.choice(_OPERATION_COUNTS)
     concurrency = min(rng.choice((2, 2, 3, 4)), spec.clients.concurrency)
     min_size = max(MIN_REPLICAS, min_replicas, spec.clients.min_replicas)
@@ -61,6 +62,7 @@ def generate_similar_run(spec: RunSpec, number: int, min_replicas: int = 1) -> R
             "case": f"{without_seed(spec.case)}, seed {seed}",
             "seed": seed,
             "replicas": replicas,
+            "names": spec.names[:replicas],
             "duration_seconds": duration,
             "system": _randomize_snapshot_options(spec, rng),
             "workload": _share_keys(spec.workload, concurrency),
@@ -74,6 +76,8 @@ def generate_similar_run(spec: RunSpec, number: int, min_replicas: int = 1) -> R
 
 def snapshot_options_of(spec: RunSpec) -> list[str]:
     """Return the `SNAPSHOT_OPTIONS` that the run's protocol has and that the campaign does not set."""
+    if not spec.cluster_kind.simulates_protocol:
+        return []
     known = PROTOCOLS[spec.system.name].Options.model_fields
     return [name for name in SNAPSHOT_OPTIONS if name in known and name not in spec.system.stated]
 

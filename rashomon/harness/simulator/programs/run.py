@@ -20,7 +20,7 @@ from rashomon.harness.simulator.simulation import RunControls, Simulation, Simul
 from rashomon.harness.simulator.trace import CompactTrace
 from rashomon.harness.simulator.world import BaseWorld
 from rashomon.harness.spec import RunSpec
-from rashomon.harness.systems.death import last_line
+from rashomon.harness.systems.death import error_signature, last_line
 
 _WATCH_NS = 100 * MILLISECOND
 _EXIT_SECONDS = 1.0
@@ -150,6 +150,14 @@ class _ProgramSimulation(Simulation):
         for death in self.cluster.deaths():
             self.history.append(observation(DIED, death.sentence, [death.replica], death.doubt))
 
+    def after_healing(self) -> None:
+        """Make the network reliable, because no program has to recover or converge while messages are lost or held back."""
+        network = self.world.network
+        network.stop_baseline_faults()
+        network.drop_overrides()
+        if self.workload.is_eventual:
+            self.runtime.run_loop((network.delayed_until_ns - self.world.loop.now) / SECOND, None, every_ms=100)
+
     def after_phases(self) -> None:
         self._record_deaths()
         is_silent = (
@@ -159,6 +167,9 @@ class _ProgramSimulation(Simulation):
             raise mistake
 
     # ---- the result
+
+    def crash_signature(self) -> str:
+        return next((error_signature(node.log.tail) for node in self.cluster.nodes.values() if node.deaths), "")
 
     def logs(self) -> dict[str, list[str]]:
         return {name: list(node.log.lines()) for name, node in self.cluster.nodes.items()}

@@ -86,6 +86,10 @@ class KafkaWorkload(EventualWorkload):
             return {**planned, "value": dict(memory["offsets"])}
         return planned
 
+    @classmethod
+    def unbind(cls, operation: Operation) -> Operation:
+        return {**operation, "value": dict.fromkeys(operation["value"], 0)} if operation["f"] == POLL else operation
+
     def observe(self, operation: Operation, result: Any, memory: Memory) -> None:
         if operation["f"] == ASSIGN:
             self._assign(operation["value"], result if isinstance(result, dict) else {}, memory)
