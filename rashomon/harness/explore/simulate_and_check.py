@@ -13,10 +13,11 @@ from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckerTraits, Limits
 from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.errors import BadInput, MissingAbility, RunFailed
+from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage, count_configuration, count_events
 from rashomon.harness.explore.generate_run import generate_run
 from rashomon.harness.history.validate import validate
+from rashomon.harness.simulator.programs.mistakes import ProgramMistake
 from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec import RunSpec
 from rashomon.node.registry import declared_traits
@@ -123,7 +124,7 @@ def findings_of(
     try:
         simulated = simulate(spec, stop_at_violation=stop_at_violation, statuses=False, interrupt=interrupt)
         findings = check_run(spec, simulated, interrupt)[0]
-    except (BadInput, MissingAbility, RunFailed):
+    except (BadInput, ProgramMistake, RunFailed):
         return ()
     return () if interrupt is not None and interrupt.is_set() else findings
 

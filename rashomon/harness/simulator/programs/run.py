@@ -143,7 +143,7 @@ class _ProgramSimulation(Simulation):
         seconds = self.cluster.options.init_timeout_seconds
         if request is None or self.world.loop.now < request.sent_ns + seconds * SECOND:
             return
-        if all(node.last_line_ns <= request.sent_ns and not node.was_stopped for node in nodes):
+        if all(node.last_line_ns < request.sent_ns and not node.was_stopped for node in nodes):
             raise _NoOutput(request)
 
     def _record_deaths(self) -> None:
