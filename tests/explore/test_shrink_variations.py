@@ -12,8 +12,8 @@ from rich.console import Console
 
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.cli.shrink import print_sizes
-from rashomon.harness.explore.shrink import passes
 from rashomon.harness.explore.shrink import shrink as shrink_module
+from rashomon.harness.explore.shrink import size
 from rashomon.harness.explore.shrink.budget import ShrinkBudget
 from rashomon.harness.explore.shrink.passes import (
     MAX_SMALL_FAULTS,
@@ -156,7 +156,7 @@ def test_a_scenario_for_fewer_replicas_names_no_others() -> None:
 
 def test_a_run_begins_later_with_another_leader_if_the_finding_stays(monkeypatch: pytest.MonkeyPatch) -> None:
     """n2 leads when it is cut off, since n1 was killed before. Swapped, n1 leads from the beginning."""
-    monkeypatch.setattr(passes, "MAX_SMALL_FAULTS", 0)
+    monkeypatch.setattr(size, "MAX_SMALL_FAULTS", 0)
     requested = [("write", 0, "n1", 0.3), ("write", 0, "n2", 2.0), ("read", 1, "n3", 4.5), ("read", 1, "n1", 5.0)]
     operations = [
         ScenarioOperation(
