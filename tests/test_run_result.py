@@ -24,7 +24,8 @@ STORED_KEYS = """
 format campaign case seed cluster replicas system machine workload nemesis expect verdict as_expected expected_anomalies
 tolerated_anomalies anomalies mismatch silent_replicas failover_seconds failover reason rests_on caveats headline question client_checked kept gone
 interrupted error tainted started seconds operations messages client_errors log_warnings checks findings_total faults audit notes
-replay interactive proxy versions
+replay
+    replayable divergence interactive proxy versions
 """
 CAMPAIGN = """
 cluster: simulated

@@ -199,6 +199,13 @@ class RunResult:
     """Remarks by the harness about the run, such as that it ended early or that the report could not be written."""
     replay: str = ""
     """The shell command that repeats the run. For an interactive run, the command repeats only the check."""
+    replayable: bool | None = None
+    """Whether a second run printed the same bytes at the same virtual times.
+
+    None if there was no second run. Only a program that has a finding in virtual time is run twice.
+    """
+    divergence: str | None = None
+    """The first difference between the two runs, and its likely cause. None unless `replayable` is false."""
     interactive: bool = False
     """Whether a Python program chose the operations and faults through `rashomon.cluster`."""
     proxy: str | None = None

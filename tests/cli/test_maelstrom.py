@@ -228,7 +228,7 @@ def test_a_missed_goal_fails_the_challenge_at_the_first_seed() -> None:
 def test_ctrl_c_stops_the_nodes_and_keeps_the_results() -> None:
     Path("node").write_text(f'#!/bin/sh\necho $$ >&2\nexec "{program("node/echo")[0]}"\n')
     line = "maelstrom test -w echo --bin node --node-count 1 --rate 50 --time-limit 600 --runs 3 --log-stderr --log-net-recv"
-    command = [sys.executable, "-m", "rashomon", *line.split()]
+    command = [sys.executable, "-m", "rashomon", *line.split(), "--clock", "real"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
         assert process.stdout is not None
         try:

@@ -14,6 +14,7 @@ from rashomon.harness.campaign.checks import checker_names, default_checkers
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.history.operations import TRANSACTION
+from rashomon.harness.simulator.programs.clock_choice import resolve_clock
 from rashomon.harness.spec import ChecksSpec, ClientsSpec, FaultChoice, Named, RunSpec
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads import WORKLOADS, default_candidates
@@ -27,6 +28,7 @@ _Chosen = TypeVar("_Chosen", Named, FaultChoice)
 def complete_case(case: RunSpec, system: System) -> RunSpec:
     """Return the case with all defaults filled in for its system, workload, faults, clients and checkers."""
     case = system.with_defaults(case).model_copy(update={"system": _complete(case.system, system.Options)})
+    case = resolve_clock(case)
     streams = [
         stream.model_copy(
             update={"choices": [_complete(choice, FAULTS[choice.fault].Options) for choice in stream.choices]}

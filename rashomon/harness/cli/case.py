@@ -83,7 +83,7 @@ def run_case(
     length = "steps in order" if in_order else f"{case.duration_seconds:g} s"
     out.print(
         f"[bold]{escape(title)}[/]  {escape(case.case)}  "
-        f"[dim]({counted(case.replicas, 'replica')}, {case.cluster}, {length}, "
+        f"[dim]({counted(case.replicas, 'replica')}, {_setting(case)}, {length}, "
         f"expect {escape(str(Expectation.from_spec(case)))})[/]"
     )
     try:
@@ -100,6 +100,13 @@ def run_case(
     else:
         print_verdict(out, outcome)
     return outcome, directory
+
+
+def _setting(case: RunSpec) -> str:
+    """Return the kind of cluster, or the clock if the replicas are programs."""
+    if not case.cluster_kind.runs_programs:
+        return case.cluster
+    return "virtual time" if case.cluster_kind.has_virtual_time else "real time"
 
 
 def exit_code(finished: Sequence[RunResult], interrupted: bool = False) -> int:

@@ -78,6 +78,7 @@ def examine(cluster: str, results: Path) -> Iterator[Prerequisite]:
     yield _attempt("docker", _docker, needed=kind.needs_docker)
     yield _networks()
     yield _tracing()
+    yield _virtual_time()
     yield _drivers()
 
 
@@ -170,6 +171,16 @@ def _tracing() -> Prerequisite:
     feature = "simulate power loss for external systems"
     detail = f"{problem}; strace is needed to {feature}" if problem else f"available to {feature}"
     return Prerequisite("strace", problem is None, detail, needed=False)
+
+
+def _virtual_time() -> Prerequisite:
+    from rashomon.harness.simulator.programs.clock_choice import why_no_virtual_time
+
+    problem = why_no_virtual_time()
+    detail = "can run in virtual time, with exact replay and shrinking"
+    if problem:
+        detail = f"run in real time, without exact replay or shrinking, because {problem}"
+    return Prerequisite("virtual time", problem is None, f"Maelstrom programs {detail}", needed=False)
 
 
 def _drivers() -> Prerequisite:

@@ -30,6 +30,7 @@ from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.ordering_from_simulation import adapt_to_cluster
 from rashomon.harness.runs.replay import check_replayable, compare_runs, describe_changed_program, read_spec
 from rashomon.harness.runs.run import NoProgress, run
+from rashomon.harness.simulator.programs.clock_choice import keep_clock
 from rashomon.harness.spec import RunSpec
 
 _LABEL_STYLE = {"same": "green", "differs": "red", "note": "yellow"}
@@ -52,6 +53,9 @@ def replay_command(
     if the clients observed the same results. Real clusters are not deterministic: messages may arrive in a different
     order, and the verdict may differ. The same holds for a program that runs in real time.
 
+    If a program has changed since the run, the replay uses the current version, and compares only the verdicts. Use this
+    to check a fix.
+
     Examples:
 
     \b
@@ -67,6 +71,8 @@ def replay_command(
         check_replayable(run_directory, trust)
         if changed := describe_changed_program(read_spec(run_directory)):
             console().print(changed, markup=False)
+        elif read_results(run_directory, []).replayable is False:
+            console().print("This run did not repeat when it was recorded, so the replay will probably differ too.")
         with interruptible() as interrupt:
             if times is None:
                 sys.exit(replay_run(run_directory, cluster, results, interrupt, fields))
@@ -79,7 +85,8 @@ def replay_run(
     """Repeat a run, compare the replay with the original, and return the exit code."""
     out, fields = console(), {} if fields is None else fields
     spec = read_spec(directory)
-    spec = adapt_to_cluster(spec, cluster or spec.cluster)
+    is_changed = describe_changed_program(spec) is not None
+    spec = keep_clock(adapt_to_cluster(spec, cluster or spec.cluster))
     print_network(out, [spec])
     outcome, repetition = run_case(out, "replay", spec, results, interrupt)
     runs = [result_of(spec, outcome, repetition)]
@@ -90,6 +97,12 @@ def replay_run(
     elif interrupt.is_set():
         out.print("[yellow]Interrupted[/]: the replay ended early, so it was not compared with the original run.")
         code = exit_code([outcome], interrupted=True)
+    elif is_changed:
+        sentence = _effect_of_change(read_results(directory, []), outcome)
+        out.print(sentence, markup=False)
+        fields["comparison"].append({"label": "note", "sentence": sentence})
+        summary.notes.append(sentence)
+        code = exit_code([outcome])
     else:
         comparison = compare_runs(directory, repetition)
         for label, sentence in comparison.lines:
@@ -100,6 +113,19 @@ def replay_run(
         code = exit_code([outcome]) if comparison.same else EXIT_RUN_FAILED
     publish(summary, code, repetition, fields)
     return code
+
+
+def _effect_of_change(original: RunResult, replayed: RunResult) -> str:
+    """Compare the verdicts of two versions of a program. Their histories are expected to differ."""
+    if original.verdict == "violation" and replayed.verdict == "valid":
+        return (
+            f"The changed program passes this run, which had a violation ({', '.join(original.anomalies)}). A change can "
+            "also just shift the timing, so test other seeds too."
+        )
+    if remaining := [anomaly for anomaly in original.anomalies if anomaly in replayed.anomalies]:
+        return f"The changed program still has the violation: {', '.join(remaining)}."
+    before, after = (", ".join(result.anomalies) or result.verdict for result in (original, replayed))
+    return f"Before the change: {before}. With the changed program: {after}."
 
 
 def replay_several_times(
@@ -115,7 +141,7 @@ def replay_several_times(
     cluster = cluster or spec.cluster
     if not spec.system.cluster_kind(cluster).is_deterministic:
         _print_limits(out, directory, spec)
-    spec = adapt_to_cluster(spec, cluster)
+    spec = keep_clock(adapt_to_cluster(spec, cluster))
     print_network(out, [spec])
     runs: list[RunResult] = []
     try:

@@ -98,7 +98,11 @@ def print_verdict(out: Console, result: RunResult, story: Story | None = None, w
         out.print(f"    proxy: {result.proxy}", markup=False)
     if result.report.exists():  # if there is no report, a note explains why
         out.print(f"    report: {result.report}", markup=False, soft_wrap=True)
-    if findings:
+    if result.divergence:
+        print_indented(out, f"    [yellow]not replayable[/]: {escape(result.divergence)}", "      ")
+    elif findings:
+        if result.replayable:
+            out.print("    replayable: a second run printed the same bytes at the same virtual times")
         path = shlex.quote(str(result.directory))
         out.print(f"    repeat: rashomon replay {path}", markup=False, soft_wrap=True)
         if result.system.cluster_kind(result.cluster).is_deterministic and not result.case.endswith(" shrunk"):

@@ -96,7 +96,7 @@ def explain_run(run: RunResult, client_bug: str | None = None) -> Iterator[str]:
         yield f"check it again: rashomon check-client {shlex.quote(run.system.name)}"
     yield f"report: {run.report}" if run.report.exists() else f"recorded files: {run.directory}"
     if not run.interactive:
-        yield f"repeat: {run.replay}"
+        yield f"not replayable: {run.divergence}" if run.divergence else f"repeat: {run.replay}"
 
 
 def _first_finding(run: RunResult) -> Iterator[str]:

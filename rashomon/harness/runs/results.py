@@ -79,6 +79,8 @@ class RunRecord:
     """Whether the history shows that the final reads began."""
     error: str | None = None
     tainted: str | None = None
+    replayable: bool | None = None
+    divergence: str | None = None
     proxy: str | None = None
     last_operation: float | None = None
     """When the last operation returned, in seconds since the start of the run."""
@@ -179,6 +181,8 @@ class RunRecord:
             audit=self.audit,
             notes=self.notes,
             replay=shlex.join(["rashomon", "check" if spec.interactive else "replay", str(self.directory)]),
+            replayable=self.replayable,
+            divergence=self.divergence,
             interactive=spec.interactive,
             proxy=self.proxy,
             versions=versions(),

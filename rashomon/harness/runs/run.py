@@ -12,8 +12,8 @@ A run has these steps, which write these files to the run directory:
     save the trace (simulated runs with findings or a scenario)     trace.jsonl
     write the report                                                report.html, junit.xml
 
-`real.py` and `simulated.py` contain the steps that depend on the kind of cluster. `directories.py` creates the
-directory, and the harness writes its own log to `harness.log`.
+`real.py`, `simulated.py` and `programs.py` contain the steps that depend on the kind of cluster. `directories.py`
+creates the directory, and the harness writes its own log to `harness.log`.
 
 Even after an exception, a full disk or Ctrl-C, all faults are healed, the cluster is stopped, and the recorded part of
 the history is checked and reported.
@@ -44,6 +44,7 @@ from rashomon.harness.history.validate import validate
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import make_run_directory, save_system
 from rashomon.harness.runs.harness_log import logging_to
+from rashomon.harness.runs.programs import ProgramRun
 from rashomon.harness.runs.real import CreateCluster, MakePhases, Observe, RealRun, create_cluster
 from rashomon.harness.runs.results import RunRecord, write_results
 from rashomon.harness.runs.simulated import Simulate, SimulatedRun, simulate_here
@@ -153,7 +154,8 @@ class _Run:
             workload = self._workload()
             checkers, options = self._checkers()
             if self.spec.cluster_kind.is_simulated:
-                simulated = SimulatedRun(self._record, self.progress, self.interrupt, self._simulate)
+                steps = ProgramRun if self.spec.cluster_kind.runs_programs else SimulatedRun
+                simulated = steps(self._record, self.progress, self.interrupt, self._simulate)
                 simulated.execute()
             else:
                 self._history = HistoryWriter(self.directory / "history.jsonl")
@@ -167,7 +169,7 @@ class _Run:
             self._check(checkers, options)
         if simulated is not None:
             with self._keep_failure():
-                simulated.save_trace()
+                simulated.after_checks()
         with self._keep_failure():
             self._report()
 

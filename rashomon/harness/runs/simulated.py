@@ -6,7 +6,7 @@ import threading
 from collections.abc import Callable
 
 from rashomon.harness.checkers.result import worst
-from rashomon.harness.engine.phases import ProgressDisplay, show_phase
+from rashomon.harness.engine.phases import ProgressDisplay
 from rashomon.harness.report.trace_file import MAX_TRACED_OPERATIONS
 from rashomon.harness.run_result import SurvivingWrite
 from rashomon.harness.runs.results import RunRecord
@@ -37,19 +37,17 @@ class SimulatedRun:
         self._simulate = simulate
 
     def execute(self) -> None:
-        if not self.spec.cluster_kind.is_deterministic:  # the run cannot be repeated, so it is recorded as it happens
-            show_phase(self.progress, "setting up")
-            recorded = simulate(self.spec, progress=self.progress, interrupt=self.interrupt, directory=self.directory)
-            self._record.seconds.update(recorded.seconds)
-            return
         simulated = self._simulate(self.spec, self.progress, self.interrupt)
         write_result(self.directory, simulated)
+        self._record_durations(simulated)
+
+    def _record_durations(self, simulated: SimulationResult) -> None:
         self._record.seconds.update(simulated.seconds)
         self._record.notes.append(
             f"{simulated.virtual_seconds:.1f} s of virtual time took {self._record.elapsed():.1f} s"
         )
 
-    def save_trace(self) -> None:
+    def after_checks(self) -> None:
         """If the run has a finding or is a short scenario, simulate it again with tracing enabled, and save the trace.
 
         A randomized run is traced until shortly after its first finding. A short scenario is traced completely, and a
@@ -57,7 +55,7 @@ class SimulatedRun:
         also determines which replicas preserved a write (see `rashomon.harness.runs.surviving_write`).
         """
         record, scenario = self._record, self.spec.scenario
-        if self.interrupt.is_set() or not self.spec.cluster_kind.is_deterministic:
+        if self.interrupt.is_set():
             return
         ends = [finding.prefix_end for check in record.checks for finding in check.findings]
         is_short_scenario = scenario is not None and len(scenario.operations) <= MAX_TRACED_OPERATIONS

@@ -34,7 +34,7 @@ from rashomon.harness.simulator.cluster import SimulatedCluster
 from rashomon.harness.simulator.event_loop import SECOND
 from rashomon.harness.simulator.last_request import send_last_requests
 from rashomon.harness.simulator.recording import InMemoryHistory, write_lines
-from rashomon.harness.simulator.simulation import RunControls, Simulation, Stalled
+from rashomon.harness.simulator.simulation import OutputObserver, RunControls, Simulation, Stalled
 from rashomon.harness.simulator.simulation import SimulationResult as SimulationResult
 from rashomon.harness.simulator.trace import Step, Trace
 from rashomon.harness.simulator.world import ProtocolBug, World
@@ -68,6 +68,7 @@ def simulate(
     progress: ProgressDisplay | None = None,
     interrupt: threading.Event | None = None,
     directory: Path | None = None,
+    on_output: OutputObserver | None = None,
 ) -> SimulationResult:
     """Run the spec on a simulated cluster.
 
@@ -76,7 +77,7 @@ def simulate(
     `interrupt` is set. None of these options changes anything else about the run.
 
     A run of programs writes its history, statuses, logs and trace to `directory` as they happen, if that is given. The
-    result then has no logs.
+    result then has no logs. `on_output` receives everything that the programs print.
 
     Raises `BadInput` if the spec cannot be simulated, and `RunFailed` if the cluster does not start.
     """
@@ -88,6 +89,7 @@ def simulate(
         until_ns=until_ns,
         progress=progress,
         interrupt=interrupt,
+        on_output=on_output,
     )
     with _attribute_protocol_bugs(spec), sequentially(), _rare_garbage_collection():
         if not spec.cluster_kind.runs_programs:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
@@ -23,6 +23,9 @@ from rashomon.harness.simulator.trace import Step
 from rashomon.harness.simulator.triggers import Triggers
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.workloads import make_workload
+
+OutputObserver = Callable[[int, str, str, bytes], None]
+"""Receives each write of a program: the event loop's time, the node, `stdout` or `stderr`, and the bytes."""
 
 
 @dataclass(frozen=True)
@@ -83,6 +86,7 @@ class RunControls:
     until_ns: int | None
     progress: ProgressDisplay | None
     interrupt: threading.Event | None
+    on_output: OutputObserver | None = None
 
 
 class Simulation(ABC):

@@ -39,6 +39,8 @@ def on_echo(request):
         reply(request)
     elif MODE == "unknown-destination":
         send("n7", {"type": "hello"})
+    elif MODE == "wrong-echo":
+        reply(request, echo="wrong")
     elif MODE == "ignore":
         pass
     elif MODE == "crash":
@@ -51,6 +53,7 @@ def on_echo(request):
     elif MODE == "deaf":
         while True:
             send(me, {"type": "noise", "padding": "x" * 1_000_000})
+            time.sleep(0.001)  # in virtual time, no message arrives until the node waits
     elif MODE == "endless-line":
         while True:
             os.write(1, b"x" * 1_000_000)

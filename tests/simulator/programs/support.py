@@ -9,13 +9,20 @@ import threading
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.run import NoProgress, run
+from rashomon.harness.simulator.programs.clock_choice import why_no_virtual_time
 from rashomon.harness.spec import RunSpec
 
 SOURCE = Path(__file__).with_name("echo_node.py").read_text()
 PYTHON = os.path.realpath(sys.executable)
+REAL_TIME = {"clock": "real"}
+
+needs_tracer = pytest.mark.skipif(why_no_virtual_time() is not None, reason="this machine has no virtual time")
+both_clocks = pytest.mark.parametrize("clock", ["real", pytest.param("virtual", marks=needs_tracer)])
 
 
 def write_program(path: Path, text: str = f"#!{PYTHON} -IS\n{SOURCE}") -> Path:

@@ -20,7 +20,7 @@ def test_a_program_gets_the_defaults_of_maelstrom(tmp_path: Path) -> None:
     assert (spec.case, spec.cluster) == ("node.py, echo, none, seed 1", "simulated")
     assert spec.replica_names == tuple(spec.part_by_replica) == ("n0", "n1", "n2")
     assert (spec.clients.mode, spec.clients.timeout_seconds, spec.clients.attempts) == ("pinned", 5, 1)
-    assert spec.cluster_kind.is_simulated and not spec.cluster_kind.is_deterministic
+    assert spec.cluster_kind.is_simulated
 
 
 def test_replicas_can_be_named_and_can_be_many(tmp_path: Path) -> None:
@@ -39,7 +39,7 @@ def test_files_are_found_from_the_directory_of_the_campaign(tmp_path: Path) -> N
 @pytest.mark.parametrize(
     ("keys", "expected"),
     [
-        ({"faults": "clock"}, "reads this machine's clock: use the fault `pause`"),
+        ({"faults": "clock", "options": {"clock": "real"}}, "reads this machine's clock: use the fault `pause`"),
         ({"faults": "disk-full"}, "does not support disk faults; the closest faults are pause and kill"),
         ({"faults": {"kill": {"power": True}}}, "use a plain `kill`"),
         ({"faults": "packet-loss"}, "use `message-loss`, `duplicate` or `reorder`"),

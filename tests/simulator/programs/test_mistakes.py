@@ -10,7 +10,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.simulator.programs.messages import decode_body, parse_line
 from rashomon.harness.simulator.programs.mistakes import ProgramMistake
-from tests.simulator.programs.support import run_node, write_program
+from tests.simulator.programs.support import both_clocks, run_node, write_program
 
 
 @pytest.mark.slow
@@ -35,9 +35,10 @@ from tests.simulator.programs.support import run_node, write_program
         ("endless-line", "n0 printed a line that exceeds the limit of 16 MB", "xxx ..."),
     ],
 )
-def test_a_mistake_is_named_with_its_line(tmp_path: Path, mode: str, sentence: str, line: str) -> None:
+@both_clocks
+def test_a_mistake_is_named_with_its_line(tmp_path: Path, clock: str, mode: str, sentence: str, line: str) -> None:
     waits_for_init = mode in ("no-init", "hang", "ignore", "unflushed", "only-init-flushed", "no-newline")
-    options = {"init_timeout_seconds": 1 if waits_for_init else 60, "max_messages_per_second": 1000}
+    options = {"init_timeout_seconds": 1 if waits_for_init else 60, "max_messages_per_second": 1000, "clock": clock}
     clients = {"concurrency": 1, "timeout_seconds": 60}
     with pytest.raises(ProgramMistake) as raised:
         run_node(tmp_path, mode, options, replicas=1, duration_seconds=600, clients=clients)
@@ -45,6 +46,8 @@ def test_a_mistake_is_named_with_its_line(tmp_path: Path, mode: str, sentence: s
     assert sentence in message and line in message and message.isprintable() and len(message) < 800
     result = read_results(tmp_path / "run", [])
     assert (result.verdict, result.error) == ("unknown", message)
+    assert result.system.options["clock"] == clock
+    assert "I am n0" in (tmp_path / "run" / "logs" / "n0.log").read_text()
 
 
 @pytest.mark.slow
@@ -52,24 +55,27 @@ def test_a_mistake_is_named_with_its_line(tmp_path: Path, mode: str, sentence: s
     ("mode", "expected"),
     [("crash", "KeyError: 'no such thing'"), ("exit", "must keep running until its stdin is closed")],
 )
-def test_a_crash_is_a_violation_that_ends_the_run(tmp_path: Path, mode: str, expected: str) -> None:
-    result = run_node(tmp_path, mode, replicas=1, duration_seconds=600)
+@both_clocks
+def test_a_crash_is_a_violation_that_ends_the_run(tmp_path: Path, clock: str, mode: str, expected: str) -> None:
+    result = run_node(tmp_path, mode, {"clock": clock}, replicas=1, duration_seconds=600)
     assert (result.verdict, result.anomalies) == ("violation", ["replica crashed"])
     assert expected in result.reason
 
 
 @pytest.mark.slow
-def test_a_crash_at_startup_shows_stderr(tmp_path: Path) -> None:
+@both_clocks
+def test_a_crash_at_startup_shows_stderr(tmp_path: Path, clock: str) -> None:
     write_program(tmp_path / "node.py", "#!/bin/sh\necho 'cannot find module' >&2\nexit 7\n")
-    result = run_node(tmp_path, replicas=1)
+    result = run_node(tmp_path, options={"clock": clock}, replicas=1)
     assert result.verdict == "violation" and "exit code 7; last output: cannot find module" in result.reason
 
 
 @pytest.mark.slow
-def test_a_binary_for_another_machine_is_bad_input(tmp_path: Path) -> None:
+@both_clocks
+def test_a_binary_for_another_machine_is_bad_input(tmp_path: Path, clock: str) -> None:
     write_program(tmp_path / "node.py", "\0\0\0\0")
     with pytest.raises(BadInput, match="is not an executable for this machine"):
-        run_node(tmp_path)
+        run_node(tmp_path, options={"clock": clock})
 
 
 def test_a_body_is_passed_on_unchanged() -> None:

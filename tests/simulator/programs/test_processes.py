@@ -20,17 +20,17 @@ from rashomon.harness.report.trace_file import read_step_file
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND
 from rashomon.harness.simulator.programs.paced_loop import PacedLoop
 from rashomon.harness.simulator.trace import CompactTrace
-from tests.simulator.programs.support import campaign_of, read_lines, write_program
+from tests.simulator.programs.support import both_clocks, campaign_of, read_lines, write_program
 
 
 @contextmanager
-def endless_run(directory: Path) -> Iterator[subprocess.Popen[bytes]]:
+def endless_run(directory: Path, clock: str) -> Iterator[subprocess.Popen[bytes]]:
     """Start `rashomon run` with a wrapper whose children ignore their input, and wait until a node is paused."""
     write_program(directory / "node.py")
-    script = f"#!/bin/sh\nexport TEST_MARK={directory}\nsleep 1000 &\nsetsid sleep 1000 &\n{directory}/node.py\n"
+    script = f"#!/bin/sh\nexport TEST_MARK={directory}\nsleep 90000 &\nsetsid sleep 90000 &\n{directory}/node.py\n"
     write_program(directory / "wrapper", script)
-    faults = {"pause": {"at_seconds": [0.2], "for_seconds": 500}}
-    campaign = campaign_of(options={"bin": "wrapper"}, duration_seconds=600, faults=faults)
+    faults = {"pause": {"at_seconds": [0.2], "for_seconds": 70_000}}
+    campaign = campaign_of(options={"bin": "wrapper", "clock": clock}, duration_seconds=80_000, faults=faults)
     (directory / "endless.yaml").write_text(yaml.safe_dump(campaign))
     command = [str(Path(sys.executable).with_name("rashomon")), "run", "endless.yaml"]
     history = directory / "results" / "latest" / "history.jsonl"
@@ -45,9 +45,12 @@ def endless_run(directory: Path) -> Iterator[subprocess.Popen[bytes]]:
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="needs /proc and setsid")
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
-def test_no_process_survives_the_harness_and_the_history_is_kept(tmp_path: Path, number: signal.Signals) -> None:
+@both_clocks
+def test_no_process_survives_the_harness_and_the_history_is_kept(
+    tmp_path: Path, clock: str, number: signal.Signals
+) -> None:
     mark = f"TEST_MARK={tmp_path}"
-    with endless_run(tmp_path) as harness:
+    with endless_run(tmp_path, clock) as harness:
         assert wait_until(lambda: len(find_marked(mark)) == 6, 60)
         harness.send_signal(number)
         assert harness.wait(60) == (130 if number is signal.SIGINT else -number)

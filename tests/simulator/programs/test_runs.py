@@ -1,4 +1,4 @@
-"""Runs of programs in real time: routing, faults, and what a run records."""
+"""Runs of programs: routing, faults, and what a run records. Tests that name no clock use virtual time if possible."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from rashomon.harness.explore.real.subject import load_entry, subjects_of
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.report.trace_file import read_step_file
 from rashomon.harness.simulator.programs import node_log
-from tests.simulator.programs.support import campaign_of, read_lines, run_node, write_program
+from tests.simulator.programs.support import REAL_TIME, both_clocks, campaign_of, read_lines, run_node, write_program
 
 pytestmark = pytest.mark.slow
 
@@ -41,7 +41,7 @@ def test_the_python_api_runs_a_program_and_counts_its_messages(
 ) -> None:
     caplog.set_level(logging.DEBUG, "rashomon.programs")
     write_program(tmp_path / "node.py")
-    (tmp_path / "echo.yaml").write_text(yaml.safe_dump(campaign_of("gossip", names=["left", "right"])))
+    (tmp_path / "echo.yaml").write_text(yaml.safe_dump(campaign_of("gossip", REAL_TIME, names=["left", "right"])))
     (result,) = rashomon.run(tmp_path / "echo.yaml", results=tmp_path / "results").runs
     assert result.verdict == "valid" and result.messages is not None
     operations = result.operations.ok
@@ -52,9 +52,11 @@ def test_the_python_api_runs_a_program_and_counts_its_messages(
     assert Counter(record.name for record in caplog.records)["rashomon.programs.send"] == result.messages.total
 
 
-@pytest.mark.parametrize("mode", ["forward", "via-service", "via-self", "via-peer"])
-def test_messages_between_servers_have_the_latency(tmp_path: Path, mode: str) -> None:
-    result = run_node(tmp_path, mode, simulation={"delay_ms": 40, "jitter_ms": 0})
+@pytest.mark.parametrize(
+    ("mode", "clock"), [("forward", "auto"), ("via-service", "auto"), ("via-self", "auto"), ("via-peer", "real")]
+)
+def test_messages_between_servers_have_the_latency(tmp_path: Path, mode: str, clock: str) -> None:
+    result = run_node(tmp_path, mode, {"clock": clock}, simulation={"delay_ms": 40, "jitter_ms": 0})
     assert result.verdict == "valid" and not result.operations.info
     assert min(delays_ms(trace_of(result.directory), with_clients=False)) >= 40
 
@@ -83,9 +85,12 @@ def test_message_faults_have_evidence_and_appear_in_the_trace(tmp_path: Path, fa
     assert {step["fate"] for step in trace_of(result.directory) if "fate" in step} == {fate}
 
 
-def test_a_killed_node_gets_init_again_and_keeps_its_directory(tmp_path: Path) -> None:
+@both_clocks
+def test_a_killed_node_gets_init_again_and_keeps_its_directory(tmp_path: Path, clock: str) -> None:
     faults = {"kill": {**ONCE, "target": "n1"}}
-    result = run_node(tmp_path, faults=faults, duration_seconds=0.6, clients={"timeout_seconds": 0.5})
+    result = run_node(
+        tmp_path, options={"clock": clock}, faults=faults, duration_seconds=0.6, clients={"timeout_seconds": 0.5}
+    )
     assert result.verdict == "valid"
     assert [event["type"] for event in read_lines(result.directory / "history.jsonl") if "evidence" in event] == [
         "ok"
@@ -94,10 +99,11 @@ def test_a_killed_node_gets_init_again_and_keeps_its_directory(tmp_path: Path) -
     assert "start 2" not in (result.directory / "logs" / "n0.log").read_text()
 
 
-def test_a_pause_stops_the_child_of_a_wrapper_script(tmp_path: Path) -> None:
+@both_clocks
+def test_a_pause_stops_the_child_of_a_wrapper_script(tmp_path: Path, clock: str) -> None:
     write_program(tmp_path / "wrapper", f"#!/bin/sh\n{tmp_path}/node.py\nexit 1\n")
     faults = {"pause": {**ONCE, "target": "n1"}}
-    result = run_node(tmp_path, options={"bin": "wrapper"}, faults=faults, duration_seconds=0.6)
+    result = run_node(tmp_path, options={"bin": "wrapper", "clock": clock}, faults=faults, duration_seconds=0.6)
     assert result.verdict == "valid" and result.faults is not None and result.faults.verified == 1
     steps = [(step["what"], step["replica"]) for step in trace_of(result.directory)]
     meanwhile = steps[steps.index(("pause", "n1")) : steps.index(("resume", "n1"))]
@@ -138,7 +144,9 @@ def test_kills_and_duplicates_are_explored_only_if_the_campaign_names_them(
     tmp_path: Path, keys: dict[str, Any], expected: set[str]
 ) -> None:
     write_program(tmp_path / "node.py")
-    (tmp_path / "echo.yaml").write_text(yaml.safe_dump(campaign_of(replicas=3, duration_seconds=20, **keys)))
+    (tmp_path / "echo.yaml").write_text(
+        yaml.safe_dump(campaign_of("", REAL_TIME, replicas=3, duration_seconds=20, **keys))
+    )
     subjects = subjects_of(tmp_path / "echo.yaml")
     search = Search(subjects, new_state(subjects, 1))
     cases = [load_entry(search.shape(number).entry)[0] for number in range(20)]

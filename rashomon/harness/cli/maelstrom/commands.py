@@ -19,6 +19,7 @@ from rashomon.harness.cli.maelstrom.flags import (
     MAX_RUNS,
     TIME_LIMIT,
     DashCheckingCommand,
+    clock_option,
     execution_options,
     ignored_options,
     parse_settings,
@@ -129,6 +130,7 @@ def test_command(
 @click.option("--time-limit", type=TIME_LIMIT, metavar="SECONDS",
               help="How long clients send requests. Default: as in the challenge.")  # fmt: skip
 @quiet_seconds_option
+@clock_option
 @execution_options
 @click.argument("name", required=False)
 @click.argument("arguments", metavar="[ARGUMENT]...", nargs=-1)
@@ -140,6 +142,7 @@ def challenge_command(
     runs: int,
     time_limit: float | None,
     quiet_seconds: float | None,
+    clock: str,
     print_json: bool,
     **options: Any,
 ) -> None:
@@ -172,7 +175,10 @@ def challenge_command(
             raise BadInput(f"challenge {name} needs your program: add `--bin PROGRAM`")
         challenge = CHALLENGES[name]
         tests = [parse_settings(line) for line in challenge.command_lines]
-        tests = [replace(test, time_limit=time_limit or test.time_limit, quiet_seconds=quiet_seconds) for test in tests]
+        tests = [
+            replace(test, time_limit=time_limit or test.time_limit, quiet_seconds=quiet_seconds, clock=clock)
+            for test in tests
+        ]
         seeds = range(seed, seed + runs)
         campaign = make_campaign(f"challenge-{name}", find_program(program, arguments), tests, seeds, challenge.goals)
         execution = Execution(**options)

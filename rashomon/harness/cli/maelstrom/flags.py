@@ -151,6 +151,14 @@ quiet_seconds_option = click.option(
     metavar="SECONDS",
     help="How long the nodes get to converge before the final reads of sets, counters and kafka. Default: 10.",
 )
+clock_option = click.option(
+    "--clock",
+    type=_Name("clock", ["auto", "virtual", "real"]),
+    metavar="virtual|real",
+    default="auto",
+    help="The time that the program sees. In virtual time, waiting takes no time, and a violation is shrunk and replays "
+    "exactly. Default: virtual time where it works and is faster.",
+)
 
 
 def settings_options(command: _Command) -> _Command:
@@ -193,6 +201,7 @@ def settings_options(command: _Command) -> _Command:
         click.option("--max-writes-per-key", type=count, metavar="N",
                      help="The number of writes after which a key is replaced by a new key. Default: 16."),
         quiet_seconds_option,
+        clock_option,
     ]  # fmt: skip
     return _apply(options, command)
 

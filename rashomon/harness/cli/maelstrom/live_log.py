@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 
 from rashomon.harness.history.values import visible
+from rashomon.harness.runs.programs import is_recorded_run
 
 _LOGGER_PREFIX = "rashomon.programs."
 
@@ -28,6 +29,7 @@ class _StandardError(logging.Handler):
 def printing_live(stderr: bool, sent: bool, delivered: bool) -> Iterator[None]:
     """Within the block, print the selected kinds of lines to standard error as they occur."""
     handler = _StandardError()
+    handler.addFilter(lambda record: is_recorded_run.get())
     with ExitStack() as stack:
         for name, is_selected in {"stderr": stderr, "send": sent, "recv": delivered}.items():
             if is_selected:

@@ -37,6 +37,7 @@ class MaelstromSettings:
     max_txn_length: int | None
     max_writes_per_key: int | None
     quiet_seconds: float | None
+    clock: str
 
 
 class NodeProgram(NamedTuple):

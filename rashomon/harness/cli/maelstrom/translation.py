@@ -70,7 +70,12 @@ def _campaign_entry(settings: MaelstromSettings, program: NodeProgram, goals: Ma
 
 def _system_options(settings: MaelstromSettings, program: NodeProgram) -> dict[str, Any]:
     """Return the options of the system. Defaults are left out, because stated options appear in the names of cases."""
-    options = {"bin": program.path, "args": list(program.arguments), "topology": settings.topology}
+    options = {
+        "bin": program.path,
+        "args": list(program.arguments),
+        "topology": settings.topology,
+        "clock": settings.clock,
+    }
     return {name: value for name, value in options.items() if value != MaelstromOptions.model_fields[name].default}
 
 

@@ -5,14 +5,16 @@ simulator's network carries these messages, so faults, triggers and traces work 
 
 Each module imports only modules that are listed below it.
 
-    run         `ProgramSimulation`: sets the nodes up, runs the phases, and records the counts of messages
-    cluster     creates the nodes; faults kill, pause and measure them through it
-    clients     turns operations into requests, and matches the responses
-    router      sends each message over the link to its destination: a node, a service or a client
-    node        hosts one program: its incarnations, its input and output, and its limits
-    hosting     chooses the clock, and owns the processes and directories
-    paced_loop  an event loop that keeps pace with the machine's clock
-    node_log    a node's standard error
-    messages    parses and writes the lines of the protocol
-    mistakes    the sentences for a program that breaks the protocol or a limit
+    run           `ProgramSimulation`: sets the nodes up, runs the phases, and records the counts of messages
+    cluster       creates the nodes; faults kill, pause and measure them through it
+    clients       turns operations into requests, and matches the responses
+    router        sends each message over the link to its destination: a node, a service or a client
+    node          hosts one program: its incarnations, its input and output, and its limits
+    hosting       owns the event loop, the processes and the directories, for each clock
+    clock_choice  chooses between virtual and real time
+    transcript    everything that the programs print, and the first difference between two runs
+    paced_loop    an event loop that keeps pace with the machine's clock
+    node_log      a node's standard error
+    messages      parses and writes the lines of the protocol
+    mistakes      the sentences for a program that breaks the protocol or a limit
 """

@@ -17,6 +17,7 @@ from rashomon.harness.simulator.event_loop import SECOND
 from rashomon.harness.simulator.programs import mistakes
 from rashomon.harness.simulator.programs.hosting import Hosting
 from rashomon.harness.simulator.programs.node_log import NodeLog
+from rashomon.harness.simulator.simulation import OutputObserver
 from rashomon.harness.simulator.world import BaseWorld
 from rashomon.harness.systems.death import Death, describe_death
 from rashomon.harness.systems.maelstrom.program import start_failure
@@ -40,6 +41,7 @@ class Node:
         self.log = NodeLog(world, name, log_path)
         self.on_line: Callable[[Node, bytes], None] = lambda node, line: None
         """Handles a line of the program's standard output. It may raise `ProgramMistake`."""
+        self.on_output: OutputObserver | None = None
         self.incarnation = 0
         """How many times the node was started."""
         self.is_ready = False
@@ -94,7 +96,7 @@ class Node:
             environment=self._hosting.environment,
             seed=subseed(self._world.seed, "program", self.name, self.incarnation),
             on_stdout=self._on_stdout,
-            on_stderr=self.log.add,
+            on_stderr=self._on_stderr,
         )
         try:
             self._process = self._hosting.start(self.name, launch)
@@ -217,7 +219,14 @@ class Node:
 
     # ---- output
 
+    def _on_stderr(self, data: bytes) -> None:
+        if self.on_output is not None:
+            self.on_output(self._loop.now, self.name, "stderr", data)
+        self.log.add(data)
+
     def _on_stdout(self, data: bytes) -> None:
+        if self.on_output is not None:
+            self.on_output(self._loop.now, self.name, "stdout", data)
         lines = data.split(b"\n")
         rest = lines.pop()
         if self.partial_line and lines:

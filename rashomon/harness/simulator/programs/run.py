@@ -7,11 +7,12 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from rashomon.harness.checkers.liveness import DIED, observation
-from rashomon.harness.errors import MissingAbility, RunFailed
+from rashomon.harness.errors import RunFailed
 from rashomon.harness.node_processes.process import VirtualTimeUnavailable
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND
 from rashomon.harness.simulator.programs import mistakes
 from rashomon.harness.simulator.programs.clients import SentRequest
+from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime
 from rashomon.harness.simulator.programs.cluster import ProgramCluster
 from rashomon.harness.simulator.programs.hosting import open_hosting
 from rashomon.harness.simulator.programs.node import Node
@@ -35,7 +36,7 @@ def simulate_programs(spec: RunSpec, controls: RunControls, directory: Path | No
             simulation = _ProgramSimulation(spec, controls, directory, cleanup)
             simulation.run()
     except VirtualTimeUnavailable as error:
-        raise MissingAbility(f"virtual time can't be used, because {error}: use `clock: real`") from error
+        raise NeedsRealTime(str(error)) from error
     return simulation.result()
 
 
@@ -66,6 +67,8 @@ class _ProgramSimulation(Simulation):
         self.samples = []
         self._is_watching = True
         cluster = ProgramCluster(world, self._hosting, spec, logs, cleanup)
+        for node in cluster.nodes.values():
+            node.on_output = controls.on_output
         super().__init__(spec, controls, cluster, history, cluster.clients.send)
 
     def run(self) -> None:

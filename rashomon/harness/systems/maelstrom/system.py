@@ -42,10 +42,10 @@ class MaelstromOptions(SystemOptions):
     topology: str = Field(
         default="grid", description=f"the neighbors that the workload `broadcast` suggests: {', '.join(TOPOLOGIES)}"
     )
-    clock: Literal["real", "virtual"] = Field(
-        default="real",
+    clock: Literal["auto", "real", "virtual"] = Field(
+        default="auto",
         description="the clock that the program sees: this machine's (`real`), or the simulator's (`virtual`), which makes "
-        "runs faster and repeatable, and needs Linux on x86-64",
+        "runs repeatable, and needs Linux on x86-64; `auto` is virtual time where that works and is faster",
     )
     init_timeout_seconds: float = Field(
         default=10.0, gt=0, le=600, description="how long a node may take to start and respond to `init`"

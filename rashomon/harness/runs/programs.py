@@ -1,0 +1,179 @@
+"""Executes a run of programs: falls back to real time if necessary, and checks that a run with a finding repeats.
+
+Unlike a protocol, a program is never assumed to be deterministic. Its run is therefore recorded as it happens.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from contextlib import suppress
+from contextvars import ContextVar
+from functools import cached_property
+from itertools import zip_longest
+
+from rashomon.harness.engine.phases import show_phase
+from rashomon.harness.errors import MissingAbility, RashomonError
+from rashomon.harness.runs.simulated import SimulatedRun, simulate_here
+from rashomon.harness.simulator.event_loop import SECOND
+from rashomon.harness.simulator.programs.clock_choice import (
+    NeedsRealTime,
+    is_clock_requested,
+    needs_virtual_time,
+    why_real_time,
+    with_clock,
+)
+from rashomon.harness.simulator.programs.mistakes import ProgramMistake
+from rashomon.harness.simulator.programs.transcript import OUTSIDE_INPUT, Divergence, Transcript
+from rashomon.harness.simulator.run import SimulationResult, simulate, write_result, write_trace
+from rashomon.harness.sources import hash_command
+
+is_recorded_run: ContextVar[bool] = ContextVar("is_recorded_run", default=False)
+"""Whether this thread is executing the run that is stored, rather than a repetition of it."""
+
+GRACE_CPU_SECONDS = 15.0
+MAX_SLOWDOWN = 2
+"""Unless virtual time was requested, a run gives it up when the harness has used this many CPU-seconds for each virtual
+second, plus `GRACE_CPU_SECONDS`.
+"""
+_RECORDED_FILES = ("history.jsonl", "statuses.jsonl", "trace.jsonl")
+
+
+class ProgramRun(SimulatedRun):
+    """The steps of a run that are specific to programs."""
+
+    _recorded: SimulationResult | None = None
+    """The result of a complete run in virtual time."""
+    _transcript: Transcript | None = None
+    """The output of that run, unless another process executed it."""
+    _program_hash = ""
+
+    def execute(self) -> None:
+        show_phase(self.progress, "setting up")
+        if not self.spec.cluster_kind.has_virtual_time:
+            self._run_in_real_time(None if is_clock_requested(self.spec) else why_real_time(self.spec))
+            return
+        try:
+            self._run_in_virtual_time()
+        except NeedsRealTime as error:
+            self._fall_back(error.reason)
+
+    def _simulate_and_record(self) -> SimulationResult:
+        on_output = self._on_output if self.spec.cluster_kind.has_virtual_time else None
+        token = is_recorded_run.set(True)
+        try:
+            return simulate(
+                self.spec,
+                progress=self.progress,
+                interrupt=self.interrupt,
+                directory=self.directory,
+                on_output=on_output,
+            )
+        finally:
+            is_recorded_run.reset(token)
+
+    # ---- real time
+
+    def _run_in_real_time(self, reason: str | None) -> None:
+        if reason:
+            self._record.notes.append(f"this run used real time, because {reason}")
+        self._record.seconds.update(self._simulate_and_record().seconds)
+
+    def _fall_back(self, reason: str) -> None:
+        """Start the run again in real time. The files of the first attempt move to `virtual-time-attempt/`."""
+        if needs_virtual_time(self.spec):
+            raise MissingAbility(
+                f"a clock fault needs virtual time, which can't be used because {reason}: use the fault `pause`"
+            )
+        if self.interrupt.is_set():
+            return
+        attempt = self.directory / "virtual-time-attempt"
+        for name in (*_RECORDED_FILES, "logs"):
+            if (self.directory / name).exists():
+                attempt.mkdir(exist_ok=True)
+                (self.directory / name).rename(attempt / name)
+        self.spec = self._record.spec = with_clock(self.spec, "real")
+        self.spec.save(self.directory / "run.yaml")
+        show_phase(self.progress, "starting again in real time")
+        self._run_in_real_time(reason)
+
+    # ---- virtual time
+
+    def _run_in_virtual_time(self) -> None:
+        self._program_hash = hash_command(self.spec.system.command)
+        if self._simulate is simulate_here:
+            self._transcript = Transcript()
+            try:
+                recorded = self._simulate_and_record()
+            except ProgramMistake:
+                if not self._transcript.has_stdout:
+                    self._rule_out_tracer()
+                raise
+        else:
+            recorded = self._simulate(self.spec, self.progress, self.interrupt)
+            write_result(self.directory, recorded)
+            if recorded.trace is not None:
+                write_trace(self.directory, recorded.trace)
+        if recorded.seconds["setup"] is None:
+            self._rule_out_tracer()
+        self._recorded = recorded
+        self._record_durations(recorded)
+
+    @cached_property
+    def _end_of_grace(self) -> float:
+        """This thread's CPU time up to which the run may be slow. The period starts with the programs' first output."""
+        must_stay = is_clock_requested(self.spec) or needs_virtual_time(self.spec) or self.spec.scenario is not None
+        return math.inf if must_stay else time.thread_time() + GRACE_CPU_SECONDS
+
+    def _on_output(self, loop_ns: int, node: str, stream: str, data: bytes) -> None:
+        assert self._transcript is not None
+        self._transcript.add(loop_ns, node, stream, data)
+        if self._end_of_grace + MAX_SLOWDOWN * loop_ns / SECOND < time.thread_time():
+            raise NeedsRealTime("the nodes are so busy that virtual time was slower")
+
+    def _rule_out_tracer(self) -> None:
+        """Raise `NeedsRealTime` if programs that did not start in virtual time do start in real time."""
+        if self.interrupt.is_set():
+            return
+        setup_seconds = None
+        with suppress(RashomonError):
+            probe = simulate(with_clock(self.spec, "real"), until_ns=0, interrupt=self.interrupt)
+            setup_seconds = probe.seconds["setup"]
+        if setup_seconds is not None:
+            raise NeedsRealTime("the program did not start in virtual time")
+
+    # ---- the second run
+
+    def after_checks(self) -> None:
+        """If a run in virtual time has a finding, run it again, and record whether it repeats exactly."""
+        record = self._record
+        if self._recorded is None or self.interrupt.is_set() or not any(check.findings for check in record.checks):
+            return
+        show_phase(self.progress, "running again to compare")
+        divergence = self._find_divergence(self._recorded)
+        if self.interrupt.is_set():
+            return
+        record.replayable = divergence is None
+        if divergence is not None:
+            is_rebuilt = hash_command(self.spec.system.command) != self._program_hash
+            cause = "the program, or a file in its arguments, has changed" if is_rebuilt else divergence.likely_cause
+            record.divergence = f"{divergence.difference}. Likely cause: {cause}"
+
+    def _find_divergence(self, recorded: SimulationResult) -> Divergence | None:
+        first, second, trace = self._transcript, Transcript(), None
+        setup_seconds = math.inf if (seconds := recorded.seconds["setup"]) is None else seconds
+        try:
+            if first is None:
+                first = Transcript()
+                trace = simulate(self.spec, trace=True, interrupt=self.interrupt, on_output=first.add).trace
+            repeated = simulate(self.spec, interrupt=self.interrupt, on_output=second.add)
+        except RashomonError as error:
+            return Divergence(f"the second run failed ({error})", OUTSIDE_INPUT)
+        if divergence := second.divergence_from(first, setup_seconds):
+            return divergence
+        for line, (old, new) in enumerate(zip_longest(recorded.events, repeated.events), 1):
+            if old != new:
+                return Divergence(f"the second run had another event at line {line} of history.jsonl", OUTSIDE_INPUT)
+        if trace is not None:
+            write_trace(self.directory, trace)
+        return None
