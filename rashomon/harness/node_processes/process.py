@@ -92,6 +92,14 @@ class NodeProcess(ABC):
         """Whether `pause` has taken effect. Only meaningful between `pause` and `resume`."""
         return True
 
+    @property
+    def busy_waiting_ns(self) -> int:
+        """The longest time by which virtual time has delayed a thread since that thread last blocked or slept.
+
+        Such a thread seems to be polling. It may also be doing work that would long be finished in real time.
+        """
+        return 0
+
     def close_input(self) -> None:  # noqa: B027
         """Close the program's standard input, so that it exits and prints any output that it has not flushed."""
 

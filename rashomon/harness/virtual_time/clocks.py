@@ -43,12 +43,14 @@ class ClockDeadline(NamedTuple):
 class ProgramClock:
     """The monotonic clock, wall clock and CPU-time clock of a program. All its processes see the same clocks."""
 
-    def __init__(self, now_ns: int) -> None:
+    def __init__(self, now_ns: int, lead_ns: int) -> None:
+        """`lead_ns` is a tiny constant that is added to all readings, so that two nodes rarely read the same time."""
+        self._lead_ns = lead_ns
         self._words = memoryview(bytearray(8 * len(CLOCK_WORDS))).cast("q")
-        self._words[MONOTONIC] = UPTIME_NS + now_ns
+        self._words[MONOTONIC] = UPTIME_NS + lead_ns + now_ns
         self._words[WALL_OFFSET] = EPOCH_NS - UPTIME_NS
         self._base_loop_ns = 0
-        self._base_monotonic_ns = UPTIME_NS
+        self._base_monotonic_ns = UPTIME_NS + lead_ns
         self._rate = _RATE_SCALE
         self._cpu_readings = 0
 
@@ -105,12 +107,12 @@ class ProgramClock:
         self._base_loop_ns = loop_ns
         self._rate = max(1, round(rate * _RATE_SCALE))
         # Linux cannot set the wall clock to a time before 1970 either.
-        wall_ns = min(max(0, EPOCH_NS + loop_ns + round(offset_seconds * SECOND)), NEVER)
+        wall_ns = min(max(0, EPOCH_NS + self._lead_ns + loop_ns + round(offset_seconds * SECOND)), NEVER)
         self._words[WALL_OFFSET] = wall_ns - self._base_monotonic_ns
 
     def wall_clock_at(self, loop_ns: int) -> int:
-        """Return the wall clock at a time of the event loop, in nanoseconds since `EPOCH_NS`."""
-        return self._monotonic_at(loop_ns) + self._words[WALL_OFFSET] - EPOCH_NS
+        """Return the wall clock at a time of the event loop, in nanoseconds since `EPOCH_NS`, without the lead."""
+        return self._monotonic_at(loop_ns) + self._words[WALL_OFFSET] - EPOCH_NS - self._lead_ns
 
     def _monotonic_at(self, loop_ns: int) -> int:
         return self._base_monotonic_ns + (loop_ns - self._base_loop_ns) * self._rate // _RATE_SCALE

@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from enum import Enum, auto
 
 from rashomon.harness.virtual_time import linux
+from rashomon.harness.virtual_time.tracing import TraceeDied
 
 _RANDOM_DEVICES = ((1, 8), (1, 9))  # the major and minor numbers of /dev/random and /dev/urandom; see random(4)
 
@@ -61,6 +62,8 @@ class DescriptorTable:
             try:
                 copy = self._copies[number] = DescriptorCopy(linux.copy_descriptor(self._pidfd, number))
             except OSError as error:
+                if error.errno == errno.ESRCH:
+                    raise TraceeDied from None
                 if error.errno != errno.EBADF:
                     raise
         return copy

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 
+from rashomon.harness.node_processes.process import VirtualTimeUnavailable
 from rashomon.harness.virtual_time import linux
 from rashomon.harness.virtual_time.calls.call import SystemCall
 from rashomon.harness.virtual_time.calls.exits import ThreadEnded, end_process
@@ -21,7 +22,9 @@ _STOPS_PER_SLICE = 1000
 """After this many stops without any time passing, the running thread is preempted. Otherwise a thread that never waits, or two
 threads that keep waking each other, would stop the clock and starve the threads that sleep."""
 _FIRST_PREEMPTION_NS = linux.MILLISECOND
-_LONGEST_PREEMPTION_NS = 32 * linux.MILLISECOND
+_LONGEST_PREEMPTION_NS = 16 * linux.MILLISECOND
+_MAX_SIGNALS_IN_A_ROW = 10_000
+"""A thread is not preempted at a signal, so a fault whose handler returns to the same instruction would repeat forever."""
 
 _ENDED = object()
 
@@ -104,5 +107,7 @@ class ThreadDispatcher:
                     if self._stops_left <= 0:
                         thread.suspended_call = self._wait_for_next_slice(thread)
                     return 0
+        if self._stops_left < -_MAX_SIGNALS_IN_A_ROW:
+            raise VirtualTimeUnavailable(f"a thread of the program keeps handling signal {number} without waiting")
         thread.tracee.replace_siginfo(virtual_siginfo(self._program, siginfo))
         return number

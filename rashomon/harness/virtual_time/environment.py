@@ -27,6 +27,8 @@ _SET_BY_DASK_WORKERS = {
 
 def repeatable_environment(environment: Mapping[str, str]) -> dict[str, str]:
     """Return the variables to pass to a program in virtual time, in a fixed order."""
+    # Python's first run would otherwise write the bytecode of imported modules, and differ from all later runs.
+    environment = {**environment, "PYTHONDONTWRITEBYTECODE": "1"}
     return {
         name: value
         for name, value in sorted(environment.items())

@@ -100,7 +100,16 @@ def signal_sets(tid: int) -> SignalSets:
 
 
 def thread_state(tid: int) -> tuple[str, float]:
-    """Return a thread's state, such as R (running), S (sleeping) or Z (zombie), and its CPU time in seconds; see proc(5)."""
-    fields = Path(f"/proc/{tid}/task/{tid}/stat").read_bytes().rpartition(b")")[2].split()
-    state, user_ticks, system_ticks = fields[0], fields[11], fields[12]
-    return state.decode(), (int(user_ticks) + int(system_ticks)) / os.sysconf("SC_CLK_TCK")
+    """Return a thread's state, such as R (running) or S (sleeping), and a CPU time that grows while the thread runs."""
+    return _read_stat(f"/proc/{tid}/task/{tid}/stat")
+
+
+def process_cpu_seconds(pid: int) -> float:
+    """Return the CPU time of all threads of a process, and of the children that it has waited for."""
+    return _read_stat(f"/proc/{pid}/stat")[1]
+
+
+def _read_stat(path: str) -> tuple[str, float]:
+    """Return the state, and the sum of utime, stime, cutime and cstime; see proc(5)."""
+    fields = Path(path).read_bytes().rpartition(b")")[2].split()
+    return fields[0].decode(), sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK")

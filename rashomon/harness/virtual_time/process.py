@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import threading
+import time
 from contextlib import ExitStack
 
 from rashomon.harness.node_processes.process import Launch, NodeProcess, VirtualTimeUnavailable
@@ -18,11 +20,14 @@ from rashomon.harness.virtual_time.tasks import TracedProcess
 from rashomon.harness.virtual_time.tracing import Tracee, TraceeDied, TraceeMemory, Tracer
 from rashomon.harness.virtual_time.watchdog import StallWatchdog
 
+_TRACER_ERRORS = (errno.EMFILE, errno.EPERM, errno.EACCES)
+"""The tracer has run out of descriptors, or the program has locked it out; see PR_SET_DUMPABLE in prctl(2)."""
+
 
 class VirtualProcess(NodeProcess):
     """Runs a program so that its output depends only on its input, the times of the calls, and the seed.
 
-    Check `support.unavailable_reason` first. The program executes its first instruction in the first `advance`. Any thread can
+    Check `support.unavailable_reason` first. The program starts after a short delay that the seed chooses. Any thread can
     create an instance, but only that thread may advance it, and the program is killed when that thread ends. The functions that
     receive the output may call `send`. To end the program, they must raise an exception instead of calling `kill`.
     """
@@ -42,6 +47,7 @@ class VirtualProcess(NodeProcess):
 
     def _start(self, launch: Launch) -> None:
         program = self._program
+        startup.reject_build_tool(os.fsencode(launch.command[0]))
         pid = startup.spawn_placeholder(launch.directory, *program.pipes.program_ends)
         self._tracer = Tracer(pid)
         program.pipes.close_program_ends()
@@ -55,7 +61,7 @@ class VirtualProcess(NodeProcess):
             self._register(tracee)
         except TraceeDied:
             raise VirtualTimeUnavailable("the program was killed while tracing was set up") from None
-        self._watchdog = StallWatchdog(self._tracer)
+        self._watchdog = StallWatchdog(self._tracer, program.cpu_seconds)
 
     def _register(self, tracee: Tracee) -> None:
         program = self._program
@@ -99,8 +105,17 @@ class VirtualProcess(NodeProcess):
             return None
         if threading.get_ident() != self._owner:
             raise RuntimeError("a program in virtual time can be advanced only by the thread that started it")
+        if now_ns < self._program.start_ns:
+            return self._program.start_ns
+        self._watchdog.virtual_second = now_ns // linux.SECOND
+        start_seconds = time.thread_time()
         try:
             due_ns = self._dispatcher.run_until_idle(now_ns)
+            self._watchdog.tracer_cpu_seconds += time.thread_time() - start_seconds
+        except OSError as error:
+            if error.errno not in _TRACER_ERRORS:
+                raise
+            raise VirtualTimeUnavailable(f"the program cannot be traced any further ({error.strerror})") from error
         finally:
             # The watchdog has killed the program. Whatever followed from that says nothing about the program.
             if self._watchdog and self._watchdog.reason:
@@ -110,6 +125,10 @@ class VirtualProcess(NodeProcess):
     @property
     def exit_code(self) -> int | None:
         return self._program.exit_code
+
+    @property
+    def busy_waiting_ns(self) -> int:
+        return max((thread.total_poll_delay_ns for thread in self._program.threads.values()), default=0)
 
     def pause(self) -> None:
         self._paused = True  # all threads are stopped between two calls of `advance` anyway

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from rashomon.harness.node_processes.process import Launch
 from rashomon.harness.virtual_time.clocks import ProgramClock
+from rashomon.harness.virtual_time.linux import MICROSECOND, MILLISECOND, process_cpu_seconds
 from rashomon.harness.virtual_time.scheduler import ThreadScheduler
 from rashomon.harness.virtual_time.streams import StandardPipes
 from rashomon.harness.virtual_time.tasks import ProgramTimer, TracedProcess, TracedThread
@@ -20,6 +21,11 @@ VIRTUAL_DIRECTORY = b"/rashomon-node"
 # Virtual IDs lie above PID_MAX_LIMIT (2**22), so they never name a real process, and below 2**28, so they fit into the ID of
 # a CPU-time clock. The first ID depends on the seed, because programs rely on different nodes having different process IDs.
 _FIRST_IDS = range(10_000_000, 99_000_000)
+
+# Programs seed their random generators with the time. Nodes that all started in the same nanosecond would choose the same
+# "unique" IDs and the same election timeouts.
+MAX_START_DELAY_NS = 20 * MILLISECOND
+_MAX_CLOCK_LEAD_NS = 20 * MICROSECOND  # less than any message takes, so no message seems to arrive before it was sent
 
 
 @dataclass(eq=False, slots=True)
@@ -45,9 +51,11 @@ class TracedProgram:
 
     def __init__(self, launch: Launch, now_ns: int) -> None:
         self.directory = os.fsencode(launch.directory.resolve())
-        self.clock = ProgramClock(now_ns)
-        self.scheduler = ThreadScheduler(self.clock, launch.seed)
         self.random = random.Random(f"bytes {launch.seed}")
+        self.start_ns = now_ns + self.random.randrange(MAX_START_DELAY_NS)
+        """The time of the event loop at which the program executes its first instruction."""
+        self.clock = ProgramClock(now_ns, self.random.randrange(_MAX_CLOCK_LEAD_NS))
+        self.scheduler = ThreadScheduler(self.clock, launch.seed)
         self.pipes = StandardPipes(launch.on_stdout, launch.on_stderr)
         self.exit_code: int | None = None
 
@@ -89,6 +97,10 @@ class TracedProgram:
 
     def living_processes(self) -> list[TracedProcess]:
         return [process for process in self.processes.values() if process.threads]
+
+    def cpu_seconds(self) -> float:
+        """Return the real CPU time that the program has used. The watchdog's thread calls this while the program runs."""
+        return sum(process_cpu_seconds(process.pid) for process in list(self.processes.values()) if process.threads)
 
     def real_id(self, virtual_id: int) -> int | None:
         """Return the kernel's ID for a virtual ID, or None if the program has no such thread or process."""

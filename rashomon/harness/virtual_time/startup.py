@@ -38,6 +38,8 @@ _PROT_READ_WRITE, _PROT_READ_EXEC = 0x3, 0x5  # mmap(2)
 _MAP_SHARED, _MAP_PRIVATE_ANONYMOUS, _MAP_FIXED_NOREPLACE = 0x1, 0x22, 0x100000
 _SIGACTION_SIZE = 32
 
+_BUILD_TOOLS = frozenset({b"go", b"cargo", b"gradle", b"gradlew", b"mvn", b"mvnw", b"sbt", b"bazel"})
+
 _VDSO_CODE, _VDSO_OFFSETS = x86_64.parse_listing(x86_64.VDSO_LISTING)
 
 
@@ -81,6 +83,14 @@ class CallInjector:
             pointers.append(address)
             address += len(string) + 1
         return self.store(struct.pack(f"{len(pointers) + 1}Q", *pointers, 0))
+
+
+def reject_build_tool(path: bytes) -> None:
+    """Keep a build tool from running. Seeing the virtual date, `go` and `cargo` would delete the user's caches as expired."""
+    if (name := path.rpartition(b"/")[2]) in _BUILD_TOOLS:
+        raise VirtualTimeUnavailable(
+            f"the program starts the build tool `{name.decode()}` (build first, and test the executable)"
+        )
 
 
 def spawn_placeholder(directory: Path, stdin: int, stdout: int, stderr: int) -> int:

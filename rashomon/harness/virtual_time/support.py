@@ -10,6 +10,7 @@ from pathlib import Path
 
 from rashomon.harness.node_processes.process import Launch, VirtualTimeUnavailable
 from rashomon.harness.virtual_time.process import VirtualProcess
+from rashomon.harness.virtual_time.program import MAX_START_DELAY_NS
 
 _OLDEST_KERNEL = (5, 6)  # introduced pidfd_getfd(2)
 
@@ -49,9 +50,8 @@ def _shell_works() -> bool:
     )
     process = VirtualProcess(launch, 0)
     try:
-        process.advance(0)
         process.send(b"ready\n")
-        process.advance(1)
+        process.advance(MAX_START_DELAY_NS)
         return output == b"ready\n" and process.exit_code == 0
     finally:
         process.kill()

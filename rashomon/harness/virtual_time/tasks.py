@@ -52,6 +52,9 @@ class TracedProcess:
     posix_timers: dict[int, ProgramTimer] = field(default_factory=dict)
     segv_action: bytes | None = None
     """The `struct sigaction` of the handler for SIGSEGV, if there is a handler."""
+    denied_call: int = 0
+    """The last call that failed with ENOSYS although the kernel may have it."""
+    denied_at_stop: int = 0
 
 
 @dataclass(eq=False, slots=True)
@@ -72,5 +75,6 @@ class TracedThread:
     # The state of busy waiting; see `calls/waiting.py`.
     polls_since_progress: int = 0
     polls_since_real_wait: int = 0
+    total_poll_delay_ns: int = 0
     consecutive_naps: int = 0
     added_delay_ns: int = 0

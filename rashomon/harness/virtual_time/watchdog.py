@@ -1,4 +1,4 @@
-"""Detects a traced thread that never reaches its next stop.
+"""Detects a traced thread that never reaches its next stop, and a program so busy that virtual time almost stands still.
 
 The tracer blocks in waitpid(2) while a thread runs. A signal could interrupt that wait, but signal handlers belong to the whole
 process and work only in Python's main thread. So each program has a watchdog thread, which kills the program to end the wait.
@@ -10,6 +10,7 @@ the disk of a busy machine is therefore left alone.
 from __future__ import annotations
 
 import threading
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
@@ -18,6 +19,9 @@ from rashomon.harness.virtual_time.tracing import Tracer
 
 SPIN_LIMIT_SECONDS = 3.0
 """The CPU time that a thread may use between two stops. It leaves room for a JIT compiler or a garbage collection."""
+
+SLOWDOWN_LIMIT_SECONDS = 10.0
+"""The CPU time that a program, together with the tracer's work for it, may use within one second of virtual time."""
 
 BLOCKED_SAMPLE_LIMIT = 8
 """The number of samples in a row in which a thread may be found asleep in the kernel, without having used any CPU time."""
@@ -28,10 +32,16 @@ SAMPLE_INTERVAL_SECONDS = 0.25
 class StallWatchdog:
     """Watches the threads of one tracer until `close` is called."""
 
-    def __init__(self, tracer: Tracer) -> None:
+    def __init__(self, tracer: Tracer, program_cpu_seconds: Callable[[], float]) -> None:
         self.reason: str | None = None
         """Why the watchdog killed the program, if it did."""
+        self.virtual_second = 0
+        self.tracer_cpu_seconds = 0.0
+        """The owner keeps this and `virtual_second` up to date."""
         self._tracer = tracer
+        self._program_cpu_seconds = program_cpu_seconds
+        self._sampled_second = -1
+        self._first_cpu_seconds: float | None = None
         self._closed = threading.Event()
         self._thread = threading.Thread(target=self._watch, name="virtual-time-watchdog", daemon=True)
         self._thread.start()
@@ -42,12 +52,26 @@ class StallWatchdog:
 
     def _watch(self) -> None:
         while not self._closed.wait(SAMPLE_INTERVAL_SECONDS):
-            if tid := self._tracer.waiting_for:
-                with suppress(OSError):  # the thread has ended
-                    self.reason = self._follow(tid, self._tracer.stop_count)
-                if self.reason:
-                    self._tracer.kill_all()
-                    return
+            with suppress(OSError):  # a thread has ended meanwhile
+                self.reason = self._check_speed()
+                stop_count = self._tracer.stop_count  # read first, so that it is outdated whenever the thread is
+                if not self.reason and (tid := self._tracer.waiting_for):
+                    self.reason = self._follow(tid, stop_count)
+            if self.reason:
+                self._tracer.kill_all()
+                return
+
+    def _check_speed(self) -> str | None:
+        """Return a reason if the current virtual second has cost too much. A fast program causes no reading of /proc."""
+        if self._sampled_second != self.virtual_second:
+            self._sampled_second, self._first_cpu_seconds = self.virtual_second, None
+            return None
+        cpu_seconds = self.tracer_cpu_seconds + self._program_cpu_seconds()
+        if self._first_cpu_seconds is None:
+            self._first_cpu_seconds = cpu_seconds
+        if cpu_seconds - self._first_cpu_seconds < SLOWDOWN_LIMIT_SECONDS:
+            return None
+        return f"the program needed more than {SLOWDOWN_LIMIT_SECONDS:g} CPU-seconds for one second of virtual time"
 
     def _follow(self, tid: int, stop_count: int) -> str | None:
         """Sample a running thread until it stops or exceeds a limit. In the second case, return the reason."""
@@ -58,7 +82,7 @@ class StallWatchdog:
             if self._tracer.stop_count != stop_count:
                 break
             if cpu_seconds - first_cpu_seconds >= SPIN_LIMIT_SECONDS:
-                return f"a thread of the program computed for {SPIN_LIMIT_SECONDS:g} seconds without waiting or reading a clock"
+                return f"a thread of the program computed for {SPIN_LIMIT_SECONDS:g} seconds without waiting"
             blocked_samples = blocked_samples + 1 if state == "S" and cpu_seconds == last_cpu_seconds else 0
             if blocked_samples >= BLOCKED_SAMPLE_LIMIT:
                 return f"a thread of the program blocked in {_current_call(tid)}, which virtual time does not support"

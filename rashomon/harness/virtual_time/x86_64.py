@@ -45,6 +45,7 @@ class Syscall(IntEnum):
     RECVFROM = 45
     SENDMSG = 46
     RECVMSG = 47
+    BIND = 49
     CLONE = 56
     FORK = 57
     VFORK = 58
@@ -103,6 +104,8 @@ class Syscall(IntEnum):
     LGETXATTR = 192
     LISTXATTR = 194
     LLISTXATTR = 195
+    REMOVEXATTR = 197
+    LREMOVEXATTR = 198
     TKILL = 200
     TIME = 201
     FUTEX = 202
@@ -120,6 +123,7 @@ class Syscall(IntEnum):
     CLOCK_GETTIME = 228
     CLOCK_GETRES = 229
     CLOCK_NANOSLEEP = 230
+    EXIT_GROUP = 231
     EPOLL_WAIT = 232
     TGKILL = 234
     UTIMES = 235
@@ -158,6 +162,7 @@ class Syscall(IntEnum):
     RECVMMSG = 299
     PRLIMIT64 = 302
     CLOCK_ADJTIME = 305
+    SENDMMSG = 307
     GETCPU = 309
     RENAMEAT2 = 316
     GETRANDOM = 318

@@ -16,6 +16,7 @@ from collections.abc import Callable, Generator, Iterator
 from operator import itemgetter
 from typing import TypeAlias
 
+from rashomon.harness.node_processes.process import VirtualTimeUnavailable
 from rashomon.harness.virtual_time import x86_64
 from rashomon.harness.virtual_time.linux import SECOND
 from rashomon.harness.virtual_time.program import TracedProgram
@@ -33,6 +34,11 @@ class CallFailed(Exception):
 
     def __init__(self, error_number: int) -> None:
         self.error_number = error_number
+
+
+def unsupported_call(number: int) -> VirtualTimeUnavailable:
+    name = x86_64.Syscall(number).name.lower()
+    return VirtualTimeUnavailable(f"the program uses the system call {name}, which virtual time does not support")
 
 
 class SystemCall:

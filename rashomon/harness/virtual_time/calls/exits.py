@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import os
-import time
 
-from rashomon.harness.virtual_time import linux
-from rashomon.harness.virtual_time.calls.call import CallHandler, SystemCall
+from rashomon.harness.virtual_time.calls.call import CallHandler, SystemCall, unsupported_call
 from rashomon.harness.virtual_time.calls.futexes import wake_joiner
 from rashomon.harness.virtual_time.calls.timer_files import release_closed_timers
 from rashomon.harness.virtual_time.program import TracedProgram
 from rashomon.harness.virtual_time.tasks import TracedProcess
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
-_ZOMBIE_POLL_SECONDS = 0.0005
+_STOPS_TO_FAIL = 100
+"""A process that fails within this many stops after a call was denied has probably failed for that reason."""
 
 
 class ThreadEnded(Exception):
@@ -43,7 +42,10 @@ def end_process(program: TracedProgram, process: TracedProcess) -> None:
 
     The kernel reports the main thread last. It tells the process's parent only after the tracer has collected that report.
     """
-    status = process.threads[0].tracee.tracer.wait_for_exit(process.pid)
+    tracer = process.threads[0].tracee.tracer
+    status = tracer.wait_for_exit(process.pid)
+    if status and process.denied_call and tracer.stop_count - process.denied_at_stop <= _STOPS_TO_FAIL:
+        raise unsupported_call(process.denied_call)
     for thread in list(process.threads):
         program.remove_thread(thread)
     for timer in (*process.interval_timers.values(), *process.posix_timers.values()):
@@ -59,16 +61,18 @@ def end_process(program: TracedProgram, process: TracedProcess) -> None:
 
 
 def _exit(call: SystemCall) -> None:
-    """End one thread. The exit of the last thread needs no handling: like exit_group, it is noticed as the process's end."""
+    """End one thread, or the process if this is its last thread.
+
+    A main thread that ends before the others only stays stopped forever, because pidfd_getfd(2) needs its descriptor table.
+    """
     thread, process, tracee = call.thread, call.process, call.tracee
     if len(process.threads) == 1:
+        tracee.replace_call(Syscall.EXIT_GROUP, ())
         return
-    tracee.release()
     if tracee.tid == process.pid:
-        # The main thread remains as a zombie, and the kernel reports nothing until the other threads have ended too.
-        while linux.thread_state(tracee.tid)[0] != "Z":
-            time.sleep(_ZOMBIE_POLL_SECONDS)
+        call.memory.pack("i", thread.exit_futex, 0)
     else:
+        tracee.release()
         tracee.tracer.wait_for_exit(tracee.tid)
     call.program.remove_thread(thread)
     wake_joiner(call.program, process, thread.exit_futex)

@@ -23,13 +23,8 @@ from rashomon.harness.virtual_time.x86_64 import Syscall
 
 # Flags of clone(2).
 _CLONE_FILES, _CLONE_VFORK, _CLONE_PARENT, _CLONE_THREAD = 0x400, 0x4000, 0x8000, 0x10000
-_CLONE_PARENT_SETTID, _CLONE_CHILD_CLEARTID, _CLONE_UNTRACED, _CLONE_CHILD_SETTID = (
-    0x100000,
-    0x200000,
-    0x800000,
-    0x1000000,
-)
-_CLONE_NEWPID = 0x20000000
+_CLONE_PARENT_SETTID, _CLONE_CHILD_CLEARTID, _CLONE_CHILD_SETTID = 0x100000, 0x200000, 0x1000000
+_CLONE_PIDFD, _CLONE_UNTRACED, _CLONE_NEWPID = 0x1000, 0x800000, 0x20000000
 _FLAGS_BY_CALL: dict[int, int] = {Syscall.FORK: 0, Syscall.VFORK: _CLONE_VFORK}
 
 # Arguments of wait4(2) and waitid(2).
@@ -42,7 +37,7 @@ def _clone(call: SystemCall) -> WaitingResult:
     """Handle fork, vfork and clone. The new thread starts stopped, and becomes ready."""
     flags = _FLAGS_BY_CALL.get(call.number, call.arguments[0])
     shares_descriptors, is_thread = bool(flags & _CLONE_FILES), bool(flags & _CLONE_THREAD)
-    if flags & (_CLONE_UNTRACED | _CLONE_PARENT | _CLONE_NEWPID) or shares_descriptors != is_thread:
+    if flags & (_CLONE_UNTRACED | _CLONE_PARENT | _CLONE_NEWPID | _CLONE_PIDFD) or shares_descriptors != is_thread:
         raise VirtualTimeUnavailable(f"the program calls clone with the unsupported flags {flags:#x}")
     call.entered = True
     if call.tracee.step() == SYSCALL_STOP:
@@ -92,6 +87,7 @@ def _adopt(call: SystemCall, flags: int) -> TracedThread:
 def _exec(call: SystemCall) -> int | None:
     """Handle execve and execveat. On success, the caller becomes the only thread of its process; see execve(2)."""
     program, process, thread = call.program, call.process, call.thread
+    startup.reject_build_tool(call.memory.read_path(call.arguments[0 if call.number == Syscall.EXECVE else 1]))
     if (result := call.execute(*translate_paths(call))) < 0:
         return result
     for other in [other for other in process.threads if other is not thread]:

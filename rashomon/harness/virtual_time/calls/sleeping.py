@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 
+from rashomon.harness.node_processes.process import VirtualTimeUnavailable
 from rashomon.harness.virtual_time.calls.call import CallHandler, SystemCall, WaitingResult
 from rashomon.harness.virtual_time.calls.waiting import WaitEnd, wait_until
 from rashomon.harness.virtual_time.clocks import MONOTONIC_CLOCK_IDS, WALL_CLOCK_IDS, ClockDeadline, is_cpu_clock
@@ -12,20 +13,27 @@ from rashomon.harness.virtual_time.x86_64 import Syscall
 
 TIMER_ABSTIME = 1
 
-_NAP_LIMIT_NS = 50 * MICROSECOND
-"""A sleep up to this length is a nap. The kernel's default timer slack is just as long; see prctl(2)."""
+_NAP_NS = 20 * MICROSECOND
+"""Go's monitor thread calls nanosleep with this duration. The C library uses clock_nanosleep, and Go's `time.Sleep` neither."""
 _MAX_NAP_DELAY_NS = 10 * MILLISECOND
 _CLOCK_TICK_NS = SECOND // 100  # USER_HZ
 _RUSAGE_SIZE = 144
 
 
 def _nanosleep(call: SystemCall) -> WaitingResult:
+    """Sleep, and lengthen the naps of Go's monitor thread, which would otherwise cause most of a Go program's stops."""
     duration_address, remainder_address, *_ = call.arguments
-    return _sleep_for(call, call.read_time(duration_address), remainder_address)
+    thread, duration_ns, delay_ns = call.thread, call.read_time(duration_address), 0
+    if duration_ns == _NAP_NS and not remainder_address:
+        delay_ns = min(duration_ns * (4**thread.consecutive_naps - 1), _MAX_NAP_DELAY_NS)
+        thread.consecutive_naps += delay_ns < _MAX_NAP_DELAY_NS
+    return _sleep_for(call, duration_ns, remainder_address, delay_ns)
 
 
 def _clock_nanosleep(call: SystemCall) -> WaitingResult:
     clock_id, flags, time_address, remainder_address, _, _ = call.arguments
+    if is_cpu_clock(int32(clock_id)):
+        raise VirtualTimeUnavailable("the program sleeps on a clock that measures CPU time")
     if int32(clock_id) not in WALL_CLOCK_IDS | MONOTONIC_CLOCK_IDS:
         return -errno.EINVAL
     time_ns = call.read_time(time_address)
@@ -35,18 +43,8 @@ def _clock_nanosleep(call: SystemCall) -> WaitingResult:
     return -errno.EINTR if end is WaitEnd.INTERRUPTED else 0
 
 
-def _sleep_for(call: SystemCall, duration_ns: int, remainder_address: int) -> WaitingResult:
-    """Sleep, and lengthen naps that follow each other with no other call between them.
-
-    Go's monitor thread sleeps 20 microseconds at a time, which would otherwise cause most of a Go program's stops.
-    """
-    thread, clock = call.thread, call.program.clock
-    delay_ns = 0
-    if duration_ns <= _NAP_LIMIT_NS:
-        delay_ns = min(duration_ns * (4**thread.consecutive_naps - 1), _MAX_NAP_DELAY_NS)
-        thread.consecutive_naps += duration_ns > 0 and delay_ns < _MAX_NAP_DELAY_NS
-    else:
-        thread.consecutive_naps = 0
+def _sleep_for(call: SystemCall, duration_ns: int, remainder_address: int, delay_ns: int = 0) -> WaitingResult:
+    clock = call.program.clock
     deadline = clock.after(duration_ns)
     if (yield from wait_until(call, deadline, minimum_delay_ns=delay_ns)) is WaitEnd.TIMED_OUT:
         return 0
@@ -126,5 +124,5 @@ HANDLERS: dict[int, CallHandler] = {
     Syscall.TIME: _time,
     Syscall.TIMES: _times,
     Syscall.GETRUSAGE: _getrusage,
-    **dict.fromkeys((Syscall.SETTIMEOFDAY, Syscall.CLOCK_SETTIME, Syscall.ADJTIMEX, Syscall.CLOCK_ADJTIME), _set_time),
+    **dict.fromkeys((Syscall.SETTIMEOFDAY, Syscall.CLOCK_SETTIME), _set_time),
 }

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from rashomon.harness.node_processes.process import VirtualTimeUnavailable
+import errno
+
 from rashomon.harness.virtual_time import linux, seccomp
 from rashomon.harness.virtual_time.calls import (
     closing,
@@ -18,20 +19,21 @@ from rashomon.harness.virtual_time.calls import (
     timers,
     transfers,
 )
-from rashomon.harness.virtual_time.calls.call import CallHandler, SystemCall
+from rashomon.harness.virtual_time.calls.call import CallHandler, SystemCall, unsupported_call
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
-_ABSENT = (
-    Syscall.CLONE3,
+_ABSENT = (Syscall.CLONE3, Syscall.RSEQ)  # rseq would reveal the number of the real CPU
+"""Calls that fail with ENOSYS. The C library does without them."""
+
+_DENIED = (
     Syscall.PIDFD_OPEN,
     Syscall.IO_URING_SETUP,
-    Syscall.RSEQ,  # would reveal the number of the real CPU
     Syscall.FUTEX_WAITV,
     Syscall.FUTEX_WAKE,
     Syscall.FUTEX_WAIT,
     Syscall.FUTEX_REQUEUE,
 )
-"""Recent calls that fail with ENOSYS. Runtimes probe for them, and fall back to the older calls that are handled here."""
+"""More calls that fail with ENOSYS. Most runtimes fall back to older calls; `exits.end_process` notices those that cannot."""
 
 _UNSUPPORTED = (
     Syscall.SIGNALFD,
@@ -43,15 +45,22 @@ _UNSUPPORTED = (
     Syscall.MQ_TIMEDSEND,
     Syscall.MQ_TIMEDRECEIVE,
     Syscall.RECVMMSG,
+    Syscall.SENDMMSG,
+    Syscall.ADJTIMEX,
+    Syscall.CLOCK_ADJTIME,
     Syscall.IO_SETUP,
     Syscall.PTRACE,
 )
-"""Calls that wait in ways that are not emulated. Letting them fail would make a correct program look broken."""
+"""Calls that are not emulated. Letting them fail would make a correct program look broken."""
 
 
 def _unsupported(call: SystemCall) -> None:
-    name = Syscall(call.number).name.lower()
-    raise VirtualTimeUnavailable(f"the program uses the system call {name}, which virtual time does not support")
+    raise unsupported_call(call.number)
+
+
+def _deny(call: SystemCall) -> int:
+    call.process.denied_call, call.process.denied_at_stop = call.number, call.tracee.tracer.stop_count
+    return -errno.ENOSYS
 
 
 _ALWAYS_TRACED: dict[int, CallHandler] = {
@@ -67,6 +76,7 @@ _ALWAYS_TRACED: dict[int, CallHandler] = {
     **sleeping.HANDLERS,
     **timers.HANDLERS,
     **transfers.HANDLERS,
+    **dict.fromkeys(_DENIED, _deny),
     **dict.fromkeys(_UNSUPPORTED, _unsupported),
 }
 

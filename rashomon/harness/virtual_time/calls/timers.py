@@ -1,6 +1,6 @@
 """Emulates the timers of alarm(2), setitimer(2), timer_create(2) and timerfd_create(2).
 
-A timer on a CPU-time clock never expires, because computing takes no virtual time.
+Computing takes no virtual time, so a timer on a CPU-time clock would never expire. That is acceptable only for a profiler.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ import itertools
 import os
 import struct
 
+from rashomon.harness.node_processes.process import VirtualTimeUnavailable
 from rashomon.harness.virtual_time import linux
 from rashomon.harness.virtual_time.calls.call import CallFailed, CallHandler, SystemCall
 from rashomon.harness.virtual_time.calls.signals import SI_KERNEL, SI_TIMER, post_signal
@@ -21,13 +22,13 @@ from rashomon.harness.virtual_time.program import TimerFile
 from rashomon.harness.virtual_time.tasks import ProgramTimer, TracedProcess, TracedThread
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
-_ITIMER_REAL = 0
-_CLOCK_IDS_BY_ITIMER = {_ITIMER_REAL: 1, 1: 2, 2: 2}  # ITIMER_VIRTUAL and ITIMER_PROF count CPU time
+_ITIMER_REAL, _ITIMER_VIRTUAL, _ITIMER_PROF = range(3)
+_SIGPROF = 27
+_CPU_TIMER = "the program sets a timer that measures CPU time"
+_CLOCK_IDS_BY_ITIMER = {_ITIMER_REAL: 1, _ITIMER_VIRTUAL: 2, _ITIMER_PROF: 2}
 _SIGEVENT = "qiii"  # sigev_value, sigev_signo, sigev_notify, sigev_notify_thread_id; see sigevent(7)
 _SIGEV_SIGNAL, _SIGEV_NONE, _SIGEV_THREAD_ID = 0, 1, 4
-_VALUE_OFFSET = (
-    16  # `struct itimerspec` and `struct itimerval` hold the interval, and then the time of the next expiration
-)
+_VALUE_OFFSET = 16  # of it_value in `struct itimerspec` and `struct itimerval`
 _MAX_OVERRUNS = 2**31 - 1
 
 
@@ -76,6 +77,8 @@ def _alarm(call: SystemCall) -> int:
 
 def _setitimer(call: SystemCall) -> int:
     which, new_address, old_address, *_ = call.arguments
+    if int32(which) == _ITIMER_VIRTUAL and new_address and call.read_time(new_address + _VALUE_OFFSET, MICROSECOND):
+        raise VirtualTimeUnavailable(_CPU_TIMER)
     return _set(call, _interval_timer(call, int32(which)), 0, new_address, old_address, MICROSECOND)
 
 
@@ -93,6 +96,8 @@ def _timer_create(call: SystemCall) -> int:
     has_clock = is_cpu_clock(clock_id) or clock_id in WALL_CLOCK_IDS | MONOTONIC_CLOCK_IDS
     if target is None or not has_clock or (method != _SIGEV_NONE and not 1 <= number <= linux.LAST_SIGNAL):
         return -errno.EINVAL
+    if is_cpu_clock(clock_id) and number != _SIGPROF:
+        raise VirtualTimeUnavailable(_CPU_TIMER)
 
     def expire(expirations: int) -> None:
         receivers = [thread for thread in process.threads if target in (process, thread)]

@@ -20,13 +20,15 @@ from rashomon.harness.virtual_time.calls.waiting import WaitEnd, wait_until
 from rashomon.harness.virtual_time.clocks import ClockDeadline
 from rashomon.harness.virtual_time.descriptors import DescriptorCopy, OpenFileKind
 from rashomon.harness.virtual_time.linux import POLLERR, POLLHUP, POLLIN, POLLOUT, int32
+from rashomon.harness.virtual_time.program import VIRTUAL_DIRECTORY
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
 _IOVEC = struct.Struct("QQ")  # iov_base, iov_len
 _IOV_MAX = 1024
 _MSGHDR = "Q8xQQ8xQ"  # msg_name, msg_iov, msg_iovlen, msg_controllen
 _MSG_PEEK, _MSG_DONTWAIT, _MSG_WAITALL = 0x2, 0x40, 0x100
-_AF_UNIX = 1
+_AF_UNIX, _AF_NETLINK = 1, 16
+_SOCKADDR_UN_SIZE = 110
 _CHUNK_SIZE = 1 << 20
 
 _READABLE = POLLIN | POLLHUP | POLLERR
@@ -149,7 +151,7 @@ def _write(call: SystemCall) -> int | WaitingResult | None:
     call.thread.polls_since_progress = 0
     if file.kind is OpenFileKind.SOCKET:
         with _as_socket(file) as wrapper:
-            if wrapper.family != _AF_UNIX:
+            if wrapper.family not in (_AF_UNIX, _AF_NETLINK):  # the kernel responds to netlink requests at once
                 raise VirtualTimeUnavailable(_USES_NETWORK)
     elif call.number in _FLAGS_ARGUMENT:
         return -errno.ENOTSOCK
@@ -230,12 +232,25 @@ def _splice(call: SystemCall) -> WaitingResult:
     return None
 
 
+def _use_socket_address(call: SystemCall) -> int:
+    """Execute bind or connect, with the real path if a Unix socket is in the program's directory; see unix(7)."""
+    number, address, size, *_ = call.arguments
+    family = struct.pack("H", _AF_UNIX)
+    name = call.memory.read(address, min(size & 0xFFFFFFFF, _SOCKADDR_UN_SIZE))
+    if not name.startswith(family + VIRTUAL_DIRECTORY + b"/"):
+        return call.execute()
+    name = family + call.program.directory + name.removeprefix(family + VIRTUAL_DIRECTORY).partition(b"\0")[0]
+    if len(name) > _SOCKADDR_UN_SIZE:
+        raise VirtualTimeUnavailable("the real path of one of the program's Unix sockets is too long")
+    return call.execute(number, call.store_path(name), len(name))
+
+
 def _connect(call: SystemCall) -> int:
     """Allow only connections within the program. Any other peer lives in real time, and its responses would seem late."""
     number, address, *_ = call.arguments
     if call.memory.unpack("H", address)[0] != _AF_UNIX:
         raise VirtualTimeUnavailable(_USES_NETWORK)
-    result = call.execute()
+    result = _use_socket_address(call)
     if result == 0 and (file := call.process.descriptors.get(int32(number))):
         with _as_socket(file) as wrapper:
             peer_pid = struct.unpack("i8x", wrapper.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0]
@@ -246,10 +261,10 @@ def _connect(call: SystemCall) -> int:
 
 HANDLERS: dict[int, CallHandler] = {
     **dict.fromkeys((Syscall.READ, Syscall.READV, Syscall.PREAD64, Syscall.RECVFROM, Syscall.RECVMSG), _read),
-    **dict.fromkeys(
-        (Syscall.ACCEPT, Syscall.ACCEPT4), _read
-    ),  # a listening socket is readable if a connection is waiting
+    # A listening socket is readable if a connection is waiting.
+    **dict.fromkeys((Syscall.ACCEPT, Syscall.ACCEPT4), _read),
     **dict.fromkeys((Syscall.WRITE, Syscall.WRITEV, Syscall.SENDTO, Syscall.SENDMSG), _write),
     **dict.fromkeys((Syscall.SENDFILE, Syscall.SPLICE, Syscall.TEE, Syscall.VMSPLICE, Syscall.PWRITEV2), _splice),
+    Syscall.BIND: _use_socket_address,
     Syscall.CONNECT: _connect,
 }

@@ -19,8 +19,9 @@ from rashomon.harness.virtual_time.linux import MICROSECOND, MILLISECOND
 from rashomon.harness.virtual_time.program import TracedProgram
 from rashomon.harness.virtual_time.tasks import TracedThread
 
-_POLL_LIMIT_NS = MILLISECOND
-"""A wait with a shorter timeout counts as a poll."""
+_TIMER_SLACK_NS = 50 * MICROSECOND
+"""Linux lengthens every wait by up to this time; see PR_SET_TIMERSLACK in prctl(2). No program can count time in shorter waits,
+so they are treated as polls. Longer waits are never delayed."""
 _FREE_POLLS = 16
 """The number of polls after any progress that are not delayed. Event loops poll a few times between two real waits."""
 _DELAY_STEP_NS = 200
@@ -81,14 +82,16 @@ def end_delays(program: TracedProgram) -> None:
 
 
 def _delay_for_polling(thread: TracedThread, timeout_ns: int) -> int:
-    if timeout_ns >= _POLL_LIMIT_NS:
-        thread.polls_since_progress = thread.polls_since_real_wait = 0
+    if timeout_ns >= _TIMER_SLACK_NS:
+        thread.polls_since_progress = thread.polls_since_real_wait = thread.total_poll_delay_ns = 0
         return 0
     thread.polls_since_progress += 1
     if thread.polls_since_progress <= _FREE_POLLS:
         return 0
     thread.polls_since_real_wait += 1
-    return min(thread.polls_since_real_wait * _DELAY_STEP_NS + MICROSECOND, _MAX_POLL_DELAY_NS)
+    delay_ns = min(thread.polls_since_real_wait * _DELAY_STEP_NS + MICROSECOND, _MAX_POLL_DELAY_NS)
+    thread.total_poll_delay_ns += delay_ns
+    return delay_ns
 
 
 def _is_interrupted(thread: TracedThread, signal_mask: int | None) -> bool:
