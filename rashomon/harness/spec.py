@@ -538,7 +538,7 @@ class SimulationSpec(ExtensibleSpec):
 class ExploreSpec(ExtensibleSpec):
     """Restricts what `rashomon explore` randomizes in the runs of a case. Other commands ignore these settings."""
 
-    added = ("bursts",)
+    added = ("bursts", "message_types")
 
     replicas: list[Annotated[int, Field(ge=1, le=25)]] = Field(
         default_factory=list,
@@ -568,6 +568,11 @@ class ExploreSpec(ExtensibleSpec):
         description="The events that may trigger each fault, such as `{kill: [send voted, append]}`. An event is `send`, "
         "`deliver` or `append`, optionally followed by a type of message or journal record. `partition: [isolate-leader]` "
         "isolates the leader repeatedly. By default, any event may be a trigger. `{}` disables triggered faults.",
+    )
+    message_types: list[Annotated[str, Field(min_length=1, max_length=80)]] = Field(
+        default_factory=list,
+        description="The types of the messages on which random triggers act. By default, these are the types that a protocol "
+        "declares, or that a program sends in a short trial run.",
     )
     options: dict[str, Annotated[list[Any], Field(min_length=1)]] = Field(
         default_factory=dict,

@@ -9,6 +9,7 @@ import threading
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
+from typing import Any
 
 import click
 from rich.console import Console, Group, JustifyMethod, RenderableType
@@ -18,7 +19,7 @@ from rich.table import Table
 from rich.text import Text
 
 from rashomon.harness.campaign.case_names import without_seed
-from rashomon.harness.campaign.load import Overrides, load_campaign, names_external_system
+from rashomon.harness.campaign.load import Overrides, campaign_entries, load_campaign, names_external_system
 from rashomon.harness.checkers.finding_lines import describe_kind, split_finding
 from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.cli.ci_output import publish
@@ -41,13 +42,17 @@ from rashomon.harness.explore.coverage import Coverage
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, Exploration, ExplorationBudget
 from rashomon.harness.explore.generate_run import describe_contradictions, generate_run
 from rashomon.harness.explore.option_values import describe_unrandomized_options
+from rashomon.harness.explore.programs import describe_program_search, learn_message_types
 from rashomon.harness.explore.resume import find_starts
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
 from rashomon.harness.explore.selftest.cases import promised_keys
 from rashomon.harness.explore.summary import as_json, exit_code, write
 from rashomon.harness.files import locked
 from rashomon.harness.runs.directories import make_results_directory
+from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime, is_clock_requested, with_clock
+from rashomon.harness.sources import source_of
 from rashomon.harness.spec import RunSpec
+from rashomon.harness.systems.by_name import make_system
 
 _MAX_MESSAGE_TYPES = 12
 """The maximum number of rows in the summary's message table. The most frequent message types are shown."""
@@ -100,6 +105,9 @@ def explore_command(
     occur, their targets and rates, the network delays, the cluster size, and more. A case stops at its first run with a
     finding. For each kind of finding, the first run is saved with a report, and the command that repeats it is printed.
 
+    A program that speaks Maelstrom's protocol is explored in the same way, in virtual time. Pass the campaign.yaml that
+    `rashomon maelstrom test` saves. Kills, duplicated messages and clock faults occur only if the campaign names them.
+
     An external system is explored on real replicas, with every workload that its client supports. Some faults are
     triggered by log lines and file changes that earlier runs revealed. Each finding is reproduced, reduced, and saved
     as a campaign.
@@ -122,7 +130,8 @@ def explore_command(
     run failed, 130 interrupted.
     """
     with json_output("explore", print_json) as fields:
-        if names_external_system(campaign):
+        cases = _cases_in_virtual_time(campaign, only, dry_run)
+        if cases is None:
             if jobs is not None or executor != "processes":
                 raise BadInput(
                     "runs on real replicas execute one at a time on this machine: remove --jobs and --executor"
@@ -131,7 +140,6 @@ def explore_command(
 
             budget = ExplorationBudget(runs, MINUTES if runs is None and minutes is None else minutes)
             sys.exit(explore_real(campaign, only, budget, seed, results, fields, dry_run=dry_run))
-        cases = select_cases(load_simulated_cases(campaign), only)
         if dry_run:
             print_planned([generate_run(case, case.seed if seed is None else seed) for case in cases], cases, fields)
             return
@@ -142,6 +150,31 @@ def explore_command(
                 cases, budget, jobs=parallel_jobs, first_seed=seed, starts=starts, executor=workers
             )
             sys.exit(explore_campaign(exploration, campaign, notes, results, interrupt, fields))
+
+
+def _cases_in_virtual_time(campaign: Path, only: str | None, dry_run: bool) -> list[RunSpec] | None:
+    """Return the selected cases, ready to be simulated, or None if the campaign must be explored in real time."""
+    if names_external_system(campaign):
+        systems = [entry["systems"] for entry in campaign_entries(campaign)]
+        sources = [source_of(next(iter(system)) if isinstance(system, dict) else system) for system in systems]
+        if not all(source.is_python_class or source.only_cluster == "simulated" for source in sources):
+            return None
+    cases = select_cases(load_simulated_cases(campaign), only)
+    if any(is_clock_requested(case) and not case.cluster_kind.has_virtual_time for case in cases):
+        return None
+    cases = [with_clock(case, "virtual") if case.cluster_kind.runs_programs else case for case in cases]
+    try:
+        return cases if dry_run else [learn_message_types(case) for case in cases]
+    except NeedsRealTime as error:
+        console().print(f"Exploring in real time, because {error.reason}.", markup=False, soft_wrap=True)
+        return None
+
+
+def _default_keys(system: str) -> dict[str, Any]:
+    """Return the campaign keys that describe the faults that a system is expected to tolerate."""
+    if source_of(system).is_python_class:
+        return promised_keys(system)
+    return {"faults": {"default faults": list(make_system(system).explored_faults or ())}}
 
 
 def print_planned(planned: Sequence[RunSpec], cases: Sequence[RunSpec], fields: JsonFields) -> None:
@@ -159,7 +192,7 @@ def load_simulated_cases(campaign: Path) -> list[RunSpec]:
     If a case omits a key such as `faults`, it defaults to what the case's protocol promises to tolerate. Raises
     `BadInput` if the campaign is invalid.
     """
-    overrides = Overrides(cluster="simulated", defaults=promised_keys)
+    overrides = Overrides(cluster="simulated", defaults=_default_keys)
     cases: list[RunSpec] = []
     seen: list[RunSpec] = []
     for case in load_campaign(campaign, overrides):
@@ -228,7 +261,8 @@ def _print_plan(out: Console, exploration: Exploration, notes: Sequence[str]) ->
         limits.append(f"{budget.minutes:g} min")
     size = f"{counted(len(cases), 'case')}, {' or '.join(limits)}, {counted(exploration.jobs, 'process', 'processes')}"
     out.print(f"[bold]explore {escape(cases[0].spec.campaign)}[/]  {size}")
-    for note in notes:
+    programs = [case.spec for case in cases if case.spec.cluster_kind.runs_programs]
+    for note in (*dict.fromkeys(map(describe_program_search, programs)), *notes):
         out.print(f"  {note}", markup=False, soft_wrap=True)
     if is_python_slow():
         out.print(f"[yellow]{_SLOW_PYTHON}[/]", soft_wrap=True)
@@ -307,6 +341,9 @@ def _print_findings(out: Console, findings: Sequence[DistinctFinding]) -> None:
             out.print(f"    [yellow]{escape(finding.problem)}[/]")
     if (directory := findings[0].directory) is not None:
         out.print(f"    report: {Path(directory) / 'report.html'}", markup=False, soft_wrap=True)
+        if divergence := findings[0].divergence:
+            out.print(f"    [yellow]not replayable[/]: {escape(divergence)}", soft_wrap=True)
+            return
         out.print(f"    repeat: {replay_command(directory)}", markup=False, soft_wrap=True)
         out.print(f"    shrink: {shrink_command(directory)}", markup=False, soft_wrap=True)
 
@@ -329,10 +366,11 @@ def print_summary(out: Console, exploration: Exploration, saved: Path) -> None:
     took = f"in {exploration.seconds:.0f} s on {counted(exploration.jobs, 'process', 'processes')}"
     for line in (*describe_coverage(coverage)[-2:], f"{format_progress(exploration)}, {took}"):
         out.print(line, markup=False, soft_wrap=not out.is_terminal)
-    for name in dict.fromkeys(case.spec.system.name for case in exploration.cases):
+    protocol_cases = [case for case in exploration.cases if case.spec.cluster_kind.simulates_protocol]
+    for name in dict.fromkeys(case.spec.system.name for case in protocol_cases):
         if fixed_options := describe_unrandomized_options(name):
             out.print(fixed_options, markup=False, soft_wrap=not out.is_terminal)
-    for case in exploration.cases:
+    for case in protocol_cases:
         seeds = range(case.first_seed, min(case.next_seed, case.first_seed + _MAX_RESAMPLED_RUNS))
         if contradictions := describe_contradictions(case.spec, seeds):
             out.print(contradictions, markup=False, soft_wrap=not out.is_terminal)

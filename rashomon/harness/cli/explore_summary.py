@@ -59,7 +59,7 @@ def _sections(case: CaseResult, source: Path) -> Iterator[SummarySection]:
         findings = [finding for finding in case.findings.values() if finding.seed == seed]
         first = findings[0]
         lines = stored_proof(first.directory, first.sentence)
-        lines += [f"shrink: {shrink_command(first.directory)}"] if first.directory else []
+        lines += [f"shrink: {shrink_command(first.directory)}"] if first.directory and not first.divergence else []
         lines += [*filter(None, [first.problem]), f"run again: {command} --seed {seed}"]
         kinds = "; ".join(describe_kind(*finding.kind) for finding in findings)
         yield SummarySection(f"{case.spec.case}, seed {seed}: {kinds}", lines, case.as_expected)

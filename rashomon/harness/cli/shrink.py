@@ -33,6 +33,7 @@ from rashomon.harness.cli.options import (
 from rashomon.harness.cli.terminal import LiveDisplay, console, counted, print_finding
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, BadInput
 from rashomon.harness.explore.executor import RemoteExecutor
+from rashomon.harness.explore.save import from_recording
 from rashomon.harness.explore.shrink.budget import EXTRA_SECONDS, ShrinkBudget
 from rashomon.harness.explore.shrink.shrink import ShrinkResult, out_of_time_error, shrink, shrink_in_parallel
 from rashomon.harness.explore.shrink.size import RunSize
@@ -146,13 +147,15 @@ def shrink_and_print(
     if spec.cluster_kind.runs_programs and not spec.cluster_kind.is_deterministic:
         raise BadInput(
             f"{directory}: the program ran in real time, so the run does not repeat exactly and can't be shrunk: use "
-            "`rashomon explore`, which reduces each finding to fewer faults and clients"
+            "`--clock virtual`, or run `rashomon explore` on the campaign"
         )
     if not spec.cluster_kind.is_deterministic:
         raise BadInput(
             f"{directory}: this run used a {spec.cluster!r} cluster, but only simulated runs can be shrunk, because only they "
             "repeat exactly: use `rashomon explore`, or run the campaign with --cluster simulated"
         )
+    if divergence := read_results(directory, []).divergence:
+        raise BadInput(f"{directory}: the run does not repeat exactly, so it can't be shrunk: {divergence}")
     check_results_writable(results)
     out = console()
     began = time.monotonic()
@@ -203,7 +206,7 @@ def shrink_and_print(
             )
     print_sizes(out, shrunk)
     result = _save(shrunk, results)
-    _print_explanation(out, shrunk, result.directory)
+    _print_explanation(out, shrunk, result)
     return shrunk, result
 
 
@@ -320,11 +323,13 @@ def _save(shrunk: ShrinkResult, results: Path) -> RunResult:
         *(f"  {detail}" for detail in finding.details),
     ]
     (directory / EXPLANATION_FILE).write_text("\n".join(lines) + "\n", "utf-8")
+    simulate_again = from_recording(shrunk.simulated if spec.cluster_kind.runs_programs else None)
     # The run is small, so complete it even after an interrupt.
-    return run(spec, directory, NoProgress(), threading.Event())
+    return run(spec, directory, NoProgress(), threading.Event(), simulate=simulate_again)
 
 
-def _print_explanation(out: Console, shrunk: ShrinkResult, directory: Path) -> None:
+def _print_explanation(out: Console, shrunk: ShrinkResult, result: RunResult) -> None:
+    directory = result.directory
     out.print()
     for line in narrate_shrunk_run(shrunk):
         out.print(str(line), markup=False, highlight=False, soft_wrap=True)
@@ -332,7 +337,10 @@ def _print_explanation(out: Console, shrunk: ShrinkResult, directory: Path) -> N
     finding = split_finding(*shrunk.finding.kind, shrunk.finding.sentence)
     print_finding(out, f"[bold red]{escape(finding.qualified_label)}[/]", finding)
     path = shlex.quote(str(directory))
-    lines = [f"\nReport: {directory / 'report.html'}", f"Repeat exactly:    rashomon replay {path}"]
+    repeat = (
+        f"Not replayable: {result.divergence}" if result.divergence else f"Repeat exactly:    rashomon replay {path}"
+    )
+    lines = [f"\nReport: {directory / 'report.html'}", repeat]
     if shrunk.spec.cluster_kind.simulates_protocol:
         lines.append(f"On real replicas:  rashomon replay {path} --cluster local --times 5")
     for text in lines:

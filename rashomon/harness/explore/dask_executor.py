@@ -17,6 +17,7 @@ import logging
 import multiprocessing.process
 import pickle
 import queue
+import shlex
 import shutil
 import site
 import sys
@@ -25,7 +26,7 @@ import tempfile
 import threading
 import time
 import uuid
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass
 from functools import lru_cache, partial
@@ -43,6 +44,8 @@ from rashomon.harness.explore.executor import (
     describe_error,
 )
 from rashomon.harness.files import PACKAGE_DIRECTORY
+from rashomon.harness.sources import hash_command
+from rashomon.harness.spec import RunSpec
 
 CONNECT_SECONDS = 10.0
 WORKER_SECONDS = 60.0  # how long to wait for the first worker: some clusters start workers only when they are needed
@@ -110,6 +113,17 @@ class DaskExecutor(RemoteExecutor):
     @property
     def calls_ahead(self) -> int:
         return 2 * self.jobs * self._batch_size
+
+    def check_programs(self, specs: Iterable[RunSpec]) -> None:
+        """See `RemoteExecutor.check_programs`. Programs are not sent along, because they may need any other files."""
+        for command in map(list, {tuple(spec.system.command) for spec in specs if spec.system.command}):
+            expected, query = hash_command(command), partial(self._client.run, hash_command, command, on_error="return")
+            for worker, digest in self._query_cluster(query, {}).items():
+                if digest != expected:
+                    raise BadInput(
+                        f"the Dask worker {worker} has another version of {shlex.join(command)}, or none: copy the "
+                        "program to the same path on all machines"
+                    )
 
     def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         future: Future[T] = Future()

@@ -23,7 +23,7 @@ import sys
 import threading
 import traceback
 from abc import abstractmethod
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import BrokenExecutor, Executor, Future
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from multiprocessing import resource_tracker
@@ -32,6 +32,7 @@ from typing import ParamSpec, TypeVar
 from pebble import ProcessExpired, ProcessPool
 
 from rashomon.harness.errors import RashomonError, RunFailed
+from rashomon.harness.spec import RunSpec
 
 POLL_SECONDS = 0.2
 """How long to wait for results between two checks for an interrupt."""
@@ -94,6 +95,9 @@ class RemoteExecutor(Executor):
     @abstractmethod
     def calls_ahead(self) -> int:
         """The number of calls to keep in flight so that no remote machine is idle."""
+
+    def check_programs(self, specs: Iterable[RunSpec]) -> None:
+        """Raise `BadInput` if a remote machine lacks a program that these runs execute."""
 
 
 def executor_or_local(

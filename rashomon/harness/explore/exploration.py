@@ -32,12 +32,14 @@ from rashomon.harness.explore.executor import (
     is_call_timeout,
 )
 from rashomon.harness.explore.generate_run import generate_run
-from rashomon.harness.explore.simulate_and_check import ExploredRun, FindingKind, RunFinding, explore_run
+from rashomon.harness.explore.simulate_and_check import ExploredRun, FindingKind, explore_run
 from rashomon.harness.invariants.declaration import InvariantsBug
+from rashomon.harness.simulator.run import SimulationResult
 from rashomon.harness.simulator.world import ProtocolBug
 from rashomon.harness.spec import RunSpec
 
 RUN_TIMEOUT_SECONDS = 120.0  # real time; an ordinary run takes a tenth of a second
+PROGRAM_TIMEOUT_SECONDS = 600.0
 MAX_RESULTS_AHEAD = 500  # per case: how many results may wait for a slow run with a lower seed
 MAX_SEEDS_LISTED = 20  # how many failed or undecided runs are listed; all of them are counted
 MAX_DEATHS_IN_A_ROW = 3  # this many dead worker processes in a row point to the machine rather than to a run
@@ -78,6 +80,10 @@ class DistinctFinding:
     """The directory in which the run with this finding is saved, or None if it is not saved."""
     problem: str | None = None
     """Why the run could not be saved or reproduced, or None if there was no problem."""
+    divergence: str | None = None
+    """How a second run of a program differed from the run with this finding, or None if the run repeats exactly."""
+    recording: SimulationResult | None = field(default=None, repr=False, compare=False)
+    """The run's `ExploredRun.recording`, until the run is saved."""
 
 
 @dataclass
@@ -196,7 +202,7 @@ class CaseResult:
         if result.findings:
             self.violations += 1
             self.anomalies += [name for name in result.anomalies if name not in self.anomalies]
-            return self._add_findings(seed, result.findings)
+            return self._add_findings(seed, result)
         if result.undecided:
             self.undecided_total += 1
             if len(self.undecided) < MAX_SEEDS_LISTED:
@@ -220,13 +226,15 @@ class CaseResult:
         ]
         return f"{describe_error(error)}; randomized options of {system.name}: {', '.join(randomized) or 'none'}"
 
-    def _add_findings(self, seed: int, findings: Sequence[RunFinding]) -> list[DistinctFinding]:
+    def _add_findings(self, seed: int, result: ExploredRun) -> list[DistinctFinding]:
         new = []
-        for finding in findings:
+        for finding in result.findings:
             if finding.kind in self.findings:
                 self.findings[finding.kind].runs += 1
             else:
-                self.findings[finding.kind] = DistinctFinding(finding.kind, finding.sentence, seed)
+                self.findings[finding.kind] = DistinctFinding(
+                    finding.kind, finding.sentence, seed, recording=result.recording
+                )
                 new.append(self.findings[finding.kind])
         return new
 
@@ -335,7 +343,12 @@ class Exploration:
         began = time.monotonic()
         running: dict[Future[ExploredRun], tuple[_CaseQueue, int]] = {}
         deaths = 0
-        with executor_or_local(self._executor, self.jobs, RUN_TIMEOUT_SECONDS, self._run_function) as executor:
+        specs = [case.spec for case in self.cases]
+        has_programs = any(spec.cluster_kind.runs_programs for spec in specs)
+        timeout_seconds = PROGRAM_TIMEOUT_SECONDS if has_programs else RUN_TIMEOUT_SECONDS
+        if isinstance(self._executor, RemoteExecutor):
+            self._executor.check_programs(specs)
+        with executor_or_local(self._executor, self.jobs, timeout_seconds, self._run_function) as executor:
             while not interrupt.is_set():
                 self.seconds = time.monotonic() - began
                 calls_ahead = executor.calls_ahead if isinstance(executor, RemoteExecutor) else 2 * self.jobs

@@ -20,6 +20,8 @@ The following is randomized:
 Options that the campaign sets for a protocol, workload or fault are kept, except for a fault's timing and weight. The
 campaign's `explore` key (`rashomon.harness.spec.ExploreSpec`) can restrict or extend what is randomized.
 
+Programs get the same faults, workloads and sizes. `rashomon.harness.explore.program_settings` chooses the rest.
+
 Limits under `require` apply only to the cluster, clients and faults that the campaign describes. If a case has limits,
 each odd seed therefore runs the case as it is written. Even seeds are randomized as usual, and are not held to the limits.
 """
@@ -47,6 +49,8 @@ from rashomon.harness.explore.option_values import (
     randomize_options,
     run_rng,
 )
+from rashomon.harness.explore.program_settings import MAX_PROGRAM_SECONDS, program_clients, program_network
+from rashomon.harness.explore.programs import implied_faults
 from rashomon.harness.explore.targeted_faults import add_targeted_faults, is_long_isolation
 from rashomon.harness.fault_catalog import FAULTS, fault_problem, fault_traits
 from rashomon.harness.require_spec import RequireSpec
@@ -105,6 +109,8 @@ def generate_run(case: RunSpec, seed: int) -> RunSpec:
         return case.model_copy(update={"case": name, "seed": seed, "cluster": "simulated", "explore": None})
     allowed = case.explore or ExploreSpec()
     replicas = _choose_replicas(case, allowed, run_rng(seed, "replicas"))
+    if case.cluster_kind.runs_programs:
+        return _generate_program_run(case.model_copy(update={"case": name}), allowed, replicas, seed)
     system, _ = _randomize_protocol(case, allowed, seed)
     duration = log_uniform(run_rng(seed, "duration"), min(MIN_SECONDS, case.duration_seconds), case.duration_seconds)
     duration = round(duration, 1) or case.duration_seconds
@@ -143,6 +149,29 @@ def generate_run(case: RunSpec, seed: int) -> RunSpec:
     )
 
 
+def _generate_program_run(case: RunSpec, allowed: ExploreSpec, replicas: int, seed: int) -> RunSpec:
+    if case.clients.replica is not None:
+        replicas = max(replicas, case.replica_names.index(case.clients.replica) + 1)
+    longest = min(case.duration_seconds, MAX_PROGRAM_SECONDS)
+    duration = round(log_uniform(run_rng(seed, "duration"), MIN_SECONDS, longest), 1) or longest
+    options = {name: run_rng(seed, "option", name).choice(values) for name, values in allowed.options.items()}
+    return case.model_copy(
+        update={
+            "seed": seed,
+            "replicas": replicas,
+            "names": case.model_copy(update={"replicas": replicas}).replica_names,
+            "system": case.system.model_copy(update={"options": {**case.system.options, **options}}),
+            "workload": _randomize_workload(case, False, seed),
+            "nemesis": _generate_nemesis(case, allowed, replicas, duration, False, seed),
+            "clients": program_clients(case, replicas, seed),
+            "duration_seconds": duration,
+            "simulation": program_network(case, seed),
+            "explore": None,
+            "require": RequireSpec(),
+        }
+    )
+
+
 def _choose_replicas(case: RunSpec, allowed: ExploreSpec, rng: random.Random) -> int:
     sizes = allowed.replicas or [size for size in _SIZES if size <= case.replicas]
     # Keep all initial members, so that no group is missing, and at least one spare, so that a replica can join.
@@ -155,24 +184,16 @@ def _generate_nemesis(
     case: RunSpec, allowed: ExploreSpec, replicas: int, duration: float, has_bursts: bool, seed: int
 ) -> NemesisSpec:
     pool = [choice for stream in case.nemesis.streams for choice in stream.choices]
+    pool += [FaultChoice(fault=name) for name in implied_faults(case)]
     rng = run_rng(seed, "faults")
     share = run_rng(seed, "fault", "share").choice(_FAULT_SHARES) if len(pool) > MAX_SMALL_POOL else 0.5
     chosen = [number for number in range(len(pool)) if run_rng(seed, "fault", number).random() < share]
     if not chosen and pool and rng.random() < 0.9:
         chosen = [rng.randrange(len(pool))]
-    resized, protocol = case.model_copy(update={"replicas": replicas}), PROTOCOLS[case.system.name]
-    context = RunContext(
-        "simulated",
-        resized.replica_names,
-        case.system.name,
-        protocol.leader_role,
-        parts=resized.part_by_replica if case.parts else {},
-        changes_members=protocol.changes_members,
-        roles=protocol.roles,
-    )
+    context = _fault_context(case.model_copy(update={"replicas": replicas}))
     choices = [_randomize_fault(pool[number], context, run_rng(seed, "options", number)) for number in chosen]
     streams = _generate_schedule([choice for choice in choices if choice is not None], rng)
-    streams = add_targeted_faults(streams, pool, allowed.triggers, context, seed)
+    streams = add_targeted_faults(streams, pool, allowed.triggers, context, seed, allowed.message_types)
     if has_bursts:
         streams = [_begin_later(stream) if is_long_isolation(stream) else stream for stream in streams]
     while max_concurrent(plan_injections(streams, duration, seed)) > MAX_ACTIVE_FAULTS:
@@ -180,6 +201,21 @@ def _generate_nemesis(
     faults = [choice.fault for stream in streams for choice in stream.choices]
     kinds = sorted({choice.fault for choice in pool})
     return NemesisSpec(name="+".join(dict.fromkeys(faults)) or "none", streams=streams, allowed=kinds)
+
+
+def _fault_context(spec: RunSpec) -> RunContext:
+    if spec.cluster_kind.runs_programs:
+        return RunContext("simulated", spec.replica_names, spec.system.name, None, capabilities=spec.cluster_kind)
+    protocol = PROTOCOLS[spec.system.name]
+    return RunContext(
+        "simulated",
+        spec.replica_names,
+        spec.system.name,
+        protocol.leader_role,
+        parts=spec.part_by_replica if spec.parts else {},
+        changes_members=protocol.changes_members,
+        roles=protocol.roles,
+    )
 
 
 def _begin_later(isolation: FaultStream) -> FaultStream:

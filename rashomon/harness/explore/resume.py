@@ -22,6 +22,7 @@ from rashomon.harness.explore.saved_searches import (
     read_searches,
 )
 from rashomon.harness.runs.directories import campaign_directory
+from rashomon.harness.sources import hash_command
 from rashomon.harness.spec import RunSpec
 
 MAX_REGRESSION_SEEDS = 20
@@ -72,6 +73,8 @@ def find_starts(cases: Sequence[RunSpec], results: Path) -> tuple[list[CaseStart
 def _start_of(case: RunSpec, earlier: Sequence[_SavedCase]) -> tuple[CaseStart, list[str]]:
     """Return the start of a case, and phrases that explain it. `earlier` has the case's explorations, newest first."""
     digests = {SETTINGS: digest_settings(case.model_dump(mode="json", exclude_defaults=True)), **digest_classes([case])}
+    if command := case.system.command:
+        digests["the program"] = hash_command(command)
     failed = tuple(dict.fromkeys(seed for saved in earlier for seed in saved.seeds_to_retry))[:MAX_REGRESSION_SEEDS]
     first_seed = max([case.seed, *(saved.next_seed for saved in earlier if saved.digests == digests)])
     known = [saved.digests for saved in earlier if saved.digests is not None]

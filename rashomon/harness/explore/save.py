@@ -16,6 +16,8 @@ from rashomon.harness.explore.generate_run import generate_run
 from rashomon.harness.explore.simulate_and_check import FindingKind
 from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.run import NoProgress, run
+from rashomon.harness.runs.simulated import Simulate, simulate_here
+from rashomon.harness.simulator.run import SimulationResult
 
 SAVE_SECONDS = 10.0
 """The interval at which an exploration saves its intermediate results, in seconds."""
@@ -30,9 +32,10 @@ def save_run(
 ) -> None:
     """Repeat the run with this seed and save it. Update each finding with the run's directory, or with what went wrong."""
     spec = generate_run(case.spec, seed)
+    simulate = from_recording(findings[0].recording)
     try:
         directory = make_run_directory(results, spec)
-        outcome = run(spec, directory, NoProgress(), interrupt)
+        outcome = run(spec, directory, NoProgress(), interrupt, simulate=simulate)
     except RashomonError as error:
         for finding in findings:
             finding.problem = f"the run could not be saved: {error}"
@@ -40,8 +43,14 @@ def save_run(
     repeated = {FindingKind(finding.checker, finding.anomaly) for finding in outcome.findings}
     for finding in findings:
         finding.directory = str(directory)
+        finding.divergence, finding.recording = outcome.divergence, None
         if finding.kind not in repeated:
             finding.problem = "saving the run was interrupted" if outcome.interrupted else NOT_REPRODUCED
+
+
+def from_recording(recording: SimulationResult | None) -> Simulate:
+    """Return a `simulate` for `run` that stores `recording`, if there is one. `run` then checks that it repeats."""
+    return simulate_here if recording is None else lambda spec, progress, interrupt: recording
 
 
 def at_most_every(seconds: float, save: Callable[[], object]) -> Callable[[], None]:

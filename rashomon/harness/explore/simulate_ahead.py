@@ -22,6 +22,7 @@ class SimulateAhead:
         executor.timeout_seconds = LIMIT_SECONDS
         self._executor = executor
         self._unsubmitted = deque(case for case in cases if case.cluster_kind.has_virtual_time)
+        executor.check_programs(self._unsubmitted)
         self._running: deque[tuple[RunSpec, Future[SimulationResult]]] = deque()
 
     def __call__(self, spec: RunSpec, progress: ProgressDisplay, interrupt: threading.Event) -> SimulationResult:

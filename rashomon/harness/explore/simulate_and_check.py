@@ -92,6 +92,8 @@ class ExploredRun:
     """The real time that the run took, in seconds."""
     anomalies: tuple[str, ...] = ()
     """The names of the anomalies that were found, as used in a campaign's `expect`."""
+    recording: SimulationResult | None = None
+    """The history and logs of a program's run with a finding, which may be impossible to repeat."""
 
 
 def explore_run(case: RunSpec, seed: int) -> ExploredRun:
@@ -109,8 +111,16 @@ def explore_run(case: RunSpec, seed: int) -> ExploredRun:
     findings, undecided = _summarize(simulated, results)
     ok_operations = sum(outcomes.get("ok", 0) for outcomes in coverage.rows("operations").values())
     seconds = time.monotonic() - began
+    recording = simulated if findings and spec.cluster_kind.runs_programs else None
     return ExploredRun(
-        findings, undecided, coverage, simulated.virtual_seconds, ok_operations, seconds, tuple(anomalies_of(results))
+        findings,
+        undecided,
+        coverage,
+        simulated.virtual_seconds,
+        ok_operations,
+        seconds,
+        tuple(anomalies_of(results)),
+        recording,
     )
 
 

@@ -14,7 +14,8 @@ The file is one JSON object::
                 "findings": [{"checker", "anomaly", "sentence", "seed", "runs": runs with this finding,
                               "folder": directory of the saved run,
                               "problem": why the run could not be saved or reproduced, or null,
-                              "repeat", "shrink": shell commands}],
+                              "divergence": how a second run of a program differed, or null,
+                              "repeat", "shrink": shell commands, or null if the run does not repeat}],
                 "undecided_total", "undecided": [{"seed", "why"}],
                 "failed_total", "failed": [{"seed", "why"}],
                 "coverage": see rashomon.harness.explore.coverage}]}
@@ -112,14 +113,15 @@ def _case_as_json(case: CaseResult) -> dict[str, Any]:
 
 
 def _finding_as_json(finding: DistinctFinding) -> dict[str, Any]:
-    directory = finding.directory
+    directory = None if finding.divergence else finding.directory
     return {
         "checker": finding.kind.checker,
         "anomaly": finding.kind.anomaly,
         "sentence": finding.sentence,
         "seed": finding.seed,
         "runs": finding.runs,
-        "folder": directory,
+        "folder": finding.directory,
+        "divergence": finding.divergence,
         "problem": finding.problem,
         "repeat": None if directory is None else replay_command(directory),
         "shrink": None if directory is None else shrink_command(directory),

@@ -26,7 +26,8 @@ from rashomon.harness.explore.option_values import (
     randomize_options,
     run_rng,
 )
-from rashomon.harness.fault_catalog import FAULTS, ISOLATE_LEADER, fault_traits
+from rashomon.harness.explore.program_settings import TIME_SCALES
+from rashomon.harness.fault_catalog import FAULTS, ISOLATE_LEADER, fault_problem, fault_traits
 from rashomon.harness.spec import FaultChoice, FaultStream, Named, Trigger, TriggerEvent
 from rashomon.node.protocols import protocol_traits
 
@@ -62,13 +63,17 @@ def add_targeted_faults(
     triggers: Triggers | None,
     context: RunContext,
     seed: int,
+    message_types: Sequence[str] = (),
 ) -> list[FaultStream]:
     """Return the fault streams of a run. In some runs, targeted faults are added to the random ones or replace them.
 
     random_faults    the streams that were generated for this run, with faults at random times
     faults           all faults of the campaign
     triggers         the events that may trigger each fault, as in `ExploreSpec.triggers`; None allows any event
+    message_types    the messages that random triggers act on; by default, those that the protocol declares
     """
+    if context.cluster_kind.runs_programs:
+        faults = [_free_if_random(fault) for fault in faults if not fault_problem(fault.fault, fault.options, context)]
     # The names of the random streams must not change, or seeds would generate different runs.
     rng = run_rng(seed, "aim")
     without_random_faults = rng.random() < SHARE_WITHOUT_RANDOM_FAULTS
@@ -78,13 +83,38 @@ def add_targeted_faults(
     if isolation_sample < (SHARE_IF_REQUESTED if is_isolation_requested else SHARE_WITH_ISOLATED_LEADER):
         isolation = _generate_leader_isolation(faults, context, is_isolation_requested, run_rng(seed, "siege"))
     if triggers_sample < (SHARE_IF_REQUESTED if triggers else SHARE_WITH_TRIGGERED_FAULTS):
-        triggered = list(_generate_triggered_faults(faults, triggers, context, run_rng(seed, "strikes")))
+        events = _trigger_events(context, message_types)
+        triggered = list(_generate_triggered_faults(faults, triggers, events, run_rng(seed, "strikes")))
+    if context.cluster_kind.runs_programs:
+        triggered = [_lengthen(stream, run_rng(seed, "time scale").choice(TIME_SCALES)) for stream in triggered]
     crashes = _generate_staggered_crash(faults, context, run_rng(seed, "staggered crash"))
     kept = [] if without_random_faults and (triggered or crashes or len(isolation) > 1) else list(random_faults)
     if isolation:  # another partition at the same time would hide the isolated leader
         isolating = [fault.fault for fault in faults if _can_isolate(fault)]
         kept = [rest for stream in kept if (rest := without_fault(stream, *isolating)) is not None]
     return [*kept, *isolation, *crashes, *triggered]
+
+
+def _free_if_random(fault: FaultChoice) -> FaultChoice:
+    """Allow aiming a fault that the campaign directs at one random replica, as the campaigns of `--nemesis` do."""
+    placement = fault_traits(fault.fault).options_for_replica("one")
+    if any(fault.options.get(name) != value for name, value in placement.items()):
+        return fault
+    options = {name: value for name, value in fault.options.items() if name not in placement}
+    return fault.model_copy(update={"options": options, "stated": [name for name in fault.stated if name in options]})
+
+
+def _lengthen(stream: FaultStream, factor: float) -> FaultStream:
+    choices = [
+        choice.model_copy(update={"for_seconds": round(choice.for_seconds * factor, 4)}) for choice in stream.choices
+    ]
+    return stream.model_copy(update={"choices": choices})
+
+
+def _trigger_events(context: RunContext, message_types: Sequence[str]) -> list[str]:
+    if not message_types and not context.cluster_kind.runs_programs:
+        return possible_triggers(context.system)
+    return [f"{event} {kind}" for event in ("send", "deliver") for kind in message_types or ("",)]
 
 
 def _generate_leader_isolation(
@@ -167,7 +197,7 @@ def _generate_staggered_crash(
 
 
 def _generate_triggered_faults(
-    faults: Sequence[FaultChoice], triggers: Triggers | None, context: RunContext, rng: random.Random
+    faults: Sequence[FaultChoice], triggers: Triggers | None, possible_events: Sequence[str], rng: random.Random
 ) -> Iterator[FaultStream]:
     """Yield a stream for each usable trigger in `triggers`. If `triggers` is None, yield up to three streams with
     random triggers.
@@ -183,7 +213,7 @@ def _generate_triggered_faults(
         return
     names = sorted(name for name in usable if not fault_traits(name).needs_explicit_trigger)
     for _ in range(rng.choice(_TRIGGER_COUNTS) if names else 0):
-        fault, event = usable[rng.choice(names)], rng.choice(possible_triggers(context.system))
+        fault, event = usable[rng.choice(names)], rng.choice(possible_events)
         yield _generate_triggered_fault(fault, event, rng.choice(("replica", "replica", "peer")), _EVENT_SHARES, rng)
 
 

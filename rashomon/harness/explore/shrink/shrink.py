@@ -118,6 +118,11 @@ def shrink(
     if final_deadline.is_set():
         operations = RunSize.from_spec(best.smallest).operations
         raise out_of_time_error(cancelled(), f"when the run still had {operations:,} operations, too many to be shown")
+    if runs_programs and not any(candidate.kind == best.kind for candidate in findings):
+        raise NotReproduced(
+            "the smallest run lost its finding when it was repeated, so the program is not deterministic in virtual time: "
+            "use the report of the original run"
+        )
     finding = next((candidate for candidate in findings if candidate.kind == best.kind), best.finding)
     after, similar = RunSize.from_spec(best.smallest), search.has_used_similar_run
     return ShrinkResult(best.smallest, finding, simulated, before, after, budget.attempts, best.minimal, similar)
@@ -142,6 +147,7 @@ def shrink_in_parallel(
     """
     numbers = range(searches if spec.scenario is None and not (kind.is_stall or kind.is_about_performance) else 1)
     search = partial(shrink, spec, kind, limit_seconds, min_replicas=min_replicas, found_at_ns=found_at_ns)
+    executor.check_programs([spec])
     executor.timeout_seconds = limit_seconds + _MAX_SECONDS_AFTER_LIMIT
     running = {executor.submit(search, search_number=number) for number in numbers}
     results, errors = [], []
