@@ -10,8 +10,10 @@ clock to the next event. docs/concepts/virtual-time.md describes the behavior; t
 | support     | says whether this machine can use virtual time |
 | process     | `VirtualProcess`, the public class |
 | environment | removes the environment variables that differ between two runs |
+| affinity    | keeps the tracer and its programs on one CPU, for speed |
 | dispatcher  | runs threads, and passes their system calls and signals to the handlers |
 | calls/      | one module of handlers for each family of system calls |
+| go_runtime  | lengthens the waits after which Go's runtime would wake in vain, for speed |
 | startup     | starts a program under the tracer, and prepares each new address space |
 | program     | the state of one program: its processes, their IDs and its random bytes |
 | streams     | the pipes of standard input, output and error |

@@ -16,6 +16,7 @@ from enum import Enum, auto
 from rashomon.harness.virtual_time import linux
 from rashomon.harness.virtual_time.tracing import TraceeDied
 
+_MAX_CACHED_WATCHES = 64
 _RANDOM_DEVICES = ((1, 8), (1, 9))  # the major and minor numbers of /dev/random and /dev/urandom; see random(4)
 
 
@@ -54,6 +55,7 @@ class DescriptorTable:
     def __init__(self, pid: int) -> None:
         self._pidfd = os.pidfd_open(pid)
         self._copies: dict[int, DescriptorCopy] = {}
+        self._watches: dict[tuple[tuple[int, int], ...], WatchedFiles] = {}
 
     def get(self, number: int) -> DescriptorCopy | None:
         """Return the copy of the program's descriptor `number`, or None if that is not open."""
@@ -68,10 +70,21 @@ class DescriptorTable:
                     raise
         return copy
 
+    def watch(self, events_by_number: Mapping[int, int]) -> WatchedFiles:
+        """Return the `WatchedFiles` for a wait. They are cached, because an event loop repeats the same few waits."""
+        key = tuple(events_by_number.items())
+        watched = self._watches.get(key)
+        if watched is None or watched.has_closed_descriptor:
+            if len(self._watches) >= _MAX_CACHED_WATCHES:
+                self._watches.clear()
+            watched = self._watches[key] = WatchedFiles(self, events_by_number)
+        return watched
+
     def drop(self, first: int = 0, last: int = 0xFFFFFFFF) -> list[int]:
         """Close the copies of a range of descriptors, and return the numbers that had a copy."""
         numbers = [number for number in self._copies if first <= number <= last]
         for number in numbers:
+            self._watches.clear()
             os.close(self._copies.pop(number).descriptor)
         return numbers
 
@@ -92,11 +105,11 @@ class WatchedFiles:
         self.numbers = events_by_number.keys()
         self._poll = select.poll()
         self._events_by_copy: dict[int, int] = {}
-        self._has_closed_descriptor = False
+        self.has_closed_descriptor = False
         for number, events in events_by_number.items():
             copy = table.get(number)
             if copy is None:
-                self._has_closed_descriptor = True
+                self.has_closed_descriptor = True
             else:
                 self._poll.register(copy.descriptor, events)
                 self._events_by_copy[copy.descriptor] = events
@@ -106,4 +119,4 @@ class WatchedFiles:
         for descriptor, events in self._poll.poll(0):
             if events & self._events_by_copy[descriptor]:
                 return True
-        return self._has_closed_descriptor
+        return self.has_closed_descriptor

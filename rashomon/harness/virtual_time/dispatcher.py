@@ -6,12 +6,11 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from rashomon.harness.node_processes.process import VirtualTimeUnavailable
-from rashomon.harness.virtual_time import linux
+from rashomon.harness.virtual_time import go_runtime, linux
 from rashomon.harness.virtual_time.calls.call import SystemCall
 from rashomon.harness.virtual_time.calls.exits import ThreadEnded, end_process
 from rashomon.harness.virtual_time.calls.machine import emulate_rdtsc
 from rashomon.harness.virtual_time.calls.signals import SI_KERNEL, SIGINFO_HEADER, virtual_siginfo
-from rashomon.harness.virtual_time.calls.sleeping import SLEEPS
 from rashomon.harness.virtual_time.calls.table import HANDLERS
 from rashomon.harness.virtual_time.clocks import NEVER
 from rashomon.harness.virtual_time.program import TracedProgram
@@ -64,6 +63,8 @@ class ThreadDispatcher:
                 if thread.suspended_call is not None:
                     if next(thread.suspended_call, _ENDED) is not _ENDED:
                         program.scheduler.park(thread)
+                        if monitor := thread.process.go_monitor:
+                            go_runtime.notice_parked(monitor, thread, program.clock.monotonic_ns)
                         return
                     thread.suspended_call = None
                 stop = tracee.resume(signal)
@@ -71,8 +72,6 @@ class ThreadDispatcher:
                 signal = 0
                 if stop == SECCOMP_STOP:
                     call = SystemCall(program, thread)
-                    if call.number not in SLEEPS:
-                        thread.consecutive_naps = 0
                     thread.suspended_call = (
                         call.start(HANDLERS[call.number]) if self._stops_left > 0 else self._preempt(call)
                     )

@@ -47,7 +47,7 @@ class VirtualProcess(NodeProcess):
 
     def _start(self, launch: Launch) -> None:
         program = self._program
-        startup.reject_build_tool(os.fsencode(launch.command[0]))
+        startup.reject_build_tool(os.fsencode(launch.command[0]), os.fsencode("".join(launch.command[1:2])))
         pid = startup.spawn_placeholder(launch.directory, *program.pipes.program_ends)
         self._tracer = Tracer(pid)
         program.pipes.close_program_ends()

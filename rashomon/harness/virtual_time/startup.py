@@ -39,6 +39,7 @@ _MAP_SHARED, _MAP_PRIVATE_ANONYMOUS, _MAP_FIXED_NOREPLACE = 0x1, 0x22, 0x100000
 _SIGACTION_SIZE = 32
 
 _BUILD_TOOLS = frozenset({b"go", b"cargo", b"gradle", b"gradlew", b"mvn", b"mvnw", b"sbt", b"bazel"})
+_GO_COMMANDS = frozenset({b"run", b"build", b"install", b"tool", b"generate", b"-C"})
 
 _VDSO_CODE, _VDSO_OFFSETS = x86_64.parse_listing(x86_64.VDSO_LISTING)
 
@@ -85,9 +86,11 @@ class CallInjector:
         return self.store(struct.pack(f"{len(pointers) + 1}Q", *pointers, 0))
 
 
-def reject_build_tool(path: bytes) -> None:
+def reject_build_tool(path: bytes, first_argument: bytes) -> None:
     """Keep a build tool from running. Seeing the virtual date, `go` and `cargo` would delete the user's caches as expired."""
-    if (name := path.rpartition(b"/")[2]) in _BUILD_TOOLS:
+    name = path.rpartition(b"/")[2]
+    # A node that was built in a directory `go` is named `go` too.
+    if name in _BUILD_TOOLS and (name != b"go" or first_argument in _GO_COMMANDS):
         raise VirtualTimeUnavailable(
             f"the program starts the build tool `{name.decode()}` (build first, and test the executable)"
         )

@@ -34,6 +34,15 @@ class ProgramTimer:
 
 
 @dataclass(eq=False, slots=True)
+class GoMonitor:
+    """The monitor thread of a Go process; see `go_runtime`."""
+
+    thread: TracedThread
+    is_needed: bool = True
+    naps: int = 0
+
+
+@dataclass(eq=False, slots=True)
 class TracedProcess:
     pid: int
     virtual_id: int
@@ -52,9 +61,10 @@ class TracedProcess:
     posix_timers: dict[int, ProgramTimer] = field(default_factory=dict)
     segv_action: bytes | None = None
     """The `struct sigaction` of the handler for SIGSEGV, if there is a handler."""
+    go_monitor: GoMonitor | None = None
     denied_call: int = 0
     """The last call that failed with ENOSYS although the kernel may have it."""
-    denied_at_stop: int = 0
+    denied_at_ns: int = 0
 
 
 @dataclass(eq=False, slots=True)
@@ -71,10 +81,11 @@ class TracedThread:
     """False if no signal is pending, which saves reading /proc."""
     exit_futex: int = 0
     """The word that the kernel clears when the thread ends, and on which pthread_join waits; see set_tid_address(2)."""
+    is_idle_in_go: bool = False
+    """Whether the thread last parked in the way that an idle thread of Go's runtime does."""
 
     # The state of busy waiting; see `calls/waiting.py`.
     polls_since_progress: int = 0
     polls_since_real_wait: int = 0
     total_poll_delay_ns: int = 0
-    consecutive_naps: int = 0
     added_delay_ns: int = 0

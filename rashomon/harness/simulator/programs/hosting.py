@@ -18,6 +18,7 @@ from rashomon.harness.simulator.event_loop import MILLISECOND, EventLoop
 from rashomon.harness.simulator.programs.paced_loop import PacedLoop
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.builtin_replicas import python_path
+from rashomon.harness.virtual_time.affinity import on_one_cpu
 from rashomon.harness.virtual_time.environment import repeatable_environment
 from rashomon.harness.virtual_time.process import VirtualProcess
 from rashomon.harness.virtual_time.support import unavailable_reason
@@ -85,6 +86,7 @@ class _VirtualTimeHosting(Hosting):
     def __init__(self, spec: RunSpec, cleanup: ExitStack) -> None:
         if reason := unavailable_reason():
             raise VirtualTimeUnavailable(reason)
+        cleanup.enter_context(on_one_cpu())
         self.loop = EventLoop()
         record = ClusterRecord.begin(spec.cluster, title=str(spec.system))
         cleanup.callback(record.remove)

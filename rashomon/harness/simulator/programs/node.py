@@ -12,7 +12,7 @@ from pathlib import Path
 
 from rashomon.faults.cluster import ReplicaState, WipeResult
 from rashomon.faults.schedule import subseed
-from rashomon.harness.node_processes.process import Launch, NodeProcess
+from rashomon.harness.node_processes.process import Launch, NodeProcess, VirtualTimeUnavailable
 from rashomon.harness.simulator.event_loop import SECOND
 from rashomon.harness.simulator.programs import mistakes
 from rashomon.harness.simulator.programs.hosting import Hosting
@@ -66,6 +66,8 @@ class Node:
         self._is_advance_scheduled = False
         self._wake_ns: int | None = None
         """The time of the earliest scheduled call of `advance` for a timeout of the program."""
+        self._asked_ns: int | None = None
+        """The time of the first request, including `init`, since the node last printed a line."""
         self._period_end_ns = 0
         self._lines_left = self._bytes_left = 0
         """How much more the node may print before `_period_end_ns`."""
@@ -88,6 +90,7 @@ class Node:
         """Start the program. Raises `BadInput` or `RunFailed` if the operating system cannot execute it."""
         self.incarnation += 1
         self.partial_line.clear()
+        self._asked_ns = self._loop.now
         self.log.start_incarnation(self.incarnation)
         self._directory.mkdir(parents=True, exist_ok=True)
         launch = Launch(
@@ -128,6 +131,7 @@ class Node:
     def resume(self) -> None:
         if self._process is not None and self._is_paused:
             self._is_paused = False
+            self._asked_ns = None
             self._process.resume()
             self.add_step("resume")
             self._schedule_advance()
@@ -208,9 +212,18 @@ class Node:
         if self._process is None:
             return
         wake_ns = self._process.advance(self._loop.now)
+        if wake_ns is not None and self._asked_ns is not None:
+            self._check_busy_waiting(self._process, self._loop.now - self._asked_ns)
         if wake_ns is not None and (self._wake_ns is None or wake_ns < self._wake_ns):
             self._wake_ns = wake_ns
             self._loop.call_at(wake_ns, self._on_timeout, wake_ns)
+
+    def _check_busy_waiting(self, process: NodeProcess, silent_ns: int) -> None:
+        """Give up virtual time if its delays, rather than the program, may be why a request gets no response."""
+        if silent_ns > SECOND and process.busy_waiting_ns > SECOND:
+            raise VirtualTimeUnavailable(
+                f"{self.name} polled without sleeping for a second while a request was waiting"
+            )
 
     def _on_timeout(self, wake_ns: int) -> None:
         if wake_ns == self._wake_ns:
@@ -246,12 +259,14 @@ class Node:
             raise self._flood(lines[-1])
         for line in lines:
             if line and line != b"\r":
-                self.last_line_ns = self._loop.now
+                self.last_line_ns, self._asked_ns = self._loop.now, None
                 self.on_line(self, line)
 
     def allow_response(self) -> None:
         """Exempt one line from the limit on messages, because a client has asked for it."""
         self._lines_left += 1
+        if self._asked_ns is None:
+            self._asked_ns = self._loop.now
 
     def _flood(self, line: bytes) -> mistakes.ProgramMistake:
         limit = f"{self._options.max_messages_per_second:,} messages (`max_messages_per_second`)"

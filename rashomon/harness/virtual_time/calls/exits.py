@@ -7,12 +7,13 @@ import os
 from rashomon.harness.virtual_time.calls.call import CallHandler, SystemCall, unsupported_call
 from rashomon.harness.virtual_time.calls.futexes import wake_joiner
 from rashomon.harness.virtual_time.calls.timer_files import release_closed_timers
+from rashomon.harness.virtual_time.linux import MILLISECOND
 from rashomon.harness.virtual_time.program import TracedProgram
 from rashomon.harness.virtual_time.tasks import TracedProcess
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
-_STOPS_TO_FAIL = 100
-"""A process that fails within this many stops after a call was denied has probably failed for that reason."""
+_FAILURE_NS = 10 * MILLISECOND
+"""A process that fails within this time after a call was denied has probably failed for that reason."""
 
 
 class ThreadEnded(Exception):
@@ -44,7 +45,7 @@ def end_process(program: TracedProgram, process: TracedProcess) -> None:
     """
     tracer = process.threads[0].tracee.tracer
     status = tracer.wait_for_exit(process.pid)
-    if status and process.denied_call and tracer.stop_count - process.denied_at_stop <= _STOPS_TO_FAIL:
+    if status and process.denied_call and program.clock.monotonic_ns - process.denied_at_ns <= _FAILURE_NS:
         raise unsupported_call(process.denied_call)
     for thread in list(process.threads):
         program.remove_thread(thread)

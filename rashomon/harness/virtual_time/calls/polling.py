@@ -12,6 +12,7 @@ import struct
 from rashomon.harness.virtual_time.calls.call import CallHandler, SystemCall, WaitingResult
 from rashomon.harness.virtual_time.calls.waiting import WaitEnd, wait_until
 from rashomon.harness.virtual_time.clocks import ClockDeadline
+from rashomon.harness.virtual_time.go_runtime import epoll_delay_ns
 from rashomon.harness.virtual_time.linux import (
     MICROSECOND,
     MILLISECOND,
@@ -48,7 +49,10 @@ def _epoll_wait(call: SystemCall) -> WaitingResult:
     descriptor, _, _, timeout, mask_address, _ = call.arguments
     deadline = _after_time(call, timeout) if call.number == Syscall.EPOLL_PWAIT2 else _after_milliseconds(call, timeout)
     mask = None if call.number == Syscall.EPOLL_WAIT else _read_mask(call, mask_address)
-    end = yield from wait_until(call, deadline, files={int32(descriptor): POLLIN}, signal_mask=mask)
+    delay_ns = epoll_delay_ns(call.thread, int32(timeout)) if call.number == Syscall.EPOLL_PWAIT else 0
+    end = yield from wait_until(
+        call, deadline, files={int32(descriptor): POLLIN}, signal_mask=mask, minimum_delay_ns=delay_ns
+    )
     return 0 if end is WaitEnd.TIMED_OUT else None
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import struct
+from contextlib import suppress
 
 from rashomon.harness.node_processes.process import VirtualTimeUnavailable
 from rashomon.harness.virtual_time import linux, startup
@@ -18,7 +19,7 @@ from rashomon.harness.virtual_time.clocks import NEVER
 from rashomon.harness.virtual_time.descriptors import DescriptorTable
 from rashomon.harness.virtual_time.linux import int32
 from rashomon.harness.virtual_time.tasks import TracedProcess, TracedThread
-from rashomon.harness.virtual_time.tracing import SYSCALL_STOP, Tracee, TraceeMemory
+from rashomon.harness.virtual_time.tracing import SYSCALL_STOP, BadAddress, Tracee, TraceeMemory
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
 # Flags of clone(2).
@@ -84,10 +85,17 @@ def _adopt(call: SystemCall, flags: int) -> TracedThread:
     return child
 
 
+def _check_command(call: SystemCall) -> None:
+    path, argv, *_ = call.arguments[0 if call.number == Syscall.EXECVE else 1 :]
+    with suppress(BadAddress):  # the command has no arguments, or the kernel will reject it
+        first_argument = call.memory.read_path(call.memory.unpack("8xQ", argv)[0])
+        startup.reject_build_tool(call.memory.read_path(path), first_argument)
+
+
 def _exec(call: SystemCall) -> int | None:
     """Handle execve and execveat. On success, the caller becomes the only thread of its process; see execve(2)."""
     program, process, thread = call.program, call.process, call.thread
-    startup.reject_build_tool(call.memory.read_path(call.arguments[0 if call.number == Syscall.EXECVE else 1]))
+    _check_command(call)
     if (result := call.execute(*translate_paths(call))) < 0:
         return result
     for other in [other for other in process.threads if other is not thread]:
@@ -95,6 +103,7 @@ def _exec(call: SystemCall) -> int | None:
     del program.threads[thread.virtual_id]
     program.threads[process.virtual_id] = thread
     thread.virtual_id, thread.exit_futex, process.segv_action = process.virtual_id, 0, None
+    process.go_monitor = None
     while process.posix_timers:
         program.scheduler.set_timer(process.posix_timers.popitem()[1], None)
     process.descriptors.drop()  # the kernel has closed those that were marked close-on-exec

@@ -8,25 +8,20 @@ from rashomon.harness.node_processes.process import VirtualTimeUnavailable
 from rashomon.harness.virtual_time.calls.call import CallHandler, SystemCall, WaitingResult
 from rashomon.harness.virtual_time.calls.waiting import WaitEnd, wait_until
 from rashomon.harness.virtual_time.clocks import MONOTONIC_CLOCK_IDS, WALL_CLOCK_IDS, ClockDeadline, is_cpu_clock
-from rashomon.harness.virtual_time.linux import MICROSECOND, MILLISECOND, SECOND, int32
+from rashomon.harness.virtual_time.go_runtime import nap_delay_ns
+from rashomon.harness.virtual_time.linux import MICROSECOND, SECOND, int32
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
 TIMER_ABSTIME = 1
 
-_NAP_NS = 20 * MICROSECOND
-"""Go's monitor thread calls nanosleep with this duration. The C library uses clock_nanosleep, and Go's `time.Sleep` neither."""
-_MAX_NAP_DELAY_NS = 10 * MILLISECOND
 _CLOCK_TICK_NS = SECOND // 100  # USER_HZ
 _RUSAGE_SIZE = 144
 
 
 def _nanosleep(call: SystemCall) -> WaitingResult:
-    """Sleep, and lengthen the naps of Go's monitor thread, which would otherwise cause most of a Go program's stops."""
     duration_address, remainder_address, *_ = call.arguments
-    thread, duration_ns, delay_ns = call.thread, call.read_time(duration_address), 0
-    if duration_ns == _NAP_NS and not remainder_address:
-        delay_ns = min(duration_ns * (4**thread.consecutive_naps - 1), _MAX_NAP_DELAY_NS)
-        thread.consecutive_naps += delay_ns < _MAX_NAP_DELAY_NS
+    duration_ns = call.read_time(duration_address)
+    delay_ns = nap_delay_ns(call.thread, duration_ns)
     return _sleep_for(call, duration_ns, remainder_address, delay_ns)
 
 
@@ -111,8 +106,6 @@ def _set_time(call: SystemCall) -> int:
     """Protect the machine's clock from a program that runs as root."""
     return -errno.EPERM
 
-
-SLEEPS = frozenset({Syscall.NANOSLEEP, Syscall.CLOCK_NANOSLEEP})
 
 HANDLERS: dict[int, CallHandler] = {
     Syscall.NANOSLEEP: _nanosleep,

@@ -59,7 +59,7 @@ def _unsupported(call: SystemCall) -> None:
 
 
 def _deny(call: SystemCall) -> int:
-    call.process.denied_call, call.process.denied_at_stop = call.number, call.tracee.tracer.stop_count
+    call.process.denied_call, call.process.denied_at_ns = call.number, call.program.clock.monotonic_ns
     return -errno.ENOSYS
 
 

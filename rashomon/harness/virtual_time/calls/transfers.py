@@ -34,7 +34,7 @@ _CHUNK_SIZE = 1 << 20
 _READABLE = POLLIN | POLLHUP | POLLERR
 _WRITABLE = POLLOUT | POLLHUP | POLLERR
 _FLAGS_ARGUMENT: dict[int, int] = {Syscall.RECVFROM: 3, Syscall.SENDTO: 3, Syscall.RECVMSG: 2, Syscall.SENDMSG: 2}
-_USES_NETWORK = "the program uses a socket to something outside itself"
+_USES_NETWORK = "the program uses a network socket, or a socket to something outside itself"
 
 
 def _flags(call: SystemCall) -> int:

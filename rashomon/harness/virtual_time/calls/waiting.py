@@ -14,7 +14,6 @@ from enum import Enum, auto
 from rashomon.harness.virtual_time import linux
 from rashomon.harness.virtual_time.calls.call import SystemCall
 from rashomon.harness.virtual_time.clocks import NEVER, ClockDeadline
-from rashomon.harness.virtual_time.descriptors import WatchedFiles
 from rashomon.harness.virtual_time.linux import MICROSECOND, MILLISECOND
 from rashomon.harness.virtual_time.program import TracedProgram
 from rashomon.harness.virtual_time.tasks import TracedThread
@@ -56,7 +55,7 @@ def wait_until(
     start_ns = clock.monotonic_ns
     first_check = True
     while True:
-        watched = WatchedFiles(call.process.descriptors, files) if files else None
+        watched = call.process.descriptors.watch(files) if files else None
         if (watched and watched.ready()) or (condition and condition()):
             thread.polls_since_progress = 0
             return WaitEnd.READY
@@ -65,7 +64,9 @@ def wait_until(
         end_ns = NEVER if deadline is None else max(start_ns, clock.to_monotonic(deadline))
         if first_check:
             first_check = False
-            thread.added_delay_ns = max(minimum_delay_ns, _delay_for_polling(thread, end_ns - start_ns))
+            thread.added_delay_ns = max(
+                minimum_delay_ns, _delay_for_polling(thread, end_ns - start_ns + minimum_delay_ns)
+            )
         if end_ns + thread.added_delay_ns <= clock.monotonic_ns:
             return WaitEnd.TIMED_OUT
         thread.wake_at_ns, thread.watched_files = end_ns + thread.added_delay_ns, watched
@@ -75,8 +76,7 @@ def wait_until(
 def end_delays(program: TracedProgram) -> None:
     """End the delays of busy waiting, because the program has received input that the polling threads may be waiting for."""
     for thread in program.scheduler.parked:
-        thread.consecutive_naps = 0
-        if thread.added_delay_ns and thread.wake_at_ns < NEVER:
+        if thread.polls_since_real_wait and thread.wake_at_ns < NEVER:
             thread.wake_at_ns -= thread.added_delay_ns
             thread.added_delay_ns = 0
 
