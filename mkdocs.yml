@@ -54,6 +54,7 @@ nav:
       - how-to/test-a-database.md
       - how-to/test-a-compose-project.md
       - how-to/test-a-running-cluster.md
+      - how-to/test-a-maelstrom-program.md
       - how-to/test-crash-recovery.md
       - how-to/check-a-history.md
       - how-to/check-transactions.md

@@ -22,8 +22,6 @@ import sys
 import tempfile
 from pathlib import Path
 
-import yaml
-
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from tests.support.programs import program
@@ -47,13 +45,12 @@ def rashomon(*arguments: str | Path) -> str:
 
 
 def measure(topology: str, seed: int, clock: str) -> dict[str, float]:
-    options = ["--bin", *program("go/flood"), "--topology", topology, "--seed", str(seed)]
-    campaign = yaml.safe_load(rashomon(*TEST.split(), *options, "--dry-run"))
-    campaign["systems"]["maelstrom"]["clock"] = clock
+    options = ["--bin", *program("go/flood"), "--topology", topology, "--seed", str(seed), "--clock", clock]
     with tempfile.TemporaryDirectory() as directory:
-        path = Path(directory, "calibration.yaml")
-        path.write_text(yaml.safe_dump(campaign), "utf-8")
-        figures = json.loads(rashomon("run", path, "--results", directory, "--json"))["runs"][0]["figures"]
+        (run,) = json.loads(rashomon(*TEST.split(), *options, "--results", directory, "--json"))["runs"]
+    if run["system"]["options"]["clock"] != clock:
+        sys.exit("\n".join(run["notes"]))
+    figures = run["figures"]
     latencies = figures["stable-latencies"]
     return {"msgs-per-op": figures["msgs-per-op"]["servers"], "median ms": latencies["0.5"], "max ms": latencies["1"]}
 

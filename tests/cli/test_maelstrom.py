@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import json
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -15,12 +16,15 @@ import pytest
 from click.testing import CliRunner, Result
 from inline_snapshot import snapshot
 
+import rashomon
 from rashomon.faults.schedule import plan_injections
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.cli.maelstrom.challenges import CHALLENGES
 from rashomon.harness.cli.maelstrom.nemesis import VARIANTS_BY_FAULT
 from rashomon.harness.cli.main import main
 from rashomon.harness.spec import RunSpec
+from tests.simulator.programs.support import needs_tracer, write_program
+from tests.support.manual import example
 from tests.support.programs import program
 
 
@@ -89,6 +93,20 @@ class TestTranslation:
     def test_names_of_nodes(self, options: str, names: tuple[str, ...]) -> None:
         Path("nodes.txt").write_text("a\n")
         assert cases_of(f"test {options}")[0].replica_names == names
+
+    @needs_tracer
+    @pytest.mark.parametrize(
+        ("line", "clock"),
+        [
+            ("test", "virtual"),
+            ("test --clock real", "real"),
+            ("challenge 2", "real"),
+            ("challenge 2 --clock virtual", "virtual"),
+        ],
+    )
+    def test_the_clock_is_stated_only_on_request(self, line: str, clock: str) -> None:
+        system = cases_of(line)[0].system
+        assert (system.options["clock"], "clock" in system.stated) == (clock, "--clock" in line)
 
     def test_a_rate_of_zero_sends_nothing(self) -> None:
         assert cases_of("test --rate 0")[0].clients.idle
@@ -213,6 +231,46 @@ def test_the_terminal_the_report_and_json_have_the_same_figures() -> None:
     for kind in ("send", "recv"):
         assert sum(line.startswith(f"{kind} ") for line in result.stderr.splitlines()) == figures["msg-count"]["all"]
     assert [case.case for case in load_campaign(Path(document["campaign_file"]))] == [run["case"]]
+
+
+@pytest.mark.slow
+@needs_tracer
+def test_a_violation_is_shrunk_and_its_replay_command_can_be_pasted() -> None:
+    line = "test -w broadcast --node-count 3 --time-limit 4 --nemesis partition --seed 1 --shrink-seconds 600"
+    result = maelstrom(
+        f"{line} --json --log-net-send --results", "my results", "--bin", *program("c/broadcast", "no-retries")
+    )
+    document = json.loads(result.stdout)
+    (run,), shrunk = document["runs"], document["shrunk"]
+    assert (result.exit_code, run["replayable"], shrunk["replayable"]) == (1, True, True)
+    assert (shrunk["after"]["operations"], shrunk["after"]["replicas"]) == (1, 2)
+    assert shrunk["steps"] and all(text in result.stderr for text in (*shrunk["steps"], shrunk["replay"]))
+    assert sum(line.startswith("send ") for line in result.stderr.splitlines()) == run["figures"]["msg-count"]["all"]
+    replayed = CliRunner().invoke(main, shlex.split(shrunk["replay"])[1:])
+    assert replayed.exit_code == 1 and "history.jsonl is byte-identical" in replayed.output
+
+
+@pytest.mark.slow
+@needs_tracer
+@pytest.mark.parametrize("clock", ["auto", "real"])
+def test_a_violation_at_a_high_rate_is_shrunk_unless_real_time_was_requested(clock: str) -> None:
+    line = (
+        f"test -w echo --node-count 1 --time-limit 0.2 --rate 600 --seed 1 --shrink-seconds 600 --clock {clock} --json"
+    )
+    write_program(Path("node"))
+    document = json.loads(maelstrom(f"{line} --bin node wrong-echo").stdout)
+    assert (document["verdict"], document["runs"][0]["system"]["options"]["clock"]) == ("violation", "real")
+    assert (document["shrunk"] and document["shrunk"]["after"]["operations"]) == (1 if clock == "auto" else None)
+
+
+@pytest.mark.slow
+@needs_tracer
+def test_the_campaign_of_the_manual_runs_from_python() -> None:
+    Path("broadcast.py").symlink_to(program("c/broadcast")[0])
+    Path("broadcast.yaml").write_text(example("how-to/test-a-maelstrom-program.md", "broadcast.yaml"))
+    results = rashomon.run("broadcast.yaml", results="results")
+    results.assert_as_expected()
+    assert [run.system.options["clock"] for run in results.runs] == ["virtual"] * 2
 
 
 @pytest.mark.slow

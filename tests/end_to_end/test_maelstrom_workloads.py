@@ -62,7 +62,9 @@ BUGS = [
 def run_test(command: list[str], options: str, results: Path) -> list[dict[str, Any]]:
     """Run `rashomon maelstrom test` for a short time, and return the result of each run."""
     arguments = ["--time-limit", "1.5", "--rate", "200", "--seed", "1", *options.split(), "--results", str(results)]
-    outcome = CliRunner().invoke(main, ["maelstrom", "test", *arguments, "--json", "--bin", *command])
+    outcome = CliRunner().invoke(
+        main, ["maelstrom", "test", *arguments, "--shrink-seconds", "0", "--json", "--bin", *command]
+    )
     document = json.loads(outcome.stdout)
     assert document["error"] is None
     return document["runs"]

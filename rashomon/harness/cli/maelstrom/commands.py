@@ -94,6 +94,9 @@ def test_command(
 
     Each ARGUMENT is passed to the program. Put `--` before arguments that begin with a hyphen.
 
+    The program runs in virtual time where that works and is faster. A violation is then run twice to check that it
+    repeats, and is shrunk to a few requests and faults.
+
     The options are translated into a campaign, which is saved as campaign.yaml among the results. `rashomon run` and
     `rashomon explore` accept that file.
 

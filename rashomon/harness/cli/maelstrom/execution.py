@@ -19,9 +19,10 @@ from rashomon.harness.cli.json_output import JsonFields
 from rashomon.harness.cli.maelstrom.live_log import printing_live
 from rashomon.harness.cli.options import interruptible
 from rashomon.harness.cli.terminal import console
-from rashomon.harness.errors import EXIT_AS_EXPECTED, BadInput
+from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_VIOLATION, BadInput
 from rashomon.harness.files import write_atomically
 from rashomon.harness.history.values import visible
+from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.runs.directories import campaign_directory, check_results_writable
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.yaml_document import DocumentError
@@ -34,6 +35,7 @@ _FILE_HEADER = "# The next `rashomon maelstrom` command of this kind replaces th
 class Execution:
     """The values of `flags.execution_options`, except `--json`."""
 
+    shrink_seconds: float
     log_stderr: bool
     log_net_send: bool
     log_net_recv: bool
@@ -41,7 +43,7 @@ class Execution:
     dry_run: bool
 
     def run(self, campaign: Mapping[str, Any], remarks: Sequence[str], fields: JsonFields) -> int:
-        """Run the cases of a campaign until one is not valid, and return the exit code.
+        """Run the cases of a campaign until one is not valid, shrink a violation, and return the exit code.
 
         `remarks` are printed first. The fields of `--json` are added to `fields`.
         """
@@ -61,9 +63,16 @@ class Execution:
         out = console()
         if (self.log_stderr or self.log_net_send or self.log_net_recv) and sys.stderr.isatty():
             out.is_interactive = False  # redrawing the progress bar below each line would slow the run down
-        with interruptible() as interrupt, printing_live(self.log_stderr, self.log_net_send, self.log_net_recv):
-            code = run_campaign(cases, self.results, interrupt, fields=fields, stops_at_unexpected=True, out=out)
-        out.print(f"As a campaign: rashomon run {shlex.quote(str(path))}", markup=False, soft_wrap=True)
+        with interruptible() as interrupt:
+            with printing_live(self.log_stderr, self.log_net_send, self.log_net_recv):
+                code = run_campaign(cases, self.results, interrupt, fields=fields, stops_at_unexpected=True, out=out)
+            out.print(f"As a campaign: rashomon run {shlex.quote(str(path))}", markup=False, soft_wrap=True)
+            fields["shrunk"] = None
+            if code == EXIT_VIOLATION and self.shrink_seconds and not interrupt.is_set():
+                from rashomon.harness.cli.maelstrom.shrinking import shrink_violation  # slow to import
+
+                violated = read_results(Path(fields["runs"][-1]["directory"]), [])
+                fields["shrunk"] = shrink_violation(out, violated, self.shrink_seconds, self.results, interrupt)
         return code
 
 

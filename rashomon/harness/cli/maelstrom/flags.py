@@ -243,13 +243,15 @@ def parse_settings(command_line: str) -> MaelstromSettings:
 def execution_options(command: _Command) -> _Command:
     """Add the options that `test` and `challenge` share, which say how to run the tests and what to print."""
     options = [
+        click.option("--shrink-seconds", type=_Number(0, 86_400), metavar="SECONDS", default=20, show_default=True,
+                     help="How long to search for the smallest run with a violation. With 0, nothing is shrunk."),
         click.option("--log-stderr", is_flag=True, help="Print what the nodes write to standard error, as it happens."),
         click.option("--log-net-send", is_flag=True, help="Print each message when it is sent."),
         click.option("--log-net-recv", is_flag=True, help="Print each message when it is delivered."),
         results_option,
         json_option,
         click.option("--dry-run", is_flag=True, help="Print the campaign as YAML, without running it."),
-    ]
+    ]  # fmt: skip
     return _apply(options, command)
 
 
