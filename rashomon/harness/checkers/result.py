@@ -46,6 +46,36 @@ class Omission:
 
 
 @dataclass(frozen=True)
+class TracedMessage:
+    """A message between two programs, or between a program and a service. Times are nanoseconds since the start of the run."""
+
+    key: str
+    """The name of the message in `trace.jsonl`, such as `n1->n3 gossip 12`."""
+    time: int
+    source: str
+    target: str
+    body: dict[str, Any]
+    """The body, in which `...` replaces most of each long array, object or string."""
+    fate: str = "on time"
+    """`on time`, `late`, `duplicated`, `lost` or `receiver down`."""
+    late_ns: int = 0
+    arrival: int | None = None
+    dropped_by: int | None = None
+    """The number of the fault that had cut the message's link, if that is why the message was lost."""
+
+
+@dataclass(frozen=True)
+class MessageExplanation:
+    """The messages behind a finding about a program."""
+
+    summary: str
+    """What the messages show, such as why a node never received a value. Empty if they show no cause."""
+    messages: list[TracedMessage]
+    lines: list[str]
+    """The messages, the finding's operations and the faults between them as text, in time order."""
+
+
+@dataclass(frozen=True)
 class Finding:
     """One violation that a checker found, with an explanation and the operations that prove it."""
 
@@ -94,6 +124,8 @@ class Finding:
     """
     omission: Omission | None = field(default=None, repr=False, kw_only=True)
     """The node that lacks an update, and that update, if this is what the finding reports. It is stored only if it is set."""
+    explanation: MessageExplanation | None = field(default=None, repr=False, compare=False, kw_only=True)
+    """The `summary`, `messages` and `lines` that explain a finding about a program. It is stored only if it is set."""
     maelstrom_gap: MaelstromGap | None = field(default=None, repr=False, compare=False, kw_only=True)
     """Why Maelstrom would let this violation pass, or None if it would not. This field is not stored in `results.json`."""
 
@@ -199,8 +231,9 @@ class CheckResult:
         del result["linearization"], result["rejected"]
         for finding in (*result["findings"], *result["allowed"]):
             del finding["suggests_initial_value"], finding["maelstrom_gap"]
-            if finding["omission"] is None:
-                del finding["omission"]
+            for optional in ("omission", "explanation"):
+                if finding[optional] is None:
+                    del finding[optional]
         if self.linearization is not None:
             result["linearization"] = {
                 key: [operation.as_json() for operation in order] for key, order in self.linearization.items()

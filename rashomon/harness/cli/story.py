@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from rich.console import Console
 from rich.markup import escape
 
+from rashomon.harness.checkers.result import Finding
 from rashomon.harness.cli.terminal import print_indented
 from rashomon.harness.report.narration.point import CheckedCondition, CheckedPoint
 from rashomon.harness.report.narration.story import Story
@@ -51,17 +52,29 @@ def print_story(out: Console, story: Story) -> None:
         )
         for condition in conditions:
             if condition.number in row.steps:
-                _print_explanation(out, condition)
+                _print_condition(out, condition)
     if others := [condition for condition in conditions if condition.number is None and not condition.problem]:
         out.print("    The run also shows:")
     for condition in others:
-        _print_explanation(out, condition)
+        _print_condition(out, condition)
     for remark in filter(None, (story.folded, story.limitation)):
         print_indented(out, f"    [dim]{escape(remark)}[/]", "      ")
     out.print()
 
 
-def _print_explanation(out: Console, condition: CheckedCondition) -> None:
+def print_explanation(out: Console, finding: Finding, with_messages: bool = False) -> None:
+    """Print what the messages behind a finding about a program show, and optionally these messages."""
+    if (explanation := finding.explanation) is None:
+        return
+    if explanation.summary:
+        print_indented(out, f"      [bold]{escape(explanation.summary)}[/]", "        ")
+    if with_messages and explanation.messages:
+        out.print("      The messages behind this finding:")
+        for line in explanation.lines:
+            print_indented(out, f"      {escape(line)}", " " * 18)
+
+
+def _print_condition(out: Console, condition: CheckedCondition) -> None:
     print_indented(out, f"        [bold blue]{_marker(condition)} {escape(condition.says + '.')}[/]", _TEXT_INDENT)
 
 

@@ -11,7 +11,7 @@ from rich.markup import escape
 from rashomon.harness.checkers.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.finding_lines import split_finding
 from rashomon.harness.checkers.result import Finding
-from rashomon.harness.cli.story import print_point, print_story
+from rashomon.harness.cli.story import print_explanation, print_point, print_story
 from rashomon.harness.cli.terminal import VERDICT_STYLE, counted, print_finding, print_indented
 from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
@@ -69,6 +69,7 @@ def print_verdict(out: Console, result: RunResult, story: Story | None = None, w
     for index, finding in enumerate(shown):
         lines = split_finding(finding.checker, finding.anomaly, finding.sentence)
         print_finding(out, f"[red]{escape(lines.label)}[/]", lines, "    ", after="" if index else result.headline)
+        print_explanation(out, finding, with_messages=not index and not (story and whole_story))
     if (more := result.findings_total - len(shown)) > 0:
         out.print(f"    and {more} more in the report")
     if point and findings:  # a violation always comes first

@@ -123,6 +123,8 @@ class FindingView:
     ended: int
     picture: Picture | None
     """The picture of the finding's operations, or None if it has no operations."""
+    explanation: str = ""
+    """What the messages behind a finding about a program show."""
 
     @property
     def lines(self) -> FindingLines:
@@ -187,6 +189,7 @@ def _view(
         began=began,
         ended=ended,
         picture=render_picture(proof, same_key, faults) if proof else None,
+        explanation=plain_text(finding.explanation.summary) if finding.explanation else "",
     )
 
 

@@ -62,13 +62,15 @@ class Causes:
     """The keys on which acknowledged operations were certainly lost."""
     end: int = 0
     """The time of the run's last event, in nanoseconds."""
+    has_programs: bool = False
+    """Whether messages explain the findings. A fault that was merely active at the time is then not named as their cause."""
 
     def describe_cause(self, finding: FindingView) -> str:
         """Describe what happened in a finding and why, or return an empty string if the cause is unknown.
 
         Findings with the same cause get exactly the same description.
         """
-        if not finding.operations:
+        if not finding.operations or self.has_programs:
             return ""
         last = max(finding.operations, key=lambda operation: operation.call)
         if finding.anomaly in _LOST and (successor := self._successor(finding.operations, last)):
@@ -200,7 +202,7 @@ def read_causes(run: RunDirectory, operations: Sequence[DisplayedOperation] = ()
     if any(finding.anomaly == "stale read" and finding.key in lost_by_key for finding in findings):
         lost = _lost_write_indexes(read_operations(run.events), lost_by_key)
         findings = [_rename_if_lost(finding, lost) for finding in findings]
-    return Causes(findings, read_roles(run.statuses, end, faults), faults, lost_by_key.keys(), end)
+    return Causes(findings, read_roles(run.statuses, end, faults), faults, lost_by_key.keys(), end, run.has_programs)
 
 
 def headline(summary: Summary, causes: Causes, point: CheckedPoint | None = None) -> str:

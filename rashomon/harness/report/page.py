@@ -29,7 +29,7 @@ from rashomon.harness.report.page_header import (
     page_warnings,
     strongest_model,
 )
-from rashomon.harness.report.page_messages import narrative
+from rashomon.harness.report.page_messages import finding_diagrams, narrative
 from rashomon.harness.report.page_settings import setup_rows
 from rashomon.harness.report.page_tables import availability_statistics, check_rows, error_rows, recovery_rows
 from rashomon.harness.report.render import policy, render, scripts, style
@@ -75,7 +75,7 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         max(len(operations), sum(summary.operations.values())),
         log.lines,
     )
-    why = summary.kept or (why_lost(findings[0], read_steps(run.path) or ()) if findings else "")
+    why = summary.kept or (_explain_first(run, findings[0]) if findings else "")
     script = scripts()
     html = render(
         "report.html",
@@ -121,9 +121,14 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         has_timeline=bool(operations or faults or intervals),
         story=story,
         messages=story and lay_out(story),
+        finding_diagrams=finding_diagrams(run.results.findings[: len(findings)], faults),
         narrative=narrative(run, story),
     )
     return html, summary
+
+
+def _explain_first(run: RunDirectory, finding: FindingView) -> str:
+    return finding.explanation if run.has_programs else why_lost(finding, read_steps(run.path) or ())
 
 
 def _operations_to_show(run: RunDirectory, limit: int) -> list[DisplayedOperation]:

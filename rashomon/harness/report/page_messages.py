@@ -2,14 +2,24 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from itertools import groupby
 
+from rashomon.harness.checkers.result import Finding
+from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.narration.narrator import VIOLATION_PREFIX
-from rashomon.harness.report.narration.story import Story
+from rashomon.harness.report.narration.story import Story, story_of_finding
 from rashomon.harness.report.run_directory import RunDirectory
+from rashomon.harness.report.sequence_diagram import Diagram, lay_out
 
 _TIME_COLUMN_WIDTH = 8
 """The width of the time at the beginning of a line of `story.txt`."""
+
+
+def finding_diagrams(findings: Sequence[Finding], faults: Sequence[RecordedInjection]) -> list[Diagram | None]:
+    """Return the diagram of the messages behind each finding, or None for a finding without such messages."""
+    stories = (story_of_finding(finding, faults) for finding in findings)
+    return [lay_out(story) if story else None for story in stories]
 
 
 def narrative(run: RunDirectory, story: Story | None) -> list[str]:

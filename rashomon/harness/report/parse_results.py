@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, get_args
 
 from rashomon.harness.checkers.error_counts import ErrorCount
-from rashomon.harness.checkers.result import CheckResult, Finding, Omission, Verdict
+from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation, Omission, TracedMessage, Verdict
 from rashomon.harness.history.message_counts import MessageCounts
 from rashomon.harness.history.operations import OperationCounts, OutcomeTotals
 from rashomon.harness.report.text import as_dictionaries, as_dictionary, as_integer, as_list, as_number, value_text
@@ -122,7 +122,26 @@ def _finding(finding: Mapping[str, Any], checker: str) -> Finding:
         prefix_end=as_integer(finding.get("prefix_end")),
         minimal=finding.get("minimal") is not False,
         omission=_omission(as_dictionary(finding.get("omission"))),
+        explanation=_explanation(as_dictionary(finding.get("explanation"))),
     )
+
+
+def _explanation(stored: Mapping[str, Any]) -> MessageExplanation | None:
+    messages = [
+        TracedMessage(
+            key=_text(message.get("key")),
+            time=_count(message, "time"),
+            source=_text(message.get("source")),
+            target=_text(message.get("target")),
+            body=as_dictionary(message.get("body")),
+            fate=_text(message.get("fate")),
+            late_ns=_count(message, "late_ns"),
+            arrival=as_integer(message.get("arrival")),
+            dropped_by=as_integer(message.get("dropped_by")),
+        )
+        for message in as_dictionaries(stored.get("messages"))
+    ]
+    return MessageExplanation(_text(stored.get("summary")), messages, _texts(stored.get("lines"))) if stored else None
 
 
 def _omission(stored: Mapping[str, Any]) -> Omission | None:

@@ -73,6 +73,11 @@ class RunDirectory:
         return self.checked is None or self.checked.is_run
 
     @property
+    def has_programs(self) -> bool:
+        """Whether the replicas were programs that speak Maelstrom's protocol. Only such a run counts its messages."""
+        return self.results.messages is not None
+
+    @property
     def has_times(self) -> bool:
         return self.checked is None or self.checked.has_times
 

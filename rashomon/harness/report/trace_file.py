@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import json
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
@@ -67,11 +68,13 @@ def read_steps(directory: Path, until_ns: int | None = None) -> Sequence[Step] |
 
 def read_first_steps(directory: Path, count: int) -> list[Step]:
     """Return at most `count` steps from the start of the run's trace. The list is empty if the run has no trace."""
-    try:
-        with (directory / TRACE_FILE).open(encoding="utf-8", errors="replace") as file:
-            return list(islice(iter(lambda: _parse_step(file.readline()), None), count))
-    except OSError:
-        return []
+    return list(islice(stream_steps(directory), count))
+
+
+def stream_steps(directory: Path) -> Iterator[Step]:
+    """Yield the steps of the run's trace up to the first damage, without keeping them in memory."""
+    with suppress(OSError), (directory / TRACE_FILE).open(encoding="utf-8", errors="replace") as file:
+        yield from iter(lambda: _parse_step(file.readline()), None)
 
 
 def _parse_step(line: str) -> Step | None:

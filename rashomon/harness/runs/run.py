@@ -41,6 +41,8 @@ from rashomon.harness.errors import BadInput, RashomonError, RunFailed
 from rashomon.harness.files import locked
 from rashomon.harness.history.events import HistoryWriter
 from rashomon.harness.history.validate import validate
+from rashomon.harness.report.explanation.findings import explain_findings
+from rashomon.harness.report.trace_file import stream_steps
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import make_run_directory, save_system
 from rashomon.harness.runs.harness_log import logging_to
@@ -243,6 +245,8 @@ class _Run:
         record, began = self._record, time.monotonic()
         record.interrupted = self.interrupt.is_set()
         self._save_results()
+        if self.spec.cluster_kind.runs_programs and self.results.verdict == "violation":
+            self._explain_findings()
         try:
             from rashomon.harness.report import make_report
 
@@ -252,6 +256,15 @@ class _Run:
             _log.exception("no report")
             self._record.note(f"the report could not be written: {type(error).__name__}: {error}")
         record.seconds["report"] = round(time.monotonic() - began, 3)
+        self._save_results()
+
+    def _explain_findings(self) -> None:
+        record = self._record
+        try:
+            record.checks = explain_findings(record.checks, record.saved_history(), stream_steps(self.directory))
+        except Exception as error:  # the findings are proved without their explanations
+            _log.exception("no explanation")
+            record.note(f"the findings could not be explained with messages: {type(error).__name__}: {error}")
         self._save_results()
 
     def _save_results(self) -> None:

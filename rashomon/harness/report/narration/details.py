@@ -17,7 +17,9 @@ from typing import NamedTuple
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import find_injections
-from rashomon.harness.report.narration.narrator import Delivery, Fields, Line, Narrator
+from rashomon.harness.report.narration.events import fault_events, in_order, operation_events, step_events
+from rashomon.harness.report.narration.folding import fold_events, shorten
+from rashomon.harness.report.narration.narrator import Delivery, Fields, Line, Narrator, ProgramNarrator
 from rashomon.harness.report.narration.relevance import (
     is_background,
     is_replica_event,
@@ -27,6 +29,7 @@ from rashomon.harness.report.narration.relevance import (
 from rashomon.node.protocol import Protocol
 
 MAX_LINES = 80  # a longer description loses its beginning
+_MAX_PROGRAM_LINES = 40
 
 _MILESTONES = ("request", "reply", "fault", "violation")
 """The kinds of lines that start a new section of the description. Repeated lines are merged only within a section."""
@@ -43,14 +46,17 @@ class _Append(NamedTuple):
 def narrate_details(
     trace: Iterable[Fields],
     events: Sequence[Event],
-    protocol: type[Protocol],
+    protocol: type[Protocol] | None,
     until_ns: int | None = None,
     explained_invariant: str | None = None,
 ) -> list[Line]:
     """Describe a run step by step from its trace and its history, up to `until_ns` if that is given.
 
     A violation of `explained_invariant` is only marked, because the caller prints its explanation after the steps.
+    `protocol` is None if the replicas are programs.
     """
+    if protocol is None:
+        return _narrate_programs(list(trace), events, until_ns)
     narrator = Narrator(protocol, detailed=True, explained_invariant=explained_invariant)
     entries = [*_select_steps(list(trace), protocol, narrator), *_select_faults(events, narrator)]
     entries = [entry for entry in entries if until_ns is None or entry.time_ns <= until_ns]
@@ -60,6 +66,18 @@ def narrate_details(
         return lines
     left_out = len(lines) - MAX_LINES
     return [narrator.omission(lines[left_out].time_ns, left_out), *lines[left_out:]]
+
+
+def _narrate_programs(steps: Sequence[Fields], history: Sequence[Event], until_ns: int | None) -> list[Line]:
+    """Fold the events like a story. Routine messages are unknown, and would otherwise push out the operations and faults."""
+    narrator = ProgramNarrator()
+    traced = list(step_events(steps, narrator))
+    faults = fault_events(find_injections(history), traced, 0, narrator)
+    events = in_order([*faults, *operation_events(history, None, narrator, 0, until_ns), *traced])
+    folded = fold_events(
+        (event for event in events if until_ns is None or event.time_ns <= until_ns), None, narrator, {}
+    )
+    return [row.line(narrator) for row in shorten(folded.rows, _MAX_PROGRAM_LINES)]
 
 
 def _select_faults(events: Sequence[Event], narrator: Narrator) -> Iterator[Line]:

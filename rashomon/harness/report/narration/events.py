@@ -50,6 +50,8 @@ class StoryEvent:
     """The sender of a message, a request or a reply."""
     process_state: str = ""
     """The state of the replica's process after this event, if the event changes it: `up`, `down` or `paused`."""
+    lost_ns: int | None = None
+    """The time at which the network lost a message."""
     is_verified: bool = True
     """False for the injection or healing of a fault, unless a measurement confirmed its effect."""
 
@@ -123,7 +125,7 @@ def retry_events(steps: Iterable[Fields], narrator: Narrator) -> Iterator[StoryE
 
 def step_events(steps: Sequence[Fields], narrator: Narrator) -> Iterator[StoryEvent]:
     """Yield the messages between replicas, the changes of role and state, the log lines, and the kills, pauses and restarts."""
-    messages = _messages(steps)
+    messages = {id(step): event for step, event in follow_messages(steps)}
     roles_differ = len({step["role"] for step in steps if step["what"] == "role"}) > 1
     has_role: set[str] = set()
     for step in without_start_logs(steps):
@@ -143,9 +145,17 @@ def step_events(steps: Sequence[Fields], narrator: Narrator) -> Iterator[StoryEv
             yield log_event(LogLine(time_ns, replica, step["text"]), narrator)
 
 
-def _messages(steps: Sequence[Fields]) -> dict[int, StoryEvent]:
-    """Return an event for each message between replicas, by the `id` of its `send` step, and find out whether it arrived."""
-    events: dict[int, StoryEvent] = {}
+def message_event(time_ns: int, source: str, message: Fields, delivery: Delivery) -> StoryEvent:
+    line = Line(time_ns, "message", "", source)
+    return StoryEvent(line, "message", message.get("type"), message, delivery=delivery, source=source)
+
+
+def follow_messages(steps: Iterable[Fields]) -> Iterator[tuple[Fields, StoryEvent]]:
+    """Yield the `send` step and an event for each message between replicas.
+
+    Later steps update the event's `delivery`, which is therefore final only when the iterator is exhausted.
+    """
+    duplicated: set[str] = set()
     in_flight: dict[str, StoryEvent] = {}
     down: set[str] = set()
     for step in steps:
@@ -153,21 +163,24 @@ def _messages(steps: Sequence[Fields]) -> dict[int, StoryEvent]:
         if is_send_between_replicas(step):
             late_ns = step["late_ns"] if type(step.get("late_ns")) is int else 0
             delivery = Delivery(step["peer"], str(step.get("fate", "on time")), late_ns)
-            line, message = Line(step["time"], "message", "", replica), step["message"]
-            event = StoryEvent(line, "message", message.get("type"), message, delivery=delivery, source=replica)
-            events[id(step)] = in_flight[step["key"]] = event
+            event = in_flight[step["key"]] = message_event(step["time"], replica, step["message"], delivery)
+            if delivery.fate == "duplicated":
+                duplicated.add(step["key"])
+            yield step, event
         elif kind in ("deliver", "lost") and (sent := in_flight.pop(step["key"], None)) and sent.delivery:
             if sent.delivery.peer in down:
                 sent.delivery = sent.delivery._replace(fate="receiver down")
             elif kind == "lost":
-                sent.delivery = sent.delivery._replace(fate="lost")
+                sent.delivery, sent.lost_ns = sent.delivery._replace(fate="lost"), step["time"]
             else:
-                sent.delivery = sent.delivery._replace(arrival_ns=step["time"])
+                fate = "duplicated" if step["key"] in duplicated else sent.delivery.fate
+                sent.delivery = sent.delivery._replace(fate=fate, arrival_ns=step["time"])
+            if step["key"] in duplicated and sent.delivery.arrival_ns is None:  # the other copy may still arrive
+                in_flight[step["key"]] = sent
         elif _PROCESS_STATES.get(kind) == "down":
             down.add(replica)
         elif kind == "start":
             down.discard(replica)
-    return events
 
 
 def log_event(line: LogLine, narrator: Narrator) -> StoryEvent:

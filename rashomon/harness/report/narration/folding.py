@@ -115,7 +115,8 @@ def fold_events(
         step = steps.get(id(event))
         if event.line.kind in _SECTION_STARTS or step:
             routine_rows.clear()
-        if step or not _fold_if_routine(event, protocol, routine, routine_rows, rows):
+        may_be_routine = not step and (narrator.knows_routine_messages or event.time_ns < 0)
+        if not may_be_routine or not _fold_if_routine(event, protocol, routine, routine_rows, rows):
             description = narrator.describe_message(event.fields) if event.key == "message" else ""
             row = StoryRow([event], description=description)
             if rows and _continues(rows[-1], row) and not (step and rows[-1].steps):

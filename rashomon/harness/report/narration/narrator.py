@@ -16,6 +16,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Literal, NamedTuple, TypeGuard
 
 from rashomon.harness.history.values import show
+from rashomon.harness.report.narration.bodies import describe_body, describe_json
 from rashomon.node.describe import describe_message, describe_operation, describe_value
 from rashomon.node.protocol import Protocol
 
@@ -83,6 +84,9 @@ class Narrator:
     of a violation of `explained_invariant` are omitted, because the caller shows them elsewhere.
     """
 
+    knows_routine_messages = True
+    """Whether a message's type shows that the message is routine. A program's `heartbeat` may carry anything."""
+
     def __init__(self, protocol: type[Protocol] | None, detailed: bool, explained_invariant: str | None = None) -> None:
         self._protocol = protocol
         self._detailed = detailed
@@ -137,7 +141,7 @@ class Narrator:
         return f"{client}'s {self._operation(operation)}: {self._outcome(operation, outcome)}"
 
     def _operation(self, operation: Fields) -> str:
-        if self._detailed and _is_transaction(operation.get("value")):
+        if self._detailed and is_transaction(operation.get("value")):
             return f"{operation['f']} ({describe_value(operation['value'], 'steps')})"
         return describe_operation(operation)
 
@@ -150,7 +154,7 @@ class Narrator:
         value, result = operation.get("value"), outcome.get("result")
         if outcome.get("type") != "ok":
             return outcome.get("error")
-        if self._detailed and _is_transaction(value) and _is_transaction(result):
+        if self._detailed and is_transaction(value) and is_transaction(result):
             steps = zip(value, result, strict=False)
             return ", ".join(f"{key} = {show(read)}" for (_, _, written), (_, key, read) in steps if written is None)
         return None if result is None and value is not None else show(result)  # null is the result of a read
@@ -251,7 +255,35 @@ class Narrator:
         return Line(time_ns, "note", f"({count} earlier lines are omitted)")
 
 
-def _is_transaction(value: object) -> TypeGuard[list[list[Any]]]:
+class ProgramNarrator(Narrator):
+    """Describes the events of programs that speak Maelstrom's protocol. Nothing is known about their messages and disks."""
+
+    knows_routine_messages = False
+
+    def __init__(self) -> None:
+        super().__init__(None, detailed=True)
+
+    def describe_message(self, message: Fields) -> str:
+        return describe_body(message)
+
+    def replica_event(self, time_ns: int, replica: str, kind: str, reason: str = "") -> Line:
+        return Narrator(None, detailed=bool(reason)).replica_event(time_ns, replica, kind, reason)
+
+    def _operation(self, operation: Fields) -> str:
+        key, value = str(operation.get("key") or ""), operation.get("value")
+        if is_transaction(value):
+            return super()._operation(operation)
+        # Programs see only numeric keys. Any other key is the history's name for the only set or counter.
+        words = str(operation["f"]), "" if value is None else describe_json(value), f"(key {key})" * key.isdecimal()
+        return " ".join(filter(None, words))
+
+    def _content(self, operation: Fields, outcome: Fields) -> str | None:
+        if isinstance(outcome.get("result"), list | dict) and not is_transaction(operation.get("value")):
+            return describe_json(outcome["result"])
+        return super()._content(operation, outcome)
+
+
+def is_transaction(value: object) -> TypeGuard[list[list[Any]]]:
     """Return whether a value is a list of steps such as `["r", "x", null]`."""
     return (
         isinstance(value, list)

@@ -19,8 +19,10 @@ from pydantic import ValidationError
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.campaign.checks import expected_operations
 from rashomon.harness.checkers.checker import CheckOptions, run_checker
+from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.scenario import ScenarioChecker
-from rashomon.harness.history.faults import find_injections
+from rashomon.harness.history.faults import RecordedInjection, find_injections
+from rashomon.harness.report.fault_timeline import replica_order
 from rashomon.harness.report.log_lines import read_log_lines
 from rashomon.harness.report.narration.events import (
     StoryEvent,
@@ -35,8 +37,9 @@ from rashomon.harness.report.narration.events import (
     step_events,
 )
 from rashomon.harness.report.narration.folding import StoryRow, fold_events, shorten
-from rashomon.harness.report.narration.narrator import Narrator
+from rashomon.harness.report.narration.narrator import CLIENT, Narrator, ProgramNarrator
 from rashomon.harness.report.narration.point import CheckedPoint, PointEvidence, check_against_run
+from rashomon.harness.report.narration.proof import proof_events
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.text import as_dictionary, as_integer, plain_text
 from rashomon.harness.report.trace_file import (
@@ -49,10 +52,12 @@ from rashomon.harness.report.trace_file import (
     read_step_file,
 )
 from rashomon.harness.spec import ScenarioSpec, assign_parts
+from rashomon.harness.systems.maelstrom.services import SERVICE_NAMES
 
 MAX_LINES = 70
 """The number of lines to which the text of a story is shortened."""
 MAX_ROWS_BEFORE_FINDING = 70
+_NODES = "nodes"
 _MAX_REPLICAS = 25
 _MAX_TEXT_LENGTH = 300
 
@@ -110,11 +115,43 @@ def read_story(run: RunDirectory) -> Story | None:
     path = run.path / (TRACE_FILE if is_simulated else SENT_MESSAGES_FILE)
     if scenario is not None:
         return _StoryReader(run, scenario, read_step_file(path), is_simulated).whole_story()
+    if run.results.findings and run.results.findings[0].explanation:  # the finding has its own story
+        return None
     ends = [finding.prefix_end for finding in run.results.findings if finding.prefix_end is not None]
     recorded = read_step_file(path, min(ends), LAST_STEPS) if ends else None
     if recorded is None or not recorded.steps:
         return None
     return _StoryReader(run, None, recorded, is_simulated).story_before(recorded.steps[0]["time"], min(ends))
+
+
+def story_of_finding(finding: Finding, faults: Sequence[RecordedInjection]) -> Story | None:
+    """Return the story of the messages behind a finding about a program, or None if it has no such messages."""
+    if finding.explanation is None or not finding.explanation.messages:
+        return None
+    narrator = ProgramNarrator()
+    rows = fold_events(proof_events(finding, finding.explanation.messages, faults, narrator), None, narrator, {}).rows
+    nodes = sorted(_participants(rows) - {CLIENT, *SERVICE_NAMES}, key=replica_order)[:_MAX_REPLICAS]
+    return Story(
+        rows=rows,
+        narrator=narrator,
+        parts=_with_services(dict.fromkeys(nodes, _NODES), rows),
+        roles={},
+        process_states={},
+        leader_role=None,
+        routine=Counter(),
+        limitation="",
+        is_whole_run=False,
+    )
+
+
+def _participants(rows: Sequence[StoryRow]) -> set[str]:
+    return {name for row in rows for name in (*row.sources, *(delivery.peer for delivery in row.deliveries))}
+
+
+def _with_services(parts: dict[str, str], rows: Sequence[StoryRow]) -> dict[str, str]:
+    """Add the services that the rows involve to the parts of a story."""
+    services = sorted(_participants(rows).intersection(SERVICE_NAMES))
+    return dict.fromkeys(parts, _NODES) | dict.fromkeys(services, "services") if services else parts
 
 
 def _scenario_of(run: RunDirectory) -> ScenarioSpec | None:
@@ -135,7 +172,7 @@ class _StoryReader:
         self.recorded = recorded
         self.is_simulated = is_simulated
         self.protocol = find_protocol(run.results.system.name)
-        self.narrator = Narrator(self.protocol, detailed=True)
+        self.narrator = ProgramNarrator() if run.has_programs else Narrator(self.protocol, detailed=True)
         sizes = {
             str(part): min(as_integer(size) or 0, _MAX_REPLICAS)
             for part, size in as_dictionary(run.spec.get("parts")).items()
@@ -171,7 +208,7 @@ class _StoryReader:
         return Story(
             rows=rows,
             narrator=self.narrator,
-            parts=self.parts,
+            parts=_with_services(self.parts, rows),
             roles=first_roles(self.run.statuses, begin_ns),
             process_states=states,
             leader_role=self.protocol.leader_role if self.protocol else None,

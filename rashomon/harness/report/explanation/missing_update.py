@@ -1,0 +1,186 @@
+"""Explains why a node lacks an update.
+
+    n3 never received 157: n1 sent it once, at 16.204 s, and the partition dropped it.
+    n3 received 157 from n1 at 16.204 s, and was killed at 17.000 s.
+
+The caller makes sure that the trace is complete from the update to the read that lacks it.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from rashomon.harness.checkers.models.shared.convergence import list_names
+from rashomon.harness.report.explanation.element_fields import ElementFields
+from rashomon.harness.report.explanation.traffic import SentMessage, TracedCause, Traffic, seconds
+from rashomon.harness.report.fault_timeline import replica_order
+
+_MAX_ATTEMPTS = 6
+
+
+@dataclass(frozen=True)
+class MissingUpdate:
+    """An update that `origin` got from a client, and that a read at `node` lacks."""
+
+    traffic: Traffic
+    origin: str
+    node: str
+    added_ns: int
+    read_ns: int
+    """The time at which the read returned."""
+    read_began_ns: int
+
+    def follow_element(self, element: int, fields: ElementFields) -> TracedCause | None:
+        """Say what became of the messages with an element. Returns None if these messages cannot be identified."""
+        carriers = [message for message in fields.carriers(element) if message.time_ns <= self.read_ns]
+        if self.node == self.origin:
+            return self._lost_by_origin(element, carriers if fields.is_readable else ())
+        if not fields.is_readable:
+            return None
+        receipts = self._first_receipts(carriers)
+        if self.node in receipts:
+            return self._lost_after_receipt(element, carriers, receipts)
+        is_uncertain = any(
+            message.target == self.node and message.arrival_ns <= self.read_ns and fields.may_hide_elements(message)
+            for message in self.traffic.between(self.added_ns, self.read_ns)
+        )
+        if is_uncertain and not carriers:
+            return None
+        opening = f"No message that reached {self.node} lists" if is_uncertain else f"{self.node} never received"
+        if carriers or not self._has_unreadable_output(fields):
+            reason, messages = self._why_not_received(carriers, receipts)
+            return TracedCause(f"{opening} {element}: {reason}.{self._describe_kills(receipts)}", messages)
+        return None
+
+    def follow_any_message(self) -> TracedCause | None:
+        """Say so if no chain of messages leads from the update to the read. This needs no knowledge of their contents."""
+        sent = self.traffic.between(self.added_ns, self.read_ns)
+        receipts = self._first_receipts(sent)
+        if self.node == self.origin or self.node in receipts:
+            return None
+        summary = (
+            f"No message that {self.origin} sent from {seconds(self.added_ns)} on reached {self.node} before the read, "
+            "directly or through others"
+        )
+        attempts = [message for message in sent if (message.source, message.target) == (self.origin, self.node)]
+        if attempts:
+            count = f"{len(attempts):,} message{'s' * (len(attempts) > 1)}"
+            summary += f": {self.origin} sent {self.node} {count}, and {self._describe_fates(attempts)}"
+        return TracedCause(f"{summary}.", _first_and_last(attempts))
+
+    def _has_unreadable_output(self, fields: ElementFields) -> bool:
+        sent = self.traffic.between(self.added_ns, self.read_ns)
+        return any(message.source == self.origin and fields.may_hide_elements(message) for message in sent)
+
+    def _first_receipts(self, messages: Iterable[SentMessage]) -> dict[str, SentMessage]:
+        """Return the first message that reached each receiver before the read, on a chain that starts at the origin."""
+        receipts: dict[str, SentMessage] = {}
+        for message in sorted(messages, key=lambda message: message.arrival_ns):
+            previous = receipts.get(message.source)
+            continues = message.source == self.origin or (previous and previous.arrival_ns <= message.time_ns)
+            if continues and message.arrival_ns <= self.read_ns and message.target != self.origin:
+                receipts.setdefault(message.target, message)
+        return receipts
+
+    def _lost_by_origin(self, element: int, carriers: Sequence[SentMessage]) -> TracedCause:
+        sent = [message for message in carriers if message.source == self.node]
+        returned = [
+            message for message in carriers if message.target == self.node and message.arrival_ns <= self.read_ns
+        ]
+        summary = f"{self.node} received {element} from a client at {seconds(self.added_ns)}"
+        if returned:
+            summary += f" and from {returned[-1].source} at {seconds(returned[-1].arrival_ns)}"
+        last_ns = max([self.added_ns, *(message.arrival_ns for message in returned)])
+        return TracedCause(f"{summary}, {self._after_receipt(last_ns)}.", [*sent[:_MAX_ATTEMPTS], *returned[-1:]])
+
+    def _lost_after_receipt(
+        self, element: int, carriers: Sequence[SentMessage], receipts: dict[str, SentMessage]
+    ) -> TracedCause:
+        arrived = [
+            message for message in carriers if message.target == self.node and message.arrival_ns <= self.read_ns
+        ]
+        first, last = receipts[self.node], max(arrived, key=lambda message: message.arrival_ns)
+        summary = f"{self.node} received {element} from {first.source} at {seconds(first.arrival_ns)}"
+        if first.arrival_ns >= self.read_began_ns:
+            return TracedCause(f"{summary}, when the read had already begun.", _route_to(self.node, receipts))
+        if last is not first:
+            summary += f" ({len(arrived):,} times in all, until {seconds(last.arrival_ns)})"
+        return TracedCause(
+            f"{summary}, {self._after_receipt(last.arrival_ns)}.", [*_route_to(self.node, receipts), last]
+        )
+
+    def _after_receipt(self, last_receipt_ns: float) -> str:
+        killed_ns = self.traffic.first_kill(self.node, last_receipt_ns, self.read_ns)
+        return "but did not return it in the read" if killed_ns is None else f"and was killed at {seconds(killed_ns)}"
+
+    def _why_not_received(self, carriers: Sequence[SentMessage], receipts: dict[str, SentMessage]) -> TracedCause:
+        holders = [self.origin, *receipts]
+        failed = [message for message in carriers if message.target not in holders]
+        direct = [message for message in failed if message.target == self.node]
+        shown = _first_and_last(direct or failed)
+        messages = [*shown, *(hop for message in shown for hop in _route_to(message.source, receipts))]
+        if direct:
+            return TracedCause(self._describe_attempts(direct, ""), messages)
+        if failed:
+            attempts = self._describe_attempts(failed, f" to {_names(message.target for message in failed)}")
+            return TracedCause(f"nobody sent it to {self.node}; {attempts}", messages)
+        if not receipts:
+            return TracedCause(f"{self.origin} got it from a client, and never sent it to another node", [])
+        reason = f"{_names(holders)} had it, but nobody sent it to {self.node}"
+        return TracedCause(reason, list(receipts.values())[:_MAX_ATTEMPTS])
+
+    def _describe_attempts(self, attempts: Sequence[SentMessage], receivers: str) -> str:
+        senders = {message.source for message in attempts}
+        first, last = seconds(attempts[0].time_ns), seconds(attempts[-1].time_ns)
+        if len({(message.source, message.target) for message in attempts}) == len(attempts):
+            count = "once" if len(attempts) == 1 else "once each"
+        else:
+            count = "twice" if len(attempts) == 2 else f"{len(attempts):,} times"
+        when = f"at {first}" if first == last else f"from {first} to {last}"
+        return f"{_names(senders)} sent it{receivers} {count}, {when}, and {self._describe_fates(attempts)}"
+
+    def _describe_fates(self, attempts: Sequence[SentMessage]) -> str:
+        """Describe why none of these messages arrived before the read."""
+        counts = Counter(map(self._fate, attempts))
+        everything = {1: "it", 2: "both messages"}.get(len(attempts), f"all {len(attempts):,} messages")
+        return " and ".join(
+            f"{before}{everything if len(counts) == 1 else f'{count:,}'}{after}"
+            for (before, after), count in counts.items()
+        )
+
+    def _fate(self, message: SentMessage) -> tuple[str, str]:
+        """Return the words before and after the name of a message, in a clause that says why it did not arrive."""
+        if fault := self.traffic.fault_that_dropped(message):
+            return f"the {fault.fault} dropped ", ""
+        if message.delivery.fate == "lost":
+            return "the network lost ", ""
+        if message.delivery.fate == "receiver down":
+            return "", f" found {message.target} down"
+        return "", " had not arrived by the time of the read"
+
+    def _describe_kills(self, receipts: dict[str, SentMessage]) -> str:
+        """Return a sentence if every node that had the element was killed afterwards."""
+        held_from = {self.origin: self.added_ns, **{node: message.arrival_ns for node, message in receipts.items()}}
+        kills = [self.traffic.first_kill(node, time_ns, self.read_ns) for node, time_ns in held_from.items()]
+        times = [time_ns for time_ns in kills if time_ns is not None]
+        if len(times) < len(kills):
+            return ""
+        return f" {_names(held_from)} {'was killed at' if len(times) == 1 else 'were killed by'} {seconds(max(times))}."
+
+
+def _route_to(node: str, receipts: dict[str, SentMessage]) -> list[SentMessage]:
+    route = []
+    while node in receipts:
+        route.append(receipts[node])
+        node = receipts[node].source
+    return route
+
+
+def _first_and_last(messages: Sequence[SentMessage]) -> list[SentMessage]:
+    return [*messages[: _MAX_ATTEMPTS - 1], *messages[_MAX_ATTEMPTS - 1 :][-1:]]
+
+
+def _names(nodes: Iterable[str]) -> str:
+    return list_names(sorted(set(nodes), key=replica_order))

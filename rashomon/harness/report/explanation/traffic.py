@@ -1,0 +1,155 @@
+"""The messages that the nodes and services of a run exchanged, and the fate of each."""
+
+from __future__ import annotations
+
+import marshal
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from rashomon.harness.checkers.result import TracedMessage
+from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.report.narration.bodies import abbreviate
+from rashomon.harness.report.narration.events import StoryEvent, follow_messages
+from rashomon.harness.report.narration.narrator import Delivery
+from rashomon.harness.simulator.trace import DROPPED, Step
+
+
+@dataclass(slots=True, eq=False)
+class SentMessage:
+    """A message between two nodes, or between a node and a service."""
+
+    number: int
+    """The position of the message in `Traffic.messages`."""
+    key: str
+    time_ns: int
+    source: str
+    target: str
+    type: str
+    is_randomly_lost: bool
+    """Whether the message was lost by itself, and not because its link was cut."""
+    event: StoryEvent
+    packed_body: bytes
+    """The decoded bodies of a long trace would take a gigabyte."""
+    request: SentMessage | None = field(default=None, repr=False)
+    response: SentMessage | None = field(default=None, repr=False)
+
+    @property
+    def body(self) -> dict[str, Any]:
+        body: dict[str, Any] = marshal.loads(self.packed_body)
+        return body
+
+    @property
+    def delivery(self) -> Delivery:
+        return self.event.delivery or Delivery(self.target)
+
+    @property
+    def arrival_ns(self) -> float:
+        """The time at which the message reached a running receiver, or infinity if it never did."""
+        arrival_ns = self.delivery.arrival_ns
+        return float("inf") if arrival_ns is None else arrival_ns
+
+    @property
+    def exchange(self) -> list[SentMessage]:
+        """The message, with its request or its response."""
+        return [message for message in (self.request, self, self.response) if message is not None]
+
+
+class TracedCause(NamedTuple):
+    """A summary of what went wrong, and the messages that show it."""
+
+    summary: str
+    messages: Sequence[SentMessage]
+
+
+class Traffic:
+    """Collects the messages of a trace in one pass."""
+
+    def __init__(self, steps: Iterable[Step], faults: Sequence[RecordedInjection]) -> None:
+        self.faults = faults
+        self.messages: list[SentMessage] = []
+        self.nodes: set[str] = set()
+        self.complete_from_ns = float("-inf")
+        """The time after which no step was dropped from the trace."""
+        self._last_ns = float("-inf")
+        self._kills: dict[str, list[int]] = defaultdict(list)
+        requests: dict[tuple[str, str, str], SentMessage] = {}
+        for step, event in follow_messages(self._observe(steps)):
+            body, source, target = step["message"], step["replica"], step["peer"]
+            event.fields = {}
+            message = SentMessage(
+                number=len(self.messages),
+                key=step["key"],
+                time_ns=step["time"],
+                source=source,
+                target=target,
+                type=body.get("type", "message"),
+                is_randomly_lost=step.get("fate") == "lost",
+                event=event,
+                packed_body=marshal.dumps(body),
+            )
+            self.messages.append(message)
+            if "in_reply_to" in body and (request := requests.pop((target, source, repr(body["in_reply_to"])), None)):
+                message.request, request.response = request, message
+            elif body.get("msg_id") is not None:
+                name = source, target, repr(body["msg_id"])
+                if (earlier := requests.pop(name, None)) is None or earlier.packed_body == message.packed_body:
+                    requests[name] = message  # a response to an ID that two different requests share matches neither
+
+    def _observe(self, steps: Iterable[Step]) -> Iterator[Step]:
+        for step in steps:
+            self._last_ns = step["time"]
+            if step["what"] == DROPPED:
+                self.complete_from_ns = step["time"]
+            elif step["what"] == "kill":
+                self._kills[step["replica"]].append(step["time"])
+            elif step["what"] in ("start", "request"):
+                self.nodes.add(step["replica"])
+            yield step
+
+    def covers(self, first_ns: int, last_ns: int) -> bool:
+        """Return whether the trace has every step between two times."""
+        return self.complete_from_ns < first_ns and last_ns <= self._last_ns
+
+    def between(self, first_ns: float, last_ns: float) -> list[SentMessage]:
+        """Return the messages that were sent between two times, inclusive."""
+        first = bisect_left(self.messages, first_ns, key=lambda message: message.time_ns)
+        return self.messages[first : bisect_right(self.messages, last_ns, key=lambda message: message.time_ns)]
+
+    def first_kill(self, node: str, first_ns: float, last_ns: float) -> int | None:
+        return next((time_ns for time_ns in self._kills[node] if first_ns <= time_ns <= last_ns), None)
+
+    def fault_that_dropped(self, message: SentMessage) -> RecordedInjection | None:
+        """Return the partition that had cut the link of a message when the message was lost, if there is one."""
+        lost_ns = message.event.lost_ns
+        if lost_ns is None or message.is_randomly_lost or message.delivery.fate != "lost":
+            return None
+        link = f"{message.source}->{message.target}"
+        for fault in self.faults:
+            is_active = fault.began <= lost_ns and (fault.ended is None or lost_ns <= fault.ended)
+            if is_active and link in fault.links and recorded_fault_traits(fault.fault).outage_phrase is not None:
+                return fault
+        return None
+
+    def for_results(self, message: SentMessage, focus: Collection[str]) -> TracedMessage:
+        """Return a message as a finding stores it. The shortened body keeps the words of `focus`."""
+        fault, delivery = self.fault_that_dropped(message), message.delivery
+        return TracedMessage(
+            key=message.key,
+            time=message.time_ns,
+            source=message.source,
+            target=message.target,
+            body={name: abbreviate(value, focus) for name, value in message.body.items()},
+            fate=delivery.fate,
+            late_ns=delivery.late_ns,
+            arrival=delivery.arrival_ns,
+            dropped_by=fault.number if fault else None,
+        )
+
+
+def seconds(time_ns: float) -> str:
+    """Format a time with the precision of a story."""
+    return f"{time_ns / 1e9:.3f} s"
