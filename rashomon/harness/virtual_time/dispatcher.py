@@ -18,8 +18,9 @@ from rashomon.harness.virtual_time.tasks import TracedThread
 from rashomon.harness.virtual_time.tracing import SECCOMP_STOP, BadAddress, TraceeDied
 
 _STOPS_PER_SLICE = 1000
-"""After this many stops without any time passing, the running thread is preempted. Otherwise a thread that never waits, or two
+"""After this many stops within `_SLICE_NS`, the running thread is preempted. Otherwise a thread that never waits, or two
 threads that keep waking each other, would stop the clock and starve the threads that sleep."""
+_SLICE_NS = linux.MILLISECOND
 _FIRST_PREEMPTION_NS = linux.MILLISECOND
 _LONGEST_PREEMPTION_NS = 16 * linux.MILLISECOND
 _MAX_SIGNALS_IN_A_ROW = 10_000
@@ -33,20 +34,20 @@ class ThreadDispatcher:
         self._program = program
         self._stops_left = _STOPS_PER_SLICE
         self._preemption_ns = _FIRST_PREEMPTION_NS
-        self._preempted_until_ns = 0
+        self._slice_end_ns = 0
 
     def run_until_idle(self, loop_ns: int) -> int:
         """Run threads until all are parked. Return the monotonic time at which something is due next, or NEVER."""
         program, scheduler, pipes = self._program, self._program.scheduler, self._program.pipes
         monotonic_ns = program.clock.catch_up(loop_ns)
-        self._stops_left = _STOPS_PER_SLICE
+        if monotonic_ns >= self._slice_end_ns:
+            self._slice_end_ns = monotonic_ns + _SLICE_NS
+            self._stops_left, self._preemption_ns = _STOPS_PER_SLICE, _FIRST_PREEMPTION_NS
         while program.exit_code is None:
             if pipes.pending_input:
                 pipes.flush_input()
             due_ns = scheduler.wake_due(monotonic_ns)
             if due_ns is not None:
-                if self._preempted_until_ns <= monotonic_ns:
-                    self._preemption_ns = _FIRST_PREEMPTION_NS
                 return due_ns
             while thread := scheduler.next_thread():
                 self._run(thread)
@@ -90,7 +91,8 @@ class ThreadDispatcher:
 
     def _wait_for_next_slice(self, thread: TracedThread) -> Iterator[None]:
         """Park a thread for a moment. The moment grows while the program stays busy, so that it costs little real time."""
-        end_ns = self._preempted_until_ns = self._program.clock.monotonic_ns + self._preemption_ns
+        end_ns = self._program.clock.monotonic_ns + self._preemption_ns
+        self._slice_end_ns = end_ns + _SLICE_NS
         self._preemption_ns = min(2 * self._preemption_ns, _LONGEST_PREEMPTION_NS)
         self._stops_left = _STOPS_PER_SLICE
         thread.wake_at_ns, thread.watched_files, thread.added_delay_ns = end_ns, None, 0

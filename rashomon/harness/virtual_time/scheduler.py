@@ -11,6 +11,8 @@ import random
 from rashomon.harness.virtual_time.clocks import NEVER, ClockDeadline, ProgramClock
 from rashomon.harness.virtual_time.tasks import ProgramTimer, TracedThread
 
+_CHANCE_TO_GIVE_WAY = 0.25
+
 
 class ThreadScheduler:
     """The ready and parked threads of a program, and its armed timers.
@@ -58,6 +60,13 @@ class ThreadScheduler:
         if len(ready) <= 1:
             return ready.pop() if ready else None
         return ready.pop(ready.index(preferred) if preferred in ready else self._random.randrange(len(ready)))
+
+    def gives_way(self, thread: TracedThread) -> bool:
+        """Decide whether a thread that has just woken another thread lets it run first.
+
+        Most locks are unfair. A loop that parks only while it holds a lock would otherwise always take the lock again.
+        """
+        return thread.polls_since_real_wait > 0 or self._random.random() < _CHANCE_TO_GIVE_WAY
 
     def set_timer(self, timer: ProgramTimer, deadline: ClockDeadline | None, interval_ns: int = 0) -> None:
         """Arm a timer, or disarm it if `deadline` is None."""

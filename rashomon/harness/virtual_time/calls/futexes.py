@@ -65,7 +65,11 @@ def _futex(call: SystemCall) -> int | WaitingResult | None:
         return -errno.EINVAL
     if command in (_WAKE, _WAKE_BITSET):
         # The kernel wakes one waiter even if the count is 0 or negative.
-        return _wake(call.program, _key(call.process, address, operation), max(1, int32(value)), bitset)
+        woken = _wake(call.program, _key(call.process, address, operation), max(1, int32(value)), bitset)
+        # Go's locks prevent starvation by themselves.
+        if woken and not call.process.go_monitor and call.program.scheduler.gives_way(call.thread):
+            return _after_ready_threads(call, woken)
+        return woken
     if command in (_WAIT, _WAIT_BITSET):
         return _wait(call, command, bitset)
     if command in (_REQUEUE, _CMP_REQUEUE):
@@ -75,6 +79,12 @@ def _futex(call: SystemCall) -> int | WaitingResult | None:
     if command in _PRIORITY_INHERITANCE:
         raise VirtualTimeUnavailable("the program waits for a lock with priority inheritance")
     return None  # FUTEX_UNLOCK_PI, with which glibc probes for support, or an invalid command
+
+
+def _after_ready_threads(call: SystemCall, result: int) -> WaitingResult:
+    call.thread.wake_at_ns, call.thread.watched_files, call.thread.added_delay_ns = 0, None, 0
+    yield
+    return result
 
 
 def _wait(call: SystemCall, command: int, bitset: int) -> WaitingResult:
