@@ -60,6 +60,11 @@ def test_files_survive_a_kill(start: Start, tmp_path: Path) -> None:
     assert start(["cat", "state"], directory=tmp_path).run() == ["/rashomon-node"]
 
 
+def test_the_directory_can_be_reached_one_name_at_a_time(start: Start, tmp_path: Path) -> None:
+    assert start(shell("cd / && cd -P rashomon-node && mkdir -p $PWD/a/b"), directory=tmp_path).run() == []
+    assert (tmp_path / "a" / "b").is_dir()
+
+
 def test_more_input_than_a_pipe_holds_passes_through_a_pipeline(start: Start) -> None:
     node = start(shell("sleep 1; cat | cat"))
     node.process.send(b"x" * 1_000_000)

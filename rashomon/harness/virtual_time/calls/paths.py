@@ -1,7 +1,7 @@
 """Handlers for the calls that take or return a path.
 
 A program sees its directory as `VIRTUAL_DIRECTORY`, its processes under their virtual IDs in /proc, and the files of
-`machine.REPLACED_FILES`. Only absolute paths are translated. All other files are the machine's real files.
+`machine.REPLACED_FILES`. All other files are the machine's real files.
 """
 
 from __future__ import annotations
@@ -34,6 +34,8 @@ _PATH_ARGUMENTS: dict[int, tuple[int, ...]] = {
     Syscall[name]: indexes for indexes, names in _NAMES_BY_PATH_ARGUMENTS.items() for name in names.split()
 }
 """For each call, the indexes of the arguments that are paths."""
+_WITHOUT_DIRECTORY_DESCRIPTOR = (Syscall.RENAME, Syscall.LINK, Syscall.SYMLINK, Syscall.INOTIFY_ADD_WATCH)
+_AT_FDCWD = -100
 
 
 def _real_path(program: TracedProgram, path: bytes) -> bytes:
@@ -46,6 +48,14 @@ def _real_path(program: TracedProgram, path: bytes) -> bytes:
     return path
 
 
+def _starts_at_root(call: SystemCall, index: int) -> bool:
+    """Say whether a relative path is resolved from the root directory, as when `mkdir -p` descends one name at a time."""
+    has_descriptor = index > 0 and call.number not in _WITHOUT_DIRECTORY_DESCRIPTOR
+    descriptor = linux.int32(call.arguments[index - 1]) if has_descriptor else _AT_FDCWD
+    link = "cwd" if descriptor == _AT_FDCWD else f"fd/{descriptor}"
+    return os.path.realpath(f"/proc/{call.tracee.tid}/{link}") == "/"
+
+
 def translate_paths(call: SystemCall) -> list[int]:
     """Return the call's arguments with real paths, or an empty list if the paths are real already."""
     arguments = list(call.arguments)
@@ -53,6 +63,8 @@ def translate_paths(call: SystemCall) -> list[int]:
     for slot, index in enumerate(_PATH_ARGUMENTS[call.number]):
         if arguments[index]:
             path = call.memory.read_path(arguments[index])
+            if path.startswith(VIRTUAL_DIRECTORY[1:]) and _starts_at_root(call, index):
+                path = b"/" + path
             if (real_path := _real_path(call.program, path)) != path:
                 arguments[index], changed = call.store_path(real_path, slot), True
     return arguments if changed else []
