@@ -26,8 +26,11 @@ from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.dask_executor import DaskExecutor
 from rashomon.harness.explore.executor import describe_error
 from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
+from tests.explore.test_programs import write_campaign
+from tests.simulator.programs.support import needs_tracer
 from tests.support import fake_runs, tasks
 from tests.support.ports import free_port
+from tests.support.programs import program
 from tests.support.snapshots import message_matches, wording
 from tests.support.specs import spec_of
 from tests.support.waiting import wait_for
@@ -211,3 +214,18 @@ def test_unusable_settings_are_rejected(scheduler: str, tmp_path: Path) -> None:
         ),
     ):
         DaskExecutor(scheduler)
+
+
+@needs_tracer
+def test_a_finding_in_a_program_on_a_worker_repeats_on_this_machine(scheduler: str, tmp_path: Path) -> None:
+    campaign = write_campaign(tmp_path, program("c/broadcast", "no-retries"), workloads="broadcast", duration_seconds=3)
+    where = ("--executor", f"dask:{scheduler}", "--results", str(tmp_path))
+    latest = tmp_path / "latest"
+    with worker(scheduler, tmp_path / "worker"):
+        for command, code in (
+            (["explore", str(campaign), "--runs", "30"], 1),
+            (["shrink", str(latest), "--time-limit", "3600"], 0),
+        ):
+            result = CliRunner().invoke(main, [*command, *where])
+            assert result.exit_code == code, result.output
+            assert json.loads((latest / "results.json").read_text())["replayable"] is True
