@@ -31,7 +31,7 @@ def test_the_manual_names_all_of_them() -> None:
     assert [name for name in rashomon.__all__ if f"`{name}`" not in text] == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_examples_of_the_manual_run_together(tmp_path: Path) -> None:
     for title in ("tickets.py", "cut_clients.py", "tickets.yaml"):
         (tmp_path / title).write_text(example("how-to/extend.md", title), "utf-8")

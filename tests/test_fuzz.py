@@ -100,6 +100,7 @@ def test_short_histories_have_the_verdict_of_brute_force() -> None:
     fuzz("short", try_input)
 
 
+@pytest.mark.slow
 def test_long_histories_of_a_known_order_are_valid_also_if_they_are_cut() -> None:
     def try_input(rng: random.Random) -> None:
         name = rng.choice(list(MAKERS))

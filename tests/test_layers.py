@@ -65,6 +65,7 @@ def test_registries_name_only_classes_of_their_own_or_a_lower_layer() -> None:
         assert here == there or heights[there] < heights[here], f"{module} names {target}"
 
 
+@pytest.mark.slow
 def test_protocols_can_be_imported_without_the_harness() -> None:
     program = "import sys; from rashomon.node.protocols import PROTOCOLS; list(PROTOCOLS.values()); print(*sys.modules)"
     ran = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
@@ -83,6 +84,7 @@ CHECK = (
 COMMAND = "from rashomon.harness.cli.main import main; main(['check', 'one.csv'], standalone_mode=False)"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("code", "unneeded"),
     [("import rashomon", "rashomon.harness rashomon.node"), (CHECK, f"{OF_RUNS} click rich"), (COMMAND, OF_RUNS)],
@@ -95,6 +97,7 @@ def test_a_check_imports_only_what_it_needs(tmp_path: Path, code: str, unneeded:
     assert set(ran.stdout.split()) & set(unneeded.split()) == set()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "unneeded"),
     [

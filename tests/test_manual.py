@@ -34,6 +34,7 @@ def anchors(page: Path) -> set[str]:
     return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
+@pytest.mark.slow
 @each_page()
 def test_links_lead_somewhere(page: Path) -> None:
     for link in re.findall(r"\]\(([^)\s]+)\)", page.read_text("utf-8")):
@@ -101,6 +102,7 @@ def test_options_are_found_in_lines_and_tables() -> None:
     ]
 
 
+@pytest.mark.slow
 @each_page([page for page in PAGES if page.name != "commands.md"])  # that page is generated from the commands
 def test_commands_and_their_options_exist(page: Path) -> None:
     text = page.read_text("utf-8")
@@ -151,7 +153,7 @@ def test_commands_print_what_the_page_shows(page: Path, tmp_path: Path) -> None:
     assert results and not problems, "\n\n".join(problems)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_example_protocol_is_correct_after_the_described_fix(tmp_path: Path) -> None:
     page = "how-to/write-a-protocol.md"
     lines = example(page, "copies.py").splitlines(keepends=True)

@@ -38,7 +38,7 @@ def test_a_passage_that_is_absent_is_not_found() -> None:
     assert not message_contains("took off")(ValueError(message))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_update_rewrites_only_the_outdated_passages(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("PYTEST_XDIST_WORKER", raising=False)  # inline-snapshot updates nothing in a worker
     file = tmp_path / "test_outdated.py"

@@ -161,7 +161,7 @@ def test_hangs(rashomon_cluster):
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("number", [signal.SIGALRM, signal.SIGKILL], ids=lambda number: number.name)
 def test_the_fixture_skips_and_leaves_nothing_behind(tmp_path, number):
     """SIGALRM is the signal of pytest-timeout. Its other method ends the process as abruptly as SIGKILL."""

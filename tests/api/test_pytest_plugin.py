@@ -89,6 +89,7 @@ def run_pytest(trial, *arguments):
     return output, {case.get("name"): (case[0].tag, case[0].text) if len(case) else ("passed", "") for case in cases}
 
 
+@pytest.mark.long
 def test_each_case_is_a_test_whose_failure_shows_only_the_evidence(trial):
     output, outcomes = run_pytest(trial)
     assert {name: outcome for name, (outcome, _) in outcomes.items()} == {
@@ -113,6 +114,7 @@ def test_each_case_is_a_test_whose_failure_shows_only_the_evidence(trial):
     assert list(run_pytest(trial, "--lf", "-x")[1]) == [LOST]
 
 
+@pytest.mark.long
 def test_workers_agree_on_a_random_seed_and_skips_can_fail(trial):
     options = (
         "-p",
@@ -145,6 +147,7 @@ def test_a_run_that_does_not_use_the_plugin_imports_nothing_else(trial):
     assert outcomes["test_modules"] == ("passed", ""), output
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGALRM, signal.SIGKILL], ids=lambda number: number.name)
 def test_an_interrupted_test_leaves_nothing_behind(trial, number):
     """SIGALRM is the signal of pytest-timeout. Its other method ends the process as abruptly as SIGKILL."""

@@ -32,7 +32,7 @@ def load(tmp_path: Path, text: str, overrides: Overrides | None = None) -> list[
     return load_campaign(file, overrides)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("path", BUILTIN_CAMPAIGNS, ids=lambda path: path.stem)
 def test_cases_of_builtin_campaigns_can_be_saved_and_loaded(path: Path, tmp_path: Path) -> None:
     specs = load_campaign(path)
@@ -380,6 +380,7 @@ BAD = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("text", "line", "part"), BAD, ids=[text[-40:] for text, _, _ in BAD])
 def test_an_invalid_campaign_gives_one_message_with_its_line(tmp_path: Path, text: str, line: int, part: str) -> None:
     file = tmp_path / "bad.yaml"

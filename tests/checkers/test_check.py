@@ -233,6 +233,7 @@ def test_input_that_does_not_fit_the_model_is_reported(history: Any, model: Any,
         check(history, model)
 
 
+@pytest.mark.slow
 def test_a_class_is_a_model_if_it_needs_no_arguments() -> None:
     assert check(STALE, Register).verdict == "violation"
     assert check(operations(("read", None, 7)), Register, initial=7).verdict == "valid"
@@ -278,6 +279,7 @@ def test_a_user_defined_model(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
     assert snapshot("cannot import model 'broken_models:Auction' (ZeroDivisionError") in wording(completed.stderr)
 
 
+@pytest.mark.slow
 def test_a_model_in_a_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "path", list(sys.path))

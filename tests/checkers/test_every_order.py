@@ -127,7 +127,7 @@ def _history(rows: list[Row]) -> list[JsonOperation]:
     return [{**row, "type": "info" if row["return"] is None else "ok"} for row in history]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("model", FUNCTIONS)
 def test_verdicts_and_findings_are_right(model: str) -> None:
     rng = random.Random(f"{model} {SEED}")
@@ -143,6 +143,7 @@ def test_verdicts_and_findings_are_right(model: str) -> None:
     report(f"every order, {model}", wanted, verdicts["valid"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("model", ["queue", "counter", "set", "lock", "mailbox"])
 def test_violations_reported_by_the_checkers_of_runs_have_no_linearization(model: str) -> None:
     """These checkers don't find everything, but what they find must be a violation."""

@@ -564,6 +564,7 @@ def shown_operations(finding: Finding, operations: Sequence[HistoryOperation]) -
     return [operation for operation in operations if operation.index in indexes]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("model", ["set", "log", "queue", "stack", "counter"])
 def test_named_operations_are_shown_and_shown_operations_contradict_each_other(model: str) -> None:
     seed, count = 71, 0

@@ -211,7 +211,7 @@ def any_history(chance: random.Random) -> list[HistoryOperation]:
     return set_positions_by_time(made)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_neither_a_lost_write_nor_its_successors_are_seen_later() -> None:
     seed, wanted, lost = 81, history_count(2000), 0
     chance = random.Random(seed)
@@ -242,7 +242,7 @@ def test_neither_a_lost_write_nor_its_successors_are_seen_later() -> None:
     assert lost > wanted / 100
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_neither_a_lost_write_nor_its_successors_are_seen_by_a_final_read() -> None:
     seed, wanted, lost = 83, history_count(1000), 0
     chance = random.Random(seed)

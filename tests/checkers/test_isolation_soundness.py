@@ -144,7 +144,7 @@ def check_proof(case: Case, checker: LevelChecker, model: IsolationModel) -> Non
             assert canonical([f, key, value]) in explained, f"{[f, key, value]} is not in the history"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("kind", "registers"),
     [

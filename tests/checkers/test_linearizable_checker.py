@@ -149,7 +149,7 @@ def test_operations_of_unknown_outcome_are_named_where_a_search_ends() -> None:
     assert snapshot("rotate keys sooner") in wording(sentence)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_memory_limit_ends_a_search() -> None:
     result = check(hard_history(), Limits(time_seconds=60, memory_mb=16))
     assert result.verdict == "unknown"
@@ -170,6 +170,7 @@ def test_a_check_can_be_cancelled() -> None:
     assert looks == 4
 
 
+@pytest.mark.slow
 def test_a_violation_counts_although_another_key_is_undecided() -> None:
     bad = operation(99, "read", None, "nowhere", 0, 1, "bad")
     bad.index, bad.began, bad.ended = 1_000_000, 1_000_000, 1_000_001

@@ -137,6 +137,7 @@ def leave_crashed_takers_undecided(name: str, monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.setattr(duplicates, "algorithms_of", lambda model: algorithms)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", MODELS)
 def test_values_taken_by_indeterminate_operations_are_guessed_too(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     leave_crashed_takers_undecided(name, monkeypatch)

@@ -152,6 +152,7 @@ def test_a_step_that_never_returns_is_killed() -> None:
     assert time.monotonic() - began < 30  # not for ever, that is
 
 
+@pytest.mark.slow
 def test_a_step_that_allocates_too_much_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     run, rounds = processes.ProcessPool.run, []
 

@@ -166,7 +166,7 @@ def compare_with_brute_force(name: str, seed: int, wanted: int) -> None:
     report(f"{name}, few values", wanted, explained[True])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", CASES)
 def test_searches_agree_with_brute_force(name: str) -> None:
     compare_with_brute_force(name, 90, 400)
@@ -227,6 +227,7 @@ def test_one_read_shows_many_adds_of_unknown_outcome() -> None:
     assert progress.explored < 10_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_right", [True, False])
 def test_a_log_with_a_repeated_value_and_many_appends_of_unknown_outcome(is_right: bool) -> None:
     values = [0, *range(60)]
@@ -241,6 +242,7 @@ def test_a_log_with_a_repeated_value_and_many_appends_of_unknown_outcome(is_righ
     assert progress.explored < 10_000
 
 
+@pytest.mark.slow
 def test_a_mailbox_with_many_sends_of_unknown_outcome() -> None:
     crashed = [operation(number, "send", number, None, number) for number in range(30)]
     sent = [operation(-1, "send", number, None, 2 * number, 2 * number + 1) for number in range(30, 40)]

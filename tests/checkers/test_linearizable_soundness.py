@@ -118,6 +118,7 @@ def compare_windows(seed: int, wanted: int) -> None:
     report("register in windows", wanted, verdicts[True, True] + verdicts[True, False])
 
 
+@pytest.mark.slow
 def test_windows_are_explained_exactly_if_the_whole_is() -> None:
     compare_windows(13, 500)
 
@@ -175,6 +176,7 @@ def test_the_fast_algorithm_agrees_with_the_search_on_larger_histories() -> None
         assert fast is searched(history), f"seed {seed}, history {number}"
 
 
+@pytest.mark.slow
 def test_hundreds_of_crashed_operations_among_thousands_are_decided_without_a_search() -> None:
     seed = 9
     rng = random.Random(seed)

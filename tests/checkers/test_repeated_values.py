@@ -29,6 +29,7 @@ def generate_history(
     return history, list(record_from(history).operations), initial, MODELS[name](initial)  # type: ignore[call-arg]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["register", "kv"])
 def test_a_stale_value_is_a_violation(name: str) -> None:
     rng = random.Random(name)

@@ -201,6 +201,7 @@ def test_long_histories_are_decided_without_a_search(crashed: float) -> None:
         assert revisions.decide(history, Revisions(gaps=gaps), Budget(Limits())).linearizable is True
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("violation", "anomaly"),
     [

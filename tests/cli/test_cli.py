@@ -158,6 +158,7 @@ def function(): pass
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("what", ["systems", "machines", "faults", "workloads", "checkers", "models"])
 def test_whatever_installed_packages_have_under_their_names_is_listed(
     what: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -184,6 +185,7 @@ def test_whatever_installed_packages_have_under_their_names_is_listed(
     ) in wording(result.output)
 
 
+@pytest.mark.slow
 def test_text_of_a_campaign_never_reaches_the_terminal_raw(tmp_path: Path) -> None:
     campaign = tmp_path / "red.yaml"
     operation = "{at_seconds: 0.1, process: 0, replica: n1, f: read, key: k}"
@@ -214,6 +216,7 @@ def test_a_dry_run_prints_cases_and_runs_nothing(tmp_path: Path) -> None:
     assert not (tmp_path / "r").exists()
 
 
+@pytest.mark.slow
 def test_after_a_valid_run_of_a_user_protocol_the_next_command_explores(tmp_path: Path) -> None:
     campaign = tmp_path / "mine.yaml"
     campaign.write_text(

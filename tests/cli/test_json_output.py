@@ -43,7 +43,7 @@ def document_of(*arguments):
     return document
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_violation_is_run_replayed_and_shrunk():
     ran = document_of("run", "ours.yaml", "--seed", "3")
     (run,) = ran["runs"]

@@ -32,7 +32,7 @@ def in_terminal(*arguments: object) -> tuple[int, str]:
     return os.waitstatus_to_exitcode(os.waitpid(process, 0)[1]), output.decode("utf-8", "replace")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("command", ["run", "explore", "replay", "shrink", "check"])
 def test_commands_work_in_a_terminal(tmp_path: Path, command: str) -> None:
     campaign = tmp_path / "c.yaml"

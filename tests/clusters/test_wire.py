@@ -161,6 +161,7 @@ print(socket.create_connection(("10.77.0.2", 80), 10).recv(100).decode())
 """
 
 
+@pytest.mark.slow
 def test_connections_to_a_replica_that_runs_elsewhere_are_handed_over(
     as_ordinary_user: Callable[..., list[str]],
 ) -> None:

@@ -171,6 +171,7 @@ def test_a_replica_that_comes_back_late_is_waited_for_and_read(tmp_path, system)
     assert run.silent == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("system", [Proxies, HangingProxies])
 def test_a_replica_that_never_comes_back_is_named(tmp_path, system):
     run = Run(spec_for(tmp_path, system, replicas=3, victim="n3", options="{seconds: 1000}"))
@@ -237,6 +238,7 @@ def test_transactions_that_stay_missing_are_lost_though_they_are_serializable(tm
     assert run.seconds >= RECOVERY_SECONDS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("workload", "checker"), [("list-append", "isolation"), ("causal", "convergent")])
 def test_a_run_that_ends_while_writes_are_missing_is_not_valid(tmp_path, workload, checker):
     spec = spec_for(tmp_path, LoadsItsDataLate, workload, options="{seconds: 1000}")
@@ -253,6 +255,7 @@ def test_a_run_that_ends_while_writes_are_missing_reports_none_as_lost(tmp_path)
     assert Run(spec, cut).results["linearizable"].gone == ""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("model", ["read-uncommitted", "serializable", "isolation"])
 def test_a_stored_run_that_lost_a_write_is_a_violation_whichever_level_is_named(tmp_path, model):
     spec = spec_for(tmp_path, LoadsItsDataLate, "list-append", options="{seconds: 1000}")
@@ -305,6 +308,7 @@ def test_waiting_for_one_replica_is_no_outage(tmp_path):
     assert end <= round(run.events[run.begin]["time"] / 1e9, 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workload", ["register", "list-append"])
 def test_a_run_in_which_no_final_read_succeeds_is_unknown(tmp_path, workload):
     result = Run(spec_for(tmp_path, RejectsReadsAfterRestart, workload, options="{seconds: 1000}")).results["liveness"]
@@ -357,6 +361,7 @@ def test_keys_that_are_not_read_prove_nothing(tmp_path):
     assert (result.checker, result.verdict) == ("isolation", "valid")
 
 
+@pytest.mark.slow
 def test_earlier_keys_are_read_too(tmp_path):
     workload = "{list-append: {final_keys: 10, writes_per_key: 1}}"
     spec = spec_for(tmp_path, ForgetsOnRestart, workload).model_copy(update={"duration_seconds": 8.0})

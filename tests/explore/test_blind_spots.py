@@ -173,7 +173,7 @@ def registers(protocol: type[Registers]) -> RunSpec:
     return case.model_copy(update={"clients": case.clients.model_copy(update={"attempts": 1})})
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("case", [promise_of(KeptCopies), registers(Registers)], ids=lambda case: case.system.name)
 def test_a_correct_user_protocol_has_no_finding(case: RunSpec) -> None:
     assert not kinds(case, 15)
@@ -197,7 +197,7 @@ def test_a_read_returns_only_state_learned_after_it_arrived() -> None:
     assert found == {"invariants: a read is answered only from what was learned after it came"}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_stale_response_arrives_while_a_pending_request_has_its_number() -> None:
     assert first_finding(registers(ReusesTaskNumbers), 60)
 
@@ -212,7 +212,7 @@ def test_logs_get_longer_than_code_expects() -> None:
     assert first_finding(case.model_copy(update={"machine": f"{__name__}:ShortLog"}), 20)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("machine", [RoundedNumbers, NamelessFields])
 def test_values_near_those_that_were_seen_are_tried(machine: type[KeyValue]) -> None:
     (case,) = (case for case in cases(["raft"]) if case.title == "raft")

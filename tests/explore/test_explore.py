@@ -71,7 +71,7 @@ def test_a_case_ends_with_the_first_seed_that_has_a_finding_in_whatever_order_ru
     assert exit_code(exploration) == 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_any_executor_will_do() -> None:
     """Worker processes of this package, and those of the standard library."""
     with ProcessPoolExecutor(2, get_context("spawn")) as pool:

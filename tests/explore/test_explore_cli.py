@@ -90,7 +90,7 @@ def test_a_python_without_optimizations_is_mentioned_with_advice(
     assert ("built without optimizations" in output) == ("--enable-optimizations pyenv install" in output) == result
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_run_of_a_finding_is_saved_and_can_be_repeated(tmp_path: Path) -> None:
     results = tmp_path / "results"
     result = rashomon("explore", campaign_in(tmp_path), "--runs", 200, "--jobs", 1, "--results", results)

@@ -38,6 +38,7 @@ def carry_out(
     }
 
 
+@pytest.mark.slow
 def test_every_call_has_its_result() -> None:
     assert carry_out(tasks.double, range(200), max_workers=2) == {number: 2 * number for number in range(200)}
 
@@ -70,6 +71,7 @@ def test_leaving_the_block_ends_processes_that_are_busy() -> None:
     assert not is_alive(worker)
 
 
+@pytest.mark.slow
 def test_ctrl_c_does_not_reach_a_process_that_is_starting() -> None:
     with LocalExecutor(1, 60.0, tasks.own_pid) as executor:
         before = signal.pthread_sigmask(signal.SIG_BLOCK, ())

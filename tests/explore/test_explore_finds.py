@@ -40,7 +40,7 @@ def _first_finding(case: RunSpec, runs: int) -> tuple[int, ExploredRun] | None:
     return None
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("bug", ALWAYS)
 def test_a_seeded_bug_is_found_within_a_hundred_runs(bug: str) -> None:
     (case,) = (case for case in _cases_with_bugs() if case.system.bugs == [bug])

@@ -57,6 +57,7 @@ def test_a_generated_run_is_an_ordinary_run() -> None:
     assert (spec.seed, spec.cluster, spec.explore) == (1742, "simulated", None)
 
 
+@pytest.mark.slow
 def test_every_generated_fault_is_supported_by_the_cluster() -> None:
     for protocol in ("multi-paxos", "primary-backup"):
         case = case_with(*FAULTS, system={"name": protocol})
@@ -143,6 +144,7 @@ def test_one_more_fault_changes_nothing_else() -> None:
         assert options[0] == options[1] or not options[1] or len(choices[0]) == 1
 
 
+@pytest.mark.slow
 def test_a_run_has_two_replicas_up_to_the_number_of_the_case() -> None:
     assert {generate_run(case_with(), seed).replicas for seed in SEEDS} == {2, 3, 4, 5}
     assert {generate_run(case_with(replicas=3), seed).replicas for seed in SEEDS} == {2, 3}
@@ -195,6 +197,7 @@ def test_the_network_is_randomized_unless_the_campaign_sets_it() -> None:
     assert all(generate_run(fixed_network, seed).simulation == fixed_network.simulation for seed in SEEDS)
 
 
+@pytest.mark.slow
 def test_a_minority_is_cut_off_only_as_partitions_of_the_campaign_do() -> None:
     def generated(*faults: Any) -> set[str]:
         return {generate_run(case_with(*faults), seed).simulation.minority for seed in SEEDS}
@@ -205,6 +208,7 @@ def test_a_minority_is_cut_off_only_as_partitions_of_the_campaign_do() -> None:
     assert generated(("partition", {"shape": "one-way", "direction": "incoming"})) == {"killed", "deaf"}
 
 
+@pytest.mark.slow
 def test_clients_are_randomized_within_the_limits_of_the_case() -> None:
     for seed in SEEDS:
         clients = generate_run(

@@ -312,7 +312,7 @@ def test_the_faults_that_a_finding_needs_are_found_out() -> None:
     assert attribution.size is None
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_finding_that_can_not_be_shrunk_in_time_is_attributed_all_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
     def shrink(*arguments: object) -> None:
         raise RunFailed("the time was up")

@@ -145,6 +145,7 @@ def test_a_scenario_repeats_its_run(protocol: str) -> None:
     assert len(client_events(again.events)) > 150
 
 
+@pytest.mark.slow
 def test_a_scenario_has_the_effects_of_faults_on_messages_to_the_nanosecond() -> None:
     def stream(fault: str, **options: object) -> FaultStream:
         return FaultStream(choices=[FaultChoice(fault=fault, options=options, for_seconds=1.0)], every_seconds=1.5)
@@ -428,6 +429,7 @@ def test_a_simulation_ends_in_the_middle_when_the_time_is_up(monkeypatch: pytest
         shrink(long_run(36_000), FindingKind("linearizable", "purple"), limit_seconds=1.0)
 
 
+@pytest.mark.slow
 def test_passes_end_at_once_when_the_budget_is_used_up(monkeypatch: pytest.MonkeyPatch) -> None:
     """For a scenario with thousands of operations, continuing to prepare attempts would take minutes."""
     original, _ = first_finding("majority-off-by-one", seeds=60)
@@ -457,6 +459,7 @@ def save_with_results(directory: Path, original: RunSpec, operations: int) -> Fi
     return found[0].kind
 
 
+@pytest.mark.slow
 def test_only_the_beginning_of_a_long_run_is_simulated(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     original, _ = first_finding("majority-off-by-one", seeds=60)
     kind = save_with_results(tmp_path / "run", original, 56_692)

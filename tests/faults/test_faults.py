@@ -241,7 +241,7 @@ CONDITIONS = st.one_of(
 )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "options"), [fault_case for fault_case in EVERY_FAULT if fault_case[0] in LINK_FAULTS], ids=str
 )

@@ -493,6 +493,7 @@ class TestTheApi:
             for name in names:
                 api.call("DELETE", f"/proxies/{name}")
 
+    @pytest.mark.slow
     def test_reset_enables_everything_and_removes_all_toxics(self, lab: ProxyLab) -> None:
         lab.add("latency", "upstream", latency=60_000)
         lab.add("latency", "downstream", latency=60_000)

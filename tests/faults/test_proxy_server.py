@@ -166,6 +166,7 @@ class TestProcess:
         assert ended.returncode == 3
         assert ended.stderr.count("\n") == 1
 
+    @pytest.mark.slow
     def test_the_port_is_free_again_at_once(self) -> None:
         port = free_port()
         for _ in range(2):
@@ -178,6 +179,7 @@ class TestProcess:
         with ProxyProcess(config=config) as process:
             assert process.api.do("GET", "/proxies/a")["enabled"] is True
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(("content", "reason"), [(None, "No such file"), ("{}", "must be a list of objects")])
     def test_a_bad_configuration_file_is_reported_and_the_server_starts(
         self, tmp_path: Path, content: str | None, reason: str

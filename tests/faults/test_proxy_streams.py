@@ -457,6 +457,7 @@ def test_a_proxy_on_all_interfaces_is_recognized_by_its_requested_address(
         api.do("DELETE", f"/proxies/{body['name']}")
 
 
+@pytest.mark.slow
 def test_traffic_counts_passed_and_dropped_bytes(lab: ProxyLab, listener: socket.socket) -> None:
     with lab.connect() as client, accept(listener) as service:
         client.sendall(b"12345")

@@ -422,6 +422,7 @@ def test_waiting_for_a_server_returns_its_version(process: ProxyProcess) -> None
     assert wait_for_server("127.0.0.1", process.port, 5) == "2.12.0"
 
 
+@pytest.mark.slow
 def test_waiting_for_a_server_times_out() -> None:
     with pytest.raises(NetworkError, check=message_matches(snapshot(r"gave up after 0\.1 s"))):
         wait_for_server("127.0.0.1", free_port(), 0.1)

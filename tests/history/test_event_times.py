@@ -48,6 +48,7 @@ def source(directory: Path, kind: str, history: list[dict[str, Any]]) -> Path | 
     return history if kind == "list" else write(directory, kind, history)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("model", STALE_READS)
 @pytest.mark.parametrize(
     ("kind", "clock"),

@@ -83,6 +83,7 @@ def read(path: Path) -> str | list[Any]:
     return [repr(astuple(operation)) for operation in (*record.operations, *record.failed)]
 
 
+@pytest.mark.slow
 def test_both_readers_agree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     seed = random.randrange(10**9)
     print(f"seed {seed}")

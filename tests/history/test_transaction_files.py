@@ -122,7 +122,7 @@ def test_a_bad_row_of_a_table_is_named(tmp_path: Path, row: str, problem: str) -
         check(tmp_path / "history.csv")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["edn", "jsonl", "csv"])
 def test_damaged_histories_are_checked_or_rejected(tmp_path: Path, kind: str) -> None:
     file = tmp_path / f"history.{kind}"

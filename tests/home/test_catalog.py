@@ -34,7 +34,7 @@ def reads(monkeypatch):
     return paths
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_exploration_and_a_selftest_are_listed_with_their_saved_runs(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("tiny.yaml").write_text("{systems: raft, replicas: 3, duration_seconds: 1, faults: none}")

@@ -37,6 +37,7 @@ def mixed(stored):
     return stored.root
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("url", "expected"),
     [

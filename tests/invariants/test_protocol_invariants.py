@@ -660,6 +660,7 @@ class ReadsLocally(Raft):
         self.io.reply(request, Outcome.ok(self.machine.execute(request.operation).result))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["leased-primary", f"{__name__}:LeaseStartsAtResponse", f"{__name__}:ReadsLocally"])
 def test_a_lease_that_is_too_long_is_detected_without_any_fault(name: str) -> None:
     expected = (
@@ -684,7 +685,7 @@ class IgnoresCatchUpRequests(MultiPaxos):
         pass
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_replica_that_is_reachable_catches_up() -> None:
     """At the end of every run, some replicas are killed while the others continue."""
     assert not violated_in_simulation("multi-paxos", replicas=3, options={}, cas=1)

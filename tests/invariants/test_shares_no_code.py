@@ -54,6 +54,7 @@ def broken_invariants(**changes: Any) -> dict[str, str]:
     return {event.get("invariant", ""): event["value"] for event in events if event["f"] in ("broken", "invariants")}
 
 
+@pytest.mark.slow
 def test_a_client_table_bug_is_detected_even_if_all_replicas_share_it(monkeypatch: pytest.MonkeyPatch) -> None:
     def covers(self: ClientTable, client: str, sequence: int) -> bool:
         return client in self and sequence < self[client][0]  # the last request is executed once more
@@ -86,6 +87,7 @@ class WithoutModel(Register):
     checkers = ("availability",)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["raft", "multi-paxos", "two-phase-commit"])
 def test_a_state_machine_bug_is_detected_by_its_model(protocol: str) -> None:
     broken = broken_invariants(

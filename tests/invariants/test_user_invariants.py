@@ -210,7 +210,7 @@ def rashomon(command: str, directory: Path, exit_code: int) -> str:
     return " ".join((done.stdout + done.stderr).split())
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_example_finds_the_bug_of_the_protocol(example: Path) -> None:
     edit(example / "copies.yaml", "replicas: 3", "replicas: 3\nchecks: {checkers: [invariants]}")
     assert RULE in rashomon("run copies.yaml", example, 1)
@@ -241,7 +241,7 @@ def test_a_restart_by_the_liveness_test_is_explained(example: Path) -> None:
     assert 'set `progresses_with = "all"`' in output
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_all_commands_report_a_bug_in_the_example(example: Path) -> None:
     edit(example / "checked.py", '"count"', '"cuont"')
     for command in ("run copies.yaml", "explore copies.yaml --runs 4 --jobs 2"):
@@ -250,7 +250,7 @@ def test_all_commands_report_a_bug_in_the_example(example: Path) -> None:
         assert "Traceback" not in output
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("key", "exit_code", "expected"), [("count", 1, RULE), ("cuont", 4, BUG)], ids=["violation", "bug"]
 )

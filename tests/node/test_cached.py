@@ -49,6 +49,7 @@ def logged(result: SimulationResult, replica: str, text: str) -> list[float]:
     return [float(line.split()[0]) for line in result.logs[replica] if text in line]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", scenarios())
 def test_scenarios_have_their_expected_results(name: str) -> None:
     verdict, result = play(name)
@@ -96,6 +97,7 @@ def test_a_new_server_waits_for_the_lease_of_a_silent_cache() -> None:
     assert logged(result, "n2", "caches hold 1 items") == [serves], "the copy of n4"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "bugs", "options"),
     [
@@ -119,6 +121,7 @@ def test_a_new_server_that_forgets_the_contents_of_caches_leaves_a_stale_copy(mo
     assert play("the server is replaced")[0] != "valid"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "bug", "invariant"),
     [

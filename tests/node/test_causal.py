@@ -228,6 +228,7 @@ def assert_no_violation(seed: int, **changes: Any) -> None:
     assert verdict("causal", spec, simulated) == verdict("convergent", spec, simulated) == "valid"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_causality_holds_under_random_faults(seed: int) -> None:
     assert_no_violation(seed)
@@ -273,6 +274,7 @@ def test_every_bug_is_covered_by_a_test() -> None:
     assert sorted(FOUND) == sorted(own)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_clients_of_one_key_see_that_replicas_disagree(seed: int) -> None:
     """With 3 replicas and 10 clients, all clients of a key used to contact the same replica, so their reads were

@@ -98,6 +98,7 @@ def test_messages_leave_after_the_disk_write() -> None:
     assert clients.count("ok") > 30 and checked > 100
 
 
+@pytest.mark.slow
 def test_concurrent_requests_share_decrees() -> None:
     net = network(5)
     net.sent.clear()

@@ -54,7 +54,7 @@ def observations_of(protocol: str, monkeypatch: pytest.MonkeyPatch) -> list[Obse
     return [observation for observation in Recorder.recorded if not isinstance(observation, IsMember | Excludes)]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("protocol", sorted({case.system.name for case in promised_cases()} - {"quorum"}))
 def test_observations_are_described_in_words(protocol: str, monkeypatch: pytest.MonkeyPatch) -> None:
     observations = observations_of(protocol, monkeypatch)

@@ -116,6 +116,7 @@ def test_wrong_ranges_are_rejected(ranges: Any, problem: str) -> None:
 # ---- transactions
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("groups", ["raft", "multi-paxos"])
 @pytest.mark.parametrize("coordinator", ["replicated", "single"])
 def test_a_transaction_over_groups_is_atomic(groups: str, coordinator: str) -> None:
@@ -149,6 +150,7 @@ def test_one_member_of_every_group_is_dead() -> None:
         assert transact(net, ["append", X, number], ["append", Y, number], replica=alive).type == "ok"
 
 
+@pytest.mark.slow
 def test_groups_that_cannot_reach_each_other() -> None:
     net = network(vote_seconds=0.5)
     transact(net, ["r", X, None], ["r", Y, None], replica="n4")  # now the leaders are known

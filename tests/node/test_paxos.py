@@ -349,6 +349,7 @@ PLAYED = ["ignores-accepted", "accepted-not-persisted", "lowest-accepted-wins"]
 """Bugs that random faults rarely find, because a decision spreads within milliseconds. The tests above cover each of them."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("bug", "limit"), FOUND.items())
 def test_random_faults_find_this_bug(bug: str, limit: int) -> None:
     protocol = with_bugs("paxos", [bug])

@@ -443,6 +443,7 @@ def test_a_partition_makes_two_primaries_and_both_acknowledge() -> None:
     assert unexplained_keys(clients.operations) == ["x"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_when_two_primaries_meet_the_higher_view_stays_and_the_other_is_overwritten(seed: int) -> None:
     print(f"seed {seed}")
@@ -621,6 +622,7 @@ def test_crashes_find_this_bug(protocol: type[PrimaryBackup], limit: int) -> Non
     pytest.fail(f"{protocol.__name__} went unnoticed in {limit} runs")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 def test_service_resumes_within_bounded_time_after_any_fault(seed: int) -> None:
     print(f"seed {seed}")

@@ -604,6 +604,7 @@ PLAYED = ["votes-twice"]
 """Random faults need a thousand runs or more to find this bug."""
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("bug", "limit"), FOUND_BY_FAULTS.items())
 def test_random_faults_find_this_bug(bug: str, limit: int) -> None:
     assert caught(bug, limit, FAST, RandomFaults) is not None, f"{bug} went unnoticed in {limit} runs"

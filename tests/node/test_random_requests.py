@@ -116,6 +116,7 @@ def test_no_request_breaks_the_proxy_server() -> None:
         assert process.stop() == "", "no traceback"
 
 
+@pytest.mark.slow
 def test_no_bytes_break_the_proxy_server() -> None:
     """The proxy server uses this project's own HTTP implementation."""
     rng = random.Random(SEED)

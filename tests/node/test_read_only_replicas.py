@@ -241,6 +241,7 @@ SPREADS: list[dict[str, Any]] = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", SPREADS, ids=lambda options: " ".join(map(str, options.values())))
 def test_reads_are_stale_and_not_linearizable_and_no_invariant_is_violated(options: dict[str, Any]) -> None:
     spec, simulated = run(options=options)

@@ -37,7 +37,7 @@ def verdicts(spec: RunSpec) -> dict[str, str]:
     return {name: run_checker(CHECKERS[name](), events, options).verdict for name in checkers}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_clients_see_wrong_data_or_no_response_only_with_the_bug(name: str) -> None:
     (spec,) = load_campaign(SCENARIOS[name])
@@ -49,6 +49,7 @@ def test_clients_see_wrong_data_or_no_response_only_with_the_bug(name: str) -> N
     assert set(verdicts(corrected(spec)).values()) == {"valid"}
 
 
+@pytest.mark.slow
 def test_the_files_to_be_explored_name_the_same_classes() -> None:
     for name, scenario in SCENARIOS.items():
         specs = [*load_campaign(scenario), *load_campaign(DIRECTORY / "explore" / f"{name}.yaml")]

@@ -154,6 +154,7 @@ def test_randomized_runs_with_different_seeds_are_not_compared(lost_write):
     assert comparison.divergence is None and "seed (1 versus 2)" in comparison.notes[0]
 
 
+@pytest.mark.slow
 def test_a_late_difference_in_a_long_run_is_shown(tmp_path):
     runs = []
     for result in (1, "<b>"):
@@ -186,6 +187,7 @@ def test_the_command_plays_a_scenario_on_two_systems(tmp_path):
     assert '<a href="../lost-write/' in (tmp_path / "new" / "compare.html").read_text("utf-8")
 
 
+@pytest.mark.slow
 def test_other_systems_can_be_named(tmp_path):
     done = CliRunner().invoke(main, ["compare", "lost-write", "--systems", "raft,quorum", "--results", str(tmp_path)])
     assert done.exit_code == 0 and done.output.count("The write survived") == 2

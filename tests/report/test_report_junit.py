@@ -40,6 +40,7 @@ def test_a_run_as_expected_passes(tmp_path: Path) -> None:
     assert properties["system"] == "multi-paxos(snapshot_every=500)"
 
 
+@pytest.mark.slow
 def test_a_violation_fails_with_the_sentences_of_its_findings(tmp_path: Path) -> None:
     KINDS["violation"](tmp_path)
     write_report(tmp_path)

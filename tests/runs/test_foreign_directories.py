@@ -206,7 +206,7 @@ def test_a_run_differs_from_one_with_other_injections(directory: Path, tmp_path:
     assert snapshot("partition #1 was injected in only one of the runs") in wording(comparison.sentences)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("command", ["check", "report", "replay", "shrink"])
 def test_code_in_a_directory_is_not_run(directory: Path, command: str) -> None:
     (directory / "evil.py").write_text(CODE)
@@ -305,6 +305,7 @@ def test_links_out_of_a_directory_are_rejected(directory: Path, name: str, targe
     assert client.get(f"/theirs/{name}/passwd").status_code == 404
 
 
+@pytest.mark.slow
 def test_a_damaged_trace_leaves_the_report(directory: Path) -> None:
     step = b'{"time":1,"what":"send","replica":"n1","peer":"n2","key":"k","message":{"type":"vote"}}\n'
     for damage in (b"\xff", b'{"time":1}', b'{"time":1,"what":"send","replica":[]}', b"[" * 100_000):

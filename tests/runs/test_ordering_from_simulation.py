@@ -116,6 +116,7 @@ def outcome(*anomalies: str) -> RunResult:
     )
 
 
+@pytest.mark.slow
 def test_runs_that_show_the_bug_are_counted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

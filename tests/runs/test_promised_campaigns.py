@@ -61,7 +61,7 @@ def check_verdict(spec: RunSpec, directory: Path) -> None:
     assert results["verdict"] == spec.expect, "\n".join([str(results["error"]), *check_summaries])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("spec", SCENARIOS, ids=lambda spec: spec.case)
 def test_scenarios_have_their_expected_verdicts(spec: RunSpec, tmp_path: Path) -> None:
     check_verdict(spec, tmp_path)

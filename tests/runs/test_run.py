@@ -595,6 +595,7 @@ def test_a_run_with_other_operations_or_targets_differs(tmp_path: Path) -> None:
     assert snapshot("in the first run and") in wording("\n".join(comparison.sentences))
 
 
+@pytest.mark.slow
 def test_an_interrupted_replay_compares_nothing(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     execute(tmp_path / "one", spec_of(cluster="simulated", expect="violation", duration_seconds=0.4))
     interrupt = threading.Event()

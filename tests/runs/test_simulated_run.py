@@ -75,6 +75,7 @@ def test_a_run_with_a_finding_leaves_its_trace_up_to_there(tmp_path: Path) -> No
     assert all("byte-identical" in sentence for sentence in comparison.sentences)
 
 
+@pytest.mark.slow
 def test_the_first_line_that_differs_is_named(tmp_path: Path) -> None:
     for name in ("one", "other", "short"):
         carried_out(simulated_spec(duration_seconds=0.5), tmp_path / name)
@@ -136,6 +137,7 @@ def rashomon(*arguments: str) -> tuple[int, str]:
     return outcome.exit_code, outcome.output
 
 
+@pytest.mark.slow
 def test_any_campaign_runs_simulated_and_is_replayed_exactly(tmp_path: Path) -> None:
     campaign, results = tmp_path / "virtual.yaml", tmp_path / "results"
     campaign.write_text(CAMPAIGN)

@@ -37,7 +37,7 @@ def reads(spec):
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("system", KEEP)
 def test_the_replicas_that_kept_the_write_are_named_and_the_proof_can_be_repeated(system):
     spec = scenario(system)
@@ -74,6 +74,7 @@ def test_without_a_fault_after_the_response_there_is_no_claim():
             assert find_surviving_write(spec, result.events, result.trace) is None, spec.case
 
 
+@pytest.mark.slow
 def test_a_new_role_is_recorded_with_the_time_of_its_change():
     statuses = simulate(scenario("multi-paxos")).statuses
     (takeover,) = [

@@ -108,6 +108,7 @@ def test_a_protocol_with_fixed_members_is_rejected(tmp_path: Path) -> None:
         load_campaign(tmp_path / "members.yaml")
 
 
+@pytest.mark.slow
 def test_the_timeline_shows_who_was_a_member(tmp_path: Path) -> None:
     result, (injection,) = run(tmp_path, "join: {target: n4, at_seconds: [4], for_seconds: 5}")
     intervals = [interval for interval in read_roles(result.statuses, 12 * 10**9) if interval.replica == "n4"]

@@ -95,7 +95,7 @@ def run_sequentially() -> Any:
         yield
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("seed", "streams"), [(0, 1), (1, 1), (0, 2), (1, 2), (0, 6), (1, 6)])
 def test_overlapping_faults_are_all_healed_and_never_called_ineffective(seed: int, streams: int) -> None:
     world = World(seed, *storm(streams))
@@ -150,6 +150,7 @@ def test_the_same_seed_writes_the_same_history() -> None:
     assert histories[0] == histories[1] != histories[2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("at_seconds", [0.0, 0.35, 7.0, 31.9])
 def test_stopping_heals_everything_at_once(at_seconds: float) -> None:
     world = World(1, *storm(3))

@@ -105,6 +105,7 @@ def test_a_copy_matches_the_encoder_of_real_replicas() -> None:
 # Clocks
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(0, 3), st.floats(-5, 5), st.floats(0.1, 4)), max_size=8))
 def test_a_virtual_clock_matches_the_clock_of_a_real_replica(skews: list[tuple[int, float, float]]) -> None:
     loop = EventLoop()

@@ -121,6 +121,7 @@ def test_a_missing_key_is_reported_once_it_is_needed_even_by_a_fault(run: Run) -
         run(status=status, faults="kill")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("handler", "fix"),
     [

@@ -130,7 +130,7 @@ def test_a_handler_that_uses_its_io_is_not_reported() -> None:
     simulate_twice(spec_of_alone(SingleReplica))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_every_protocol_repeats_exactly_in_another_process_unless_it_is_nondeterministic() -> None:
     specs = specs_with_every_fault(seed=1, duration_seconds=0.8)
     here = []
@@ -177,6 +177,7 @@ def test_every_protocol_makes_progress_after_the_faults(name: str) -> None:
     assert len(progress_event["replicas"]) == (2 if PROTOCOLS[name].progresses_with == "majority" else 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["pinned", "n2"])
 def test_a_cluster_is_not_stalled_because_its_clients_use_none_of_the_replicas_that_are_left(mode: str) -> None:
     for seed in range(1, 6):
@@ -222,6 +223,7 @@ class Overconfident(TwoPhaseCommit):
     progresses_with = "majority"
 
 
+@pytest.mark.slow
 def test_a_protocol_that_needs_more_replicas_than_it_declares_stalls() -> None:
     spec = simulated_spec(
         system={"name": f"{__name__}:Overconfident"},

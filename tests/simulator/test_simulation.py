@@ -99,12 +99,14 @@ def test_simulations_never_read_a_real_clock(monkeypatch: pytest.MonkeyPatch) ->
 # Exactly repeatable
 
 
+@pytest.mark.slow
 def test_tracing_sampling_and_progress_change_nothing() -> None:
     spec = simulated_spec(nemesis=STORM)
     plain = simulate(spec).events
     assert simulate(spec, trace=True, statuses=False, progress=Impatient(0.0)).events == plain
 
 
+@pytest.mark.slow
 def test_different_seeds_give_different_runs() -> None:
     digests = set()
     for seed in range(4):
@@ -118,6 +120,7 @@ def planned_faults(events: Sequence[Event]) -> list[Any]:
     return [(event["time"], event["fault"], event["number"]) for event in injected if event["type"] == "invoke"]
 
 
+@pytest.mark.slow
 def test_faults_do_not_depend_on_clients_nor_clients_on_faults() -> None:
     plain = simulate(simulated_spec(nemesis=STORM)).events
     more = simulate(simulated_spec(nemesis=STORM, clients={"concurrency": 7, "rate_per_second": 70})).events
@@ -172,6 +175,7 @@ def test_a_majority_that_makes_no_progress_is_a_finding() -> None:
     assert unasked.stalled is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("timeout_seconds", [0.02, 0.05, 0.08, 0.11])  # during each of a read's four messages
 def test_clients_that_time_out_before_any_response_can_arrive_prove_no_stall(timeout_seconds: float) -> None:
     spec = simulated_spec(
@@ -191,6 +195,7 @@ def test_clients_that_time_out_before_any_response_can_arrive_prove_no_stall(tim
     )
 
 
+@pytest.mark.slow
 def test_followers_of_a_leader_with_a_long_queue_are_not_reported_as_lagging() -> None:
     spec = simulated_spec(
         system={"name": "raft", "options": {"window": 1, "batch": 1}},
@@ -223,6 +228,7 @@ class Disturbed(SingleReplica):
             super().on_request(request)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("minority", ["killed", "isolated", "deaf", "mute"])
 def test_progress_is_tested_while_a_minority_is_cut_off(minority: str) -> None:
     simulated = simulate_twice(spec_of_alone(Disturbed, simulation={"liveness_seconds": 7, "minority": minority}))
@@ -243,6 +249,7 @@ def test_liveness_is_not_tested_where_no_replica_may_fail(replicas: int) -> None
     assert wording(result.sentence).startswith(snapshot("liveness was not tested: a cluster of "))
 
 
+@pytest.mark.slow
 def test_packet_faults_end_before_liveness_is_tested() -> None:
     """Under heavy loss, Raft with short timeouts may hold elections forever. It is correct, and must not be reported as
     stalled.
@@ -295,6 +302,7 @@ def test_unsupported_faults_are_rejected() -> None:
         simulate(simulated_spec(nemesis={"name": "kill", "streams": streams}))
 
 
+@pytest.mark.slow
 def test_a_run_that_ends_early_has_the_same_beginning() -> None:
     spec = simulated_spec(nemesis=STORM)
     whole = simulate(spec).events

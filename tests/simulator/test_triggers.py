@@ -36,6 +36,7 @@ def kills(simulated: SimulationResult) -> list[tuple[int, str]]:
     return [(step["time"], step["replica"]) for step in steps if step["what"] == "kill" and step["time"] < end]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("hits", ["replica", "peer"])
 def test_the_replica_or_its_peer_is_hit_after_the_delay(hits: str) -> None:
     trigger_event = {"event": "send", "kind": "append", "share": 0.3, "after_ms": 2.5, "hits": hits}
@@ -47,6 +48,7 @@ def test_the_replica_or_its_peer_is_hit_after_the_delay(hits: str) -> None:
     assert set(found) <= expected_hits
 
 
+@pytest.mark.slow
 def test_a_replica_dies_before_what_it_appended_is_synced() -> None:
     simulated = simulate(spec_with_trigger({"event": "append", "kind": "entries"}), trace=True)
     appended = {
@@ -59,6 +61,7 @@ def test_a_replica_dies_before_what_it_appended_is_synced() -> None:
     assert set(found) <= appended
 
 
+@pytest.mark.slow
 def test_received_messages_are_triggers_of_any_type_if_none_is_named() -> None:
     handed = simulate(spec_with_trigger({"event": "deliver", "kind": "vote"}), trace=True)
     assert all(
@@ -101,10 +104,12 @@ def test_a_fault_may_keep_its_own_target() -> None:
     assert (planned.number, planned.options["target"]) == (7, "leader")
 
 
+@pytest.mark.slow
 def test_runs_with_triggers_repeat_exactly() -> None:
     simulate_twice(spec_with_trigger({"event": "send", "share": 0.05}, seed=4))
 
 
+@pytest.mark.slow
 def test_the_scenario_of_a_run_with_triggers_repeats_the_run() -> None:
     spec = spec_with_trigger({"event": "append", "kind": "entries", "share": 0.2}, seed=6)
     first = simulate(spec, trace=True)

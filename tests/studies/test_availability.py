@@ -55,7 +55,7 @@ def nines_by_formula(mttf: float, mttr: float, replicas: int, min_down: int) -> 
     return -math.log10(sum(math.comb(replicas, n) * share**n * (1 - share) ** (replicas - n) for n in counts))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("mttf", "mttr", "replicas", "min_down"),
     [(MONTH, 60, 3, 1), (MONTH, 60, 3, 2), (MONTH, 60, 3, 3), (7_200, 60, 5, 3), (3_600, 2, 3, 2), (120, 60, 3, 2)],
@@ -143,7 +143,7 @@ def test_only_a_cold_standby_replays() -> None:
     assert slow[2]["replay"] == pytest.approx(10 * fast[2]["replay"])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     "variant", [AvailabilityVariant("raft", "raft"), COLD_STANDBY], ids=lambda variant: variant.title
 )

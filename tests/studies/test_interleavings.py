@@ -122,6 +122,7 @@ def test_levels_are_distinguished(start: Start) -> None:
     assert snapshot("there is no level 'repeatable read'") in wording(levels["repeatable read"].problem)
 
 
+@pytest.mark.slow
 def test_without_the_option_there_is_one_level(start: Start) -> None:
     database = start(DATABASE, "{}")
     assert database.levels == [""]
@@ -153,6 +154,7 @@ def test_a_client_that_cannot_take_part_gets_advice(
         start(DATABASE.replace(right, wrong)).check_level(level)
 
 
+@pytest.mark.slow
 def test_steps_that_a_client_lacks_are_left_out(start: Start) -> None:
     database = start(DATABASE.replace('f == "find":', 'f == "find" and self.no_such_thing:'))
     found = database.check_level("snapshot").found
@@ -160,6 +162,7 @@ def test_steps_that_a_client_lacks_are_left_out(start: Start) -> None:
     assert {symbol for symbol, how in found.items() if how == "not tried"} == {"PMP", "G2"}
 
 
+@pytest.mark.slow
 def test_an_inconclusive_commit_error_leaves_the_outcome_unknown(start: Start) -> None:
     found = start(DATABASE.replace("not_done = Conflict", "")).check_level("snapshot").found
     assert found["P4"] == "unknown"

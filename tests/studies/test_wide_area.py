@@ -83,6 +83,7 @@ def nearest_copy(balancer: str, faults: str = "none") -> tuple[RunSpec, Simulati
     return spec, simulate(spec, statuses=False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("balancer", "faults", "one_way_ms"),
     [("none", "none", 40), ("hardware", "none", 12), ("nearest", "none", 0), ("nearest", "nearest-dies", 12)],
@@ -96,6 +97,7 @@ def test_a_read_takes_a_round_trip_to_its_copy(balancer: str, faults: str, one_w
     assert (took_ms[-1] > 2 * 85) == (balancer == "hardware"), "only the hardware balancer sends reads to Tokyo"
 
 
+@pytest.mark.slow
 def test_the_nearest_copy_is_stale_within_its_bound_and_the_origin_is_not() -> None:
     for balancer, limit_ms, is_kept in (("none", 0, True), ("nearest", 40, False), ("nearest", 150, True)):
         spec, simulated = nearest_copy(balancer)
@@ -138,7 +140,7 @@ def test_the_table_agrees_with_a_calculation(
     assert measure(Variant(protocol), function, replicas, ocean_ms) == calculated
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("variant", variants_of(PROTOCOLS), ids=str)
 def test_latency_is_the_round_trips_times_the_delay_at_any_distance(variant: Variant) -> None:
     for function in FUNCTIONS:

@@ -82,6 +82,7 @@ def test_a_campaign_takes_the_url_from_the_environment(tmp_path, monkeypatch):
 URL = "postgresql://app:SECRET@db/shop"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "message"),
     [

@@ -110,13 +110,13 @@ def found(directory: Path, body: str) -> list[str]:
     return names
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", SHARED)
 def test_shared_state_that_remembers_operations_is_named(tmp_path: Path, name: str) -> None:
     assert found(tmp_path, SHARED[name]) == [name]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", HARMLESS)
 def test_shared_state_that_remembers_no_operations_is_not_reported(tmp_path: Path, name: str) -> None:
     assert found(tmp_path, HARMLESS[name]) == []

@@ -33,6 +33,7 @@ def bare_machine(monkeypatch):
     monkeypatch.setattr(sys, "executable", "/my env/python")
 
 
+@pytest.mark.slow
 def test_a_campaign_lists_what_all_of_its_cases_lack_before_anything_starts(bare_machine, tmp_path, monkeypatch):
     cases = [
         {"systems": ["etcd", "postgresql-plain", "raft", {"pysyncobj": {"version": "0.3.14"}}]},

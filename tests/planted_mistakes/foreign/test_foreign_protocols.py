@@ -54,6 +54,7 @@ def test_only_the_bug_breaks_the_promise(bug: str) -> None:
     assert verdicts(corrected(spec, bug)) == {"valid"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bug", BUGS)
 def test_the_campaign_to_be_explored_is_that_of_the_correct_protocol(bug: str) -> None:
     (explored,) = load_campaign(DIRECTORY / f"{bug}.yaml")
@@ -64,7 +65,7 @@ def test_the_campaign_to_be_explored_is_that_of_the_correct_protocol(bug: str) -
     assert corrected(explored, bug).model_copy(update=names) == correct
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("protocol", CORRECT)
 def test_no_violation_of_the_correct_protocol(protocol: str) -> None:
     (spec,) = load_campaign(DIRECTORY / f"{protocol}.yaml")
