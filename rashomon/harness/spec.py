@@ -538,7 +538,7 @@ class SimulationSpec(ExtensibleSpec):
 class ExploreSpec(ExtensibleSpec):
     """Restricts what `rashomon explore` randomizes in the runs of a case. Other commands ignore these settings."""
 
-    added = ("bursts", "message_types")
+    added = ("bursts", "message_types", "leader_events", "election_seconds")
 
     replicas: list[Annotated[int, Field(ge=1, le=25)]] = Field(
         default_factory=list,
@@ -573,6 +573,18 @@ class ExploreSpec(ExtensibleSpec):
         default_factory=list,
         description="The types of the messages on which random triggers act. By default, these are the types that a protocol "
         "declares, or that a program sends in a short trial run.",
+    )
+    leader_events: list[Annotated[str, Field(pattern=r"^(send|deliver) .{1,80}$")]] = Field(
+        default_factory=list,
+        description="For a program, the events that occur only on its leader, such as `[send append_entries]`. Most runs "
+        "use them to cut off one leader after another. By default, they are learned in a trial run.",
+    )
+    election_seconds: float = Field(
+        default=0.5,
+        ge=0.01,
+        le=60,
+        description="For a program, roughly how long it takes to elect a leader. Unless the campaign sets this key, it is the "
+        "time until the first operation of the trial run succeeds.",
     )
     options: dict[str, Annotated[list[Any], Field(min_length=1)]] = Field(
         default_factory=dict,

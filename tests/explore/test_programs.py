@@ -14,7 +14,7 @@ from rashomon.harness.cli.explore import load_simulated_cases
 from rashomon.harness.cli.maelstrom.nemesis import campaign_faults
 from rashomon.harness.cli.main import main
 from rashomon.harness.explore.generate_run import generate_run
-from rashomon.harness.explore.programs import learn_message_types
+from rashomon.harness.explore.programs import learn_from_trial
 from rashomon.harness.explore.shrink.shrink import ShrinkResult, shrink
 from rashomon.harness.explore.shrink.to_scenario import as_scenario
 from rashomon.harness.explore.simulate_and_check import check_run
@@ -90,7 +90,7 @@ def test_kills_duplicates_and_clock_faults_are_opt_in(tmp_path: Path, keys: dict
 
 def test_the_faults_of_the_command_line_are_triggered_by_the_programs_messages(tmp_path: Path) -> None:
     faults = campaign_faults(["partition", "kill"], 2, 10, 1)
-    case = learn_message_types(case_of(tmp_path, id_node(tmp_path), faults=faults))
+    case = learn_from_trial(case_of(tmp_path, id_node(tmp_path), faults=faults))
     streams = [stream for seed in range(40) for stream in generate_run(case, seed).nemesis.streams]
     triggered = {(stream.choices[0].fault, stream.trigger.kind) for stream in streams if stream.trigger}
     assert triggered == {("partition", "issued"), ("kill", "issued"), ("message-loss", "issued")}
@@ -98,7 +98,7 @@ def test_the_faults_of_the_command_line_are_triggered_by_the_programs_messages(t
 
 def test_a_program_that_cannot_be_traced_needs_real_time(tmp_path: Path) -> None:
     with pytest.raises(NeedsRealTime):
-        learn_message_types(case_of(tmp_path, id_node(tmp_path, "untraceable")))
+        learn_from_trial(case_of(tmp_path, id_node(tmp_path, "untraceable")))
 
 
 @pytest.mark.long

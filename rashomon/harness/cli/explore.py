@@ -42,7 +42,7 @@ from rashomon.harness.explore.coverage import Coverage
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, Exploration, ExplorationBudget
 from rashomon.harness.explore.generate_run import describe_contradictions, generate_run
 from rashomon.harness.explore.option_values import describe_unrandomized_options
-from rashomon.harness.explore.programs import describe_program_search, learn_message_types
+from rashomon.harness.explore.programs import describe_program_search, learn_from_trial
 from rashomon.harness.explore.resume import find_starts
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
 from rashomon.harness.explore.selftest.cases import promised_keys
@@ -164,7 +164,7 @@ def _cases_in_virtual_time(campaign: Path, only: str | None, dry_run: bool) -> l
         return None
     cases = [with_clock(case, "virtual") if case.cluster_kind.runs_programs else case for case in cases]
     try:
-        return cases if dry_run else [learn_message_types(case) for case in cases]
+        return cases if dry_run else [learn_from_trial(case) for case in cases]
     except NeedsRealTime as error:
         console().print(f"Exploring in real time, because {error.reason}.", markup=False, soft_wrap=True)
         return None

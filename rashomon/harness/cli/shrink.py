@@ -30,6 +30,7 @@ from rashomon.harness.cli.options import (
     run_argument,
     trust_option,
 )
+from rashomon.harness.cli.story import print_explanation
 from rashomon.harness.cli.terminal import LiveDisplay, console, counted, print_finding
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, BadInput
 from rashomon.harness.explore.executor import RemoteExecutor
@@ -336,6 +337,10 @@ def _print_explanation(out: Console, shrunk: ShrinkResult, result: RunResult) ->
     out.print()
     finding = split_finding(*shrunk.finding.kind, shrunk.finding.sentence)
     print_finding(out, f"[bold red]{escape(finding.qualified_label)}[/]", finding)
+    for saved in result.findings:
+        if (saved.checker, saved.anomaly) == shrunk.finding.kind:
+            print_explanation(out, saved)
+            break
     path = shlex.quote(str(directory))
     repeat = (
         f"Not replayable: {result.divergence}" if result.divergence else f"Repeat exactly:    rashomon replay {path}"

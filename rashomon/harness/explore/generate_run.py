@@ -42,6 +42,7 @@ from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckerTraits
 from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
+from rashomon.harness.explore.failovers import add_failovers
 from rashomon.harness.explore.option_values import (
     free_options,
     is_free,
@@ -155,7 +156,7 @@ def _generate_program_run(case: RunSpec, allowed: ExploreSpec, replicas: int, se
     longest = min(case.duration_seconds, MAX_PROGRAM_SECONDS)
     duration = round(log_uniform(run_rng(seed, "duration"), MIN_SECONDS, longest), 1) or longest
     options = {name: run_rng(seed, "option", name).choice(values) for name, values in allowed.options.items()}
-    return case.model_copy(
+    run = case.model_copy(
         update={
             "seed": seed,
             "replicas": replicas,
@@ -170,6 +171,14 @@ def _generate_program_run(case: RunSpec, allowed: ExploreSpec, replicas: int, se
             "require": RequireSpec(),
         }
     )
+    if replicas < MIN_REPLICAS:
+        return run
+    return add_failovers(run, _fault_pool(case), allowed, _fault_context(run), case.duration_seconds)
+
+
+def _fault_pool(case: RunSpec) -> list[FaultChoice]:
+    named = [choice for stream in case.nemesis.streams for choice in stream.choices]
+    return named + [FaultChoice(fault=name) for name in implied_faults(case)]
 
 
 def _choose_replicas(case: RunSpec, allowed: ExploreSpec, rng: random.Random) -> int:
@@ -183,8 +192,7 @@ def _choose_replicas(case: RunSpec, allowed: ExploreSpec, rng: random.Random) ->
 def _generate_nemesis(
     case: RunSpec, allowed: ExploreSpec, replicas: int, duration: float, has_bursts: bool, seed: int
 ) -> NemesisSpec:
-    pool = [choice for stream in case.nemesis.streams for choice in stream.choices]
-    pool += [FaultChoice(fault=name) for name in implied_faults(case)]
+    pool = _fault_pool(case)
     rng = run_rng(seed, "faults")
     share = run_rng(seed, "fault", "share").choice(_FAULT_SHARES) if len(pool) > MAX_SMALL_POOL else 0.5
     chosen = [number for number in range(len(pool)) if run_rng(seed, "fault", number).random() < share]

@@ -1,25 +1,30 @@
 """Prepares the exploration of programs that speak Maelstrom's protocol.
 
 A protocol class declares its messages and the faults that it tolerates. A program declares nothing, so a trial run learns
-its message types, and also shows whether the program works in virtual time.
+its message types and how to recognize its leader, and also shows whether the program works in virtual time.
 """
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
+from collections.abc import Sequence
 from contextlib import suppress
 
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.simulator.event_loop import SECOND
 from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime, with_clock
-from rashomon.harness.simulator.run import simulate
+from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec import ExploreSpec, FaultChoice, FaultStream, NemesisSpec, RunSpec
 from rashomon.harness.systems.by_name import make_system
 
 _TRIAL_SECONDS = 8.0  # long enough for an election with generous timeouts
 _TRIAL_RATE_PER_SECOND = 10.0
 _TRIAL_REPLICAS = 3
+_CALM_SHARE = 0.7  # of the trial run, before its partition
+_MIN_ELECTION_SECONDS = 0.3
+_MIN_LEADER_EVENTS = 6
+_LEADER_SHARE = 0.9
 
 
 def implied_faults(case: RunSpec) -> list[str]:
@@ -34,25 +39,48 @@ def implied_faults(case: RunSpec) -> list[str]:
     return [name for name in defaults if fault_traits(name).category == "message" and name not in case.allowed_faults]
 
 
-def learn_message_types(case: RunSpec) -> RunSpec:
-    """Return the case with `explore.message_types` from a trial run. Cases of protocols are returned unchanged.
+def learn_from_trial(case: RunSpec) -> RunSpec:
+    """Complete the case's key `explore` with what a trial run shows. Cases of protocols are returned unchanged.
 
     Raises `NeedsRealTime` if the program does not work in virtual time. Other errors are left to the explored runs.
     """
     if not case.cluster_kind.runs_programs:
         return case
-    allowed, trial, sent = case.explore or ExploreSpec(), _trial_run(case), Counter[str]()
+    allowed, trial, result = case.explore or ExploreSpec(), _trial_run(case), None
     try:
-        until_ns = round(trial.duration_seconds * SECOND)
-        sent = simulate(trial, statuses=False, until_ns=until_ns).coverage["sent"]
+        result = simulate(trial, trace=True, statuses=False, until_ns=round(trial.duration_seconds * SECOND))
     except NeedsRealTime:
         raise
     except RashomonError:
         pass
-    if not sent and not _starts(trial) and _starts(with_clock(trial, "real")):
-        raise NeedsRealTime("the program did not start in virtual time")
-    types = allowed.message_types or sorted(name for name in sent if name.isprintable() and name.strip())
-    return case.model_copy(update={"explore": allowed.model_copy(update={"message_types": types})})
+    if result is None or result.seconds["setup"] is None:
+        if not _starts(trial) and _starts(with_clock(trial, "real")):
+            raise NeedsRealTime("the program did not start in virtual time")
+        return case
+    types = sorted(name for name in result.coverage["sent"] if name.isprintable() and name.strip())
+    learned = {
+        "message_types": types,
+        "leader_events": _leader_events(trial, result, types),
+        "election_seconds": max(_MIN_ELECTION_SECONDS, round(result.first_success_ns / SECOND, 1)),
+    }
+    unstated = {key: value for key, value in learned.items() if key not in allowed.model_fields_set}
+    return case.model_copy(update={"explore": allowed.model_copy(update=unstated)})
+
+
+def _leader_events(trial: RunSpec, result: SimulationResult, types: Sequence[str]) -> list[str]:
+    """Return the events, such as `send heartbeat`, that were frequent on a single node before the trial's partition."""
+    nodes, end_ns = trial.replica_names, trial.duration_seconds * _CALM_SHARE * SECOND
+    nodes_by_event: dict[str, Counter[str]] = defaultdict(Counter)
+    for step in result.trace or ():
+        is_between_nodes = step["what"] in ("send", "deliver") and step["replica"] in nodes and step["peer"] in nodes
+        if is_between_nodes and step["time"] < end_ns and (kind := step["message"].get("type")) in types:
+            nodes_by_event[f"{step['what']} {kind}"][step["replica"]] += 1
+    return sorted(
+        event
+        for event, counts in nodes_by_event.items()
+        if len(nodes) >= _TRIAL_REPLICAS
+        and max(counts.values()) >= max(_MIN_LEADER_EVENTS, _LEADER_SHARE * counts.total())
+    )
 
 
 def _trial_run(case: RunSpec) -> RunSpec:
@@ -65,7 +93,7 @@ def _trial_run(case: RunSpec) -> RunSpec:
         for name in sorted(case.allowed_faults)
         if replicas > 1 and (isolation := fault_traits(name).isolation) is not None
     ]
-    streams = [FaultStream(choices=cuts, at_seconds=[seconds / 2])] if cuts else []
+    streams = [FaultStream(choices=cuts, at_seconds=[seconds * _CALM_SHARE])] if cuts else []
     return case.model_copy(
         update={
             "seed": 0,

@@ -66,6 +66,8 @@ class RunFinding:
     """For a crash of a program, the words that identify its error."""
     proof: tuple[tuple[int, int], ...] = ()
     """The process and the invocation time of each operation that proves the finding."""
+    first_success_ns: int = 0
+    """The time at which the first operation of the run succeeded, or 0."""
 
     def reproduces(self, other: RunFinding) -> bool:
         """Return whether this finding counts as a reproduction of `other`.
@@ -176,7 +178,16 @@ def _summarize(
                 (operation.get("process", -1), operation.get("call") or 0) for operation in finding.operations
             )
             findings.setdefault(
-                kind, RunFinding(kind, finding.sentence, finding.prefix_end, detector_wrong, signature, proof)
+                kind,
+                RunFinding(
+                    kind,
+                    finding.sentence,
+                    finding.prefix_end,
+                    detector_wrong,
+                    signature,
+                    proof,
+                    simulated.first_success_ns,
+                ),
             )
         if result.verdict == "unknown":
             undecided.append(f"{result.checker}: {result.sentence}")

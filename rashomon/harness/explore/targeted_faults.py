@@ -95,6 +95,12 @@ def add_targeted_faults(
     return [*kept, *isolation, *crashes, *triggered]
 
 
+def aimable_faults(faults: Sequence[FaultChoice]) -> list[FaultChoice]:
+    """Return the faults that a trigger may aim at a program's node."""
+    freed = map(_free_if_random, faults)
+    return [fault for fault in freed if fault_traits(fault.fault).trigger_seconds and _has_free_target(fault)]
+
+
 def _free_if_random(fault: FaultChoice) -> FaultChoice:
     """Allow aiming a fault that the campaign directs at one random replica, as the campaigns of `--nemesis` do."""
     placement = fault_traits(fault.fault).options_for_replica("one")

@@ -74,6 +74,12 @@ class SimulationResult:
     crash_signature: str = ""
     """The words that identify the error with which a program crashed, or an empty string."""
 
+    @property
+    def first_success_ns(self) -> int:
+        """The time at which the first operation succeeded, or 0 if none did."""
+        successes = (event for event in self.events if event["type"] == "ok" and isinstance(event["process"], int))
+        return next((int(event["time"]) for event in successes), 0)
+
 
 @dataclass(frozen=True, kw_only=True)
 class RunControls:

@@ -7,19 +7,17 @@ simulated run, which is checked like any other.
 
 from __future__ import annotations
 
-import hashlib
-import random
+import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from itertools import combinations
-from typing import Any
 
-from rashomon.harness.explore.shrink.budget import ShrinkBudget
+from rashomon.harness.explore.shrink.attempts import BudgetUsedUp, PassPostponed, ShrinkAttempts
 from rashomon.harness.explore.shrink.ddmin import minimize
+from rashomon.harness.explore.shrink.excerpts import random_excerpt
 from rashomon.harness.explore.shrink.protocol_defaults import default_sizes, default_timeouts
 from rashomon.harness.explore.shrink.scenario_edits import (
     change_times,
-    clip_faults,
     join_faults,
     keep_replicas,
     likely_operations,
@@ -33,7 +31,12 @@ from rashomon.harness.explore.shrink.scenario_edits import (
     start_at,
     swap_replicas,
 )
-from rashomon.harness.explore.shrink.size import MAX_SMALL_FAULTS, MAX_SMALL_OPERATIONS, Progress, RunSize
+from rashomon.harness.explore.shrink.size import (
+    MAX_PROGRAM_STEPS,
+    MAX_SMALL_FAULTS,
+    MAX_SMALL_OPERATIONS,
+    RunSize,
+)
 from rashomon.harness.explore.shrink.to_scenario import delays_as_messages
 from rashomon.harness.explore.shrink.variations import (
     SMALL_SIZES,
@@ -41,12 +44,14 @@ from rashomon.harness.explore.shrink.variations import (
     snapshot_options_of,
     with_option,
 )
-from rashomon.harness.explore.simulate_and_check import RunFinding, findings_of
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec import ClientsSpec, RunSpec, ScenarioFault, ScenarioSpec, SimulationSpec
+from rashomon.harness.spec import ClientsSpec, ScenarioFault, ScenarioSpec, SimulationSpec
 from rashomon.harness.workloads import WORKLOADS
 
+_PATIENCE = 5  # the number of failed attempts after which a coarse pass over a program's run is postponed
+_EXCERPTS_PER_ROUND = 30
+_STARTUP_FACTOR = 1.2  # with another seed, the first election may take longer
 _SKIPPED_SHARES = (0.8, 0.5, 0.25)  # fractions of the run's duration to remove from its beginning
 _MAX_PAUSES_SECONDS = (0.2, 0.5, 1.0, 2.0)  # the limits that are tried for idle periods
 _SECONDS_AFTER_LAST_OPERATION = (0.1, 0.5, 2.0)
@@ -57,51 +62,23 @@ _MIN_FAULT_SECONDS = 0.2  # shorter faults, except crashes, have no effect on re
 _PARTITION_MARGIN_SECONDS = 0.02  # around the lost messages that a partition replaces
 
 
-class _BudgetUsedUp(Exception):
-    """Raised to abort the current shrinking pass when the budget is used up."""
-
-
-class Shrinker:
-    """Shrinks one run. `smallest` is the smallest run so far that still has the finding."""
-
-    def __init__(
-        self,
-        spec: RunSpec,
-        finding: RunFinding,
-        budget: ShrinkBudget,
-        progress: Progress = lambda size, attempts: None,
-        min_replicas: int = 1,
-    ) -> None:
-        """Prepare to shrink `spec`, which must have a scenario and must produce `finding`."""
-        self.smallest = spec
-        self.kind = finding.kind
-        self.finding = self._latest_finding = finding
-        self.minimal = False
-        """Whether `smallest` is minimal, meaning that no pass can shrink it further."""
-        self._budget = budget
-        self._share = 1.0
-        self._progress = progress
-        self._min_replicas = min_replicas
-        self._has_begun = False
-        self._runs_programs = spec.cluster_kind.runs_programs
-        self._rejected: set[bytes] = set()
-        """The digests of the runs of a program that lacked the finding. Such runs are too slow to try twice."""
-        self._rng = random.Random(f"{spec.seed}/shaken")
-        self._stop_at_violation = finding.kind.checker == "invariants" and bool(self._reproduce(spec, True))
-        """Whether attempts may stop at the first violation of an invariant, which saves time."""
+class Shrinker(ShrinkAttempts):
+    """Shrinks one run."""
 
     def shrink(self, share: float = 1.0) -> None:
         """Repeat the passes until none makes progress or the fraction `share` of the budget is spent. Can be called again."""
         if self.minimal:
             return
         self._share = share
-        with suppress(_BudgetUsedUp):
+        with suppress(BudgetUsedUp):
             if not self._has_begun and not self._runs_programs:
                 self._has_begun = True
                 self._skip_liveness_check()
                 self._cut_after_finding()
                 if not self.kind.is_about_performance:
                     self._remove_groups()
+            if self._runs_programs and not (self.kind.is_stall or self.kind.is_about_performance):
+                self._shrink_coarsely()
             before = None
             while before != self.smallest:
                 before = self.smallest
@@ -116,7 +93,7 @@ class Shrinker:
         changed = perturb(self.smallest, self._rng, fewer_faults)
         try:
             helped = self._try(scenario=changed.scenario, seed=changed.seed)
-        except _BudgetUsedUp:
+        except BudgetUsedUp:
             return False
         self.minimal = self.minimal and not helped
         return helped
@@ -166,53 +143,38 @@ class Shrinker:
             self._fewer_processes,
         )
 
-    # Attempts
-
-    def _is_used_up(self) -> bool:
-        return self._budget.is_used_up(self._share)
-
-    def _try(self, **changes: Any) -> bool:
-        """Simulate `smallest` with these changes. If the run still has the finding, keep the changes and return True.
-
-        Raises `_BudgetUsedUp` if no budget is left.
-        """
-        if self._is_used_up():
-            raise _BudgetUsedUp
-        candidate = clip_faults(self.smallest.model_copy(update=changes))
-        digest = hashlib.sha256(repr(candidate).encode()).digest() if self._runs_programs else None
-        if candidate == self.smallest or digest in self._rejected:
-            return False
-        self._budget.attempts += 1
-        finding = self._reproduce(candidate, self._stop_at_violation)
-        self._progress(RunSize.from_spec(self.smallest), self._budget.attempts)
-        if finding is not None:
-            self.smallest, self._latest_finding = candidate, finding
-        elif digest is not None and not self._is_used_up():
-            self._rejected.add(digest)
-        return finding is not None
-
-    def _reproduce(self, spec: RunSpec, stop_at_violation: bool) -> RunFinding | None:
-        """Simulate a run, and return its finding that reproduces the original finding, or None."""
-        findings = findings_of(spec, stop_at_violation, self._budget.interrupt(self._share))
-        return next((finding for finding in findings if finding.reproduces(self.finding)), None)
-
-    def _try_scenario(self, **changes: Any) -> bool:
-        return self._try(scenario=self._scenario.model_copy(update=changes))
-
-    def _try_fault(self, index: int, **changes: Any) -> bool:
-        faults = list(self._scenario.faults)
-        faults[index] = faults[index].model_copy(update=changes)
-        return self._try_scenario(faults=faults)
-
-    def _try_simulation(self, **changes: Any) -> bool:
-        return self._try(simulation=self.smallest.simulation.model_copy(update=changes))
-
-    @property
-    def _scenario(self) -> ScenarioSpec:
-        assert self.smallest.scenario is not None
-        return self.smallest.scenario
-
     # Coarse passes that run only once, while the run is still large and every attempt is slow
+
+    def _shrink_coarsely(self) -> None:
+        """Alternate between removals and excerpts, until a program's run is small or no removal is left to try."""
+        has_more = True
+        while has_more:
+            before, has_more = self.smallest, False
+            for run_pass, patience in (
+                (self._cut_after_finding, _PATIENCE),
+                (self._guess_operations, _PATIENCE),
+                (self._try_excerpts, math.inf),
+                (self._fewer_operations, 2 * _PATIENCE),
+                (self._fewer_faults, _PATIENCE),
+            ):
+                if RunSize.from_spec(self.smallest).steps <= MAX_PROGRAM_STEPS:
+                    return
+                self._patience = patience
+                try:
+                    run_pass()
+                except PassPostponed:
+                    has_more = True
+                finally:
+                    self._patience = math.inf
+            has_more = has_more or before != self.smallest
+
+    def _try_excerpts(self) -> None:
+        startup_seconds = _STARTUP_FACTOR * self.finding.first_success_ns / 1e9
+        for _ in range(_EXCERPTS_PER_ROUND if self._scenario.faults else 0):
+            changes = random_excerpt(self.smallest, self._latest_finding, startup_seconds, self._rng)
+            steps = RunSize.from_spec(self.smallest).steps
+            if steps > max(MAX_PROGRAM_STEPS, RunSize.from_spec(self.smallest.model_copy(update=changes)).steps):
+                self._try(**changes)
 
     def _skip_liveness_check(self) -> None:
         """Try to disable the liveness check at the end of the run, unless the finding is a lack of progress."""

@@ -10,6 +10,7 @@ from rashomon.harness.spec import RunSpec, ScenarioSpec
 # A run of at most this size can be read step by step.
 MAX_SMALL_OPERATIONS = 12
 MAX_SMALL_FAULTS = 5
+MAX_PROGRAM_STEPS = 10  # operations and faults together; the messages of a program take more lines to show
 
 
 @dataclass(frozen=True)
@@ -27,6 +28,10 @@ class RunSize:
     def is_small(self) -> bool:
         """Whether a person can read the run step by step."""
         return self.operations <= MAX_SMALL_OPERATIONS and self.faults <= MAX_SMALL_FAULTS
+
+    @property
+    def steps(self) -> int:
+        return self.operations + self.faults
 
     @classmethod
     def from_spec(cls, spec: RunSpec) -> RunSize:

@@ -25,6 +25,13 @@ class LinearizableKeyValueOptions(KeyedOptions):
     values: int = Field(
         default=5, ge=2, le=1_000_000_000, description="The number of different values. They are the integers from 0."
     )
+    shared_keys: int = Field(
+        default=0,
+        ge=0,
+        le=10_000,
+        description="If above 0, each operation uses one of this many keys at random, instead of the key of its client's "
+        "group. A value then stays long enough to be read from several successive leaders.",
+    )
 
 
 class LinearizableKeyValue(KeyedWorkload):
@@ -42,7 +49,17 @@ class LinearizableKeyValue(KeyedWorkload):
     only_if_named = True
     every_function_must_succeed = True
     Options = LinearizableKeyValueOptions
-    traits = WorkloadTraits(option_values={"processes_per_key": (2, 3, 5), "operations_per_key": (20, 100, 100)})
+    traits = WorkloadTraits(
+        option_values={
+            "processes_per_key": (2, 3, 5),
+            "operations_per_key": (20, 100, 100),
+            "shared_keys": (0, 2, 6, 6, 16),
+            "values": (5, 1000, 1000, 1000),
+            "write": (1.0, 2.5, 2.5),
+            "cas": (2.0, 0.5, 0.5),
+            "final_reads_per_key": (1, 3),
+        }
+    )
     options: LinearizableKeyValueOptions
 
     def plan(self, process: int, number: int) -> Operation:
@@ -52,6 +69,11 @@ class LinearizableKeyValue(KeyedWorkload):
             return self.final_operation(key)
         expected, value = rng.randrange(options.values), self.value(process, number)
         return {"f": f, "key": key, "value": [expected, value] if f == "cas" else value}
+
+    def key(self, process: int, number: int) -> str:
+        if count := self.options.shared_keys:
+            return str(int(random_share_for(self.seed, "shared key", process, number) * count))
+        return super().key(process, number)
 
     def number(self, process: int, number: int) -> int:
         """Return the integer that an operation writes. Unlike in other workloads, it is not unique."""

@@ -1,0 +1,103 @@
+"""Tries changes to a run within a budget, and keeps those after which the run still has its finding."""
+
+from __future__ import annotations
+
+import hashlib
+import math
+import random
+from typing import Any
+
+from rashomon.harness.explore.shrink.budget import ShrinkBudget
+from rashomon.harness.explore.shrink.scenario_edits import (
+    clip_faults,
+)
+from rashomon.harness.explore.shrink.size import Progress, RunSize
+from rashomon.harness.explore.simulate_and_check import RunFinding, findings_of
+from rashomon.harness.spec import RunSpec, ScenarioSpec
+
+
+class BudgetUsedUp(Exception):
+    """Raised to abort the current shrinking pass when the budget is used up."""
+
+
+class PassPostponed(Exception):
+    """Raised to end a pass whose attempts keep failing, so that other passes get a turn."""
+
+
+class ShrinkAttempts:
+    """The state of a `Shrinker`. `smallest` is the smallest run so far that still has the finding."""
+
+    def __init__(
+        self,
+        spec: RunSpec,
+        finding: RunFinding,
+        budget: ShrinkBudget,
+        progress: Progress = lambda size, attempts: None,
+        min_replicas: int = 1,
+    ) -> None:
+        """Prepare to shrink `spec`, which must have a scenario and must produce `finding`."""
+        self.smallest = spec
+        self.kind = finding.kind
+        self.finding = self._latest_finding = finding
+        self.minimal = False
+        """Whether `smallest` is minimal, meaning that no pass can shrink it further."""
+        self._budget = budget
+        self._share = 1.0
+        self._progress = progress
+        self._min_replicas = min_replicas
+        self._has_begun = False
+        self._runs_programs = spec.cluster_kind.runs_programs
+        self._rejected: set[bytes] = set()
+        """The digests of the runs of a program that lacked the finding. Such runs are too slow to try twice."""
+        self._patience = math.inf
+        """The number of failed attempts after which the current pass is postponed."""
+        self._rng = random.Random(f"{spec.seed}/shaken")
+        self._stop_at_violation = finding.kind.checker == "invariants" and bool(self._reproduce(spec, True))
+        """Whether attempts may stop at the first violation of an invariant, which saves time."""
+
+    def _is_used_up(self) -> bool:
+        return self._budget.is_used_up(self._share)
+
+    def _try(self, **changes: Any) -> bool:
+        """Simulate `smallest` with these changes. If the run still has the finding, keep the changes and return True.
+
+        Raises `BudgetUsedUp` if no budget is left.
+        """
+        if self._is_used_up():
+            raise BudgetUsedUp
+        candidate = clip_faults(self.smallest.model_copy(update=changes))
+        digest = hashlib.sha256(repr(candidate).encode()).digest() if self._runs_programs else None
+        if candidate == self.smallest or digest in self._rejected:
+            return False
+        if self._patience <= 0:
+            raise PassPostponed
+        self._budget.attempts += 1
+        finding = self._reproduce(candidate, self._stop_at_violation)
+        self._progress(RunSize.from_spec(self.smallest), self._budget.attempts)
+        if finding is not None:
+            self.smallest, self._latest_finding = candidate, finding
+        elif digest is not None and not self._is_used_up():
+            self._rejected.add(digest)
+            self._patience -= 1
+        return finding is not None
+
+    def _reproduce(self, spec: RunSpec, stop_at_violation: bool) -> RunFinding | None:
+        """Simulate a run, and return its finding that reproduces the original finding, or None."""
+        findings = findings_of(spec, stop_at_violation, self._budget.interrupt(self._share))
+        return next((finding for finding in findings if finding.reproduces(self.finding)), None)
+
+    def _try_scenario(self, **changes: Any) -> bool:
+        return self._try(scenario=self._scenario.model_copy(update=changes))
+
+    def _try_fault(self, index: int, **changes: Any) -> bool:
+        faults = list(self._scenario.faults)
+        faults[index] = faults[index].model_copy(update=changes)
+        return self._try_scenario(faults=faults)
+
+    def _try_simulation(self, **changes: Any) -> bool:
+        return self._try(simulation=self.smallest.simulation.model_copy(update=changes))
+
+    @property
+    def _scenario(self) -> ScenarioSpec:
+        assert self.smallest.scenario is not None
+        return self.smallest.scenario
