@@ -181,6 +181,17 @@ class Trigger(Spec):
         "other end of the message (`peer`, simulated clusters only), or the fault's `target` option (`target`). With `log` "
         "or `file`, a `target` that the campaign sets explicitly always takes precedence.",
     )
+    leader_event: str = Field(
+        default="",
+        pattern=r"^((send|deliver) .{1,80})?$",
+        description="On a simulated cluster, an event that identifies the leader, such as `deliver append_ok`. Only the "
+        "replica on which that event occurred last can then trigger the fault.",
+    )
+    per_replica: bool = Field(
+        default=False,
+        description="On a simulated cluster, whether a replica can trigger the fault while the fault that another replica "
+        "triggered is still active.",
+    )
 
     @property
     def watches_real_replicas(self) -> bool:
@@ -199,6 +210,8 @@ class Trigger(Spec):
             )
         elif given & {"event", "kind"} or self.hits == "peer":
             problem = "`event`, `kind` and `hits: peer` apply only to simulated replicas: remove them"
+        elif self.leader_event or self.per_replica:
+            problem = "`leader_event` and `per_replica` apply only to simulated replicas: remove them"
         elif "\n" in self.log:
             problem = "`log` matches part of a single line: remove the line break"
         elif self.file and (self.file.startswith("/") or ".." in Path(self.file).parts or not Path(self.file).parts):
@@ -217,6 +230,7 @@ class Trigger(Spec):
         `log`, `file`, `is` and `of` for a real cluster. Keys that both kinds use are always included.
         """
         unused = {"event", "kind"} if self.watches_real_replicas else _REAL_TRIGGER_KEYS
+        unused = unused | {key for key in ("leader_event", "per_replica") if not getattr(self, key)}
         return {key.rstrip("_"): value for key, value in serialize(self).items() if key not in unused}
 
 
@@ -538,7 +552,7 @@ class SimulationSpec(ExtensibleSpec):
 class ExploreSpec(ExtensibleSpec):
     """Restricts what `rashomon explore` randomizes in the runs of a case. Other commands ignore these settings."""
 
-    added = ("bursts", "message_types", "leader_events", "election_seconds")
+    added = ("bursts", "message_types", "leader_events", "acknowledgments", "election_seconds")
 
     replicas: list[Annotated[int, Field(ge=1, le=25)]] = Field(
         default_factory=list,
@@ -578,6 +592,11 @@ class ExploreSpec(ExtensibleSpec):
         default_factory=list,
         description="For a program, the events that occur only on its leader, such as `[send append_entries]`. Most runs "
         "use them to cut off one leader after another. By default, they are learned in a trial run.",
+    )
+    acknowledgments: list[Annotated[str, Field(min_length=1, max_length=80)]] = Field(
+        default_factory=list,
+        description="For a program, the types of the responses that acknowledge an update, such as `[write_ok]`. Some runs cut "
+        "off the leader as soon as it sends one. By default, they are learned in a trial run.",
     )
     election_seconds: float = Field(
         default=0.5,

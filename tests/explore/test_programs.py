@@ -175,3 +175,27 @@ def test_a_smaller_run_polls_only_offsets_that_its_client_has_reached(tmp_path: 
     assert spec.scenario is not None
     without_sends = [operation for operation in spec.scenario.operations if operation.f != "send"]
     assert set(polled_offsets(with_scenario(spec, operations=without_sends))) == {0}
+
+
+def test_faults_hit_the_leader_when_it_acknowledges_an_update(tmp_path: Path) -> None:
+    keys = {"workloads": "lin-kv", "replicas": 3, "faults": "partition", "duration_seconds": 4}
+    case = learn_from_trial(case_of(tmp_path, program("go/lin-kv"), **keys))
+    assert case.explore is not None and case.explore.acknowledgments == ["cas_ok", "write_ok"]
+    case = case.model_copy(update={"explore": case.explore.model_copy(update={"leader_events": ["deliver read"]})})
+    runs = (generate_run(case, seed) for seed in range(100))
+    run = next(
+        run for run in runs if any(stream.trigger and stream.trigger.leader_event for stream in run.nemesis.streams)
+    )
+    simulated = simulate(run, trace=True)
+    cuts = [injection for injection in simulated.injections if injection.fault == "partition"]
+    assert cuts
+    for cut in cuts:
+        earlier = [step for step in simulated.trace or () if "message" in step and step["time"] < cut.at_seconds * 1e9]
+        reads = [step for step in earlier if step["what"] == "deliver" and " read " in step["key"]]
+        responses = [step for step in earlier if (step["what"], step["peer"]) == ("send", "client")]
+        assert cut.options["target"] == reads[-1]["replica"] == responses[-1]["replica"]
+
+
+def test_equal_nodes_have_no_leader(tmp_path: Path) -> None:
+    case = learn_from_trial(case_of(tmp_path, id_node(tmp_path), replicas=3, duration_seconds=4))
+    assert case.explore is not None and (case.explore.message_types, case.explore.leader_events) == (["issued"], [])

@@ -34,6 +34,7 @@ from rashomon.harness.explore.executor import (
 from rashomon.harness.explore.generate_run import generate_run
 from rashomon.harness.explore.simulate_and_check import ExploredRun, FindingKind, explore_run
 from rashomon.harness.invariants.declaration import InvariantsBug
+from rashomon.harness.simulator.programs.mistakes import ProgramMistake
 from rashomon.harness.simulator.run import SimulationResult
 from rashomon.harness.simulator.world import ProtocolBug
 from rashomon.harness.spec import RunSpec
@@ -42,6 +43,7 @@ RUN_TIMEOUT_SECONDS = 120.0  # real time; an ordinary run takes a tenth of a sec
 PROGRAM_TIMEOUT_SECONDS = 600.0
 MAX_RESULTS_AHEAD = 500  # per case: how many results may wait for a slow run with a lower seed
 MAX_SEEDS_LISTED = 20  # how many failed or undecided runs are listed; all of them are counted
+MAX_INITIAL_MISTAKES = 4  # a program that breaks the protocol in this many first runs ends the exploration
 MAX_DEATHS_IN_A_ROW = 3  # this many dead worker processes in a row point to the machine rather than to a run
 
 RunFunction = Callable[[RunSpec, int], ExploredRun]
@@ -218,6 +220,8 @@ class CaseResult:
 
     def _describe_failure(self, seed: int, error: BaseException) -> str:
         """Describe why a run failed. For a timeout, also list the randomized options, since they may be the cause."""
+        if isinstance(error, ProgramMistake):
+            return str(error)
         if not is_call_timeout(error):
             return describe_error(error)
         system, case_options = generate_run(self.spec, seed).system, self.spec.system.options
@@ -237,6 +241,11 @@ class CaseResult:
                 )
                 new.append(self.findings[finding.kind])
         return new
+
+
+def _may_be_rare(error: BaseException, case: CaseResult) -> bool:
+    """Return whether a program's invalid message may be the symptom of a rare bug, so that the search should continue."""
+    return isinstance(error, ProgramMistake) and (case.runs > case.failed_total or case.runs < MAX_INITIAL_MISTAKES)
 
 
 class _CaseQueue:
@@ -362,7 +371,7 @@ class Exploration:
                     error = future.exception()
                     if isinstance(error, WorkersLost):
                         raise RunFailed(str(error))
-                    if isinstance(error, InvariantsBug | ProtocolBug):
+                    if isinstance(error, InvariantsBug | ProtocolBug) and not _may_be_rare(error, queue.result):
                         queue.result.aborted_seed = seed
                         raise RunFailed(f"seed {seed}: {error}")
                     deaths = deaths + 1 if isinstance(error, ProcessExpired) else 0

@@ -24,18 +24,20 @@ from rashomon.harness.spec import ExploreSpec, FaultChoice, FaultStream, Named, 
 SHARE_WITH_FAILOVERS = 0.8
 
 # Times are multiples of `ExploreSpec.election_seconds`.
-_RUN_LENGTHS = (12.0, 24.0)
-_FAULT_LENGTHS = (0.9, 2.5)
+_RUN_LENGTHS = (10.0, 18.0)
+_FAULT_LENGTHS = (1.1, 3.0)
 _COOLDOWNS = (0.05, 1.0)
 _TRIGGER_DELAYS = (0.005, 0.3)
 _JITTERS = (0.02, 0.12)
-_REQUESTS_PER_ELECTION = (6.0, 16.0)
+_REQUESTS_PER_ELECTION = (12.0, 36.0)
 
 _MAX_JITTER_PER_TIMEOUT = 0.04  # a request takes several hops, and must be able to succeed within the clients' timeout
 _CHOICES_PER_STREAM = 6
-_CLIENTS_PER_NODE = 4
-_SHARE_WITH_MESSAGE_FAULT = 0.3
-_SHARE_WITH_JITTER = 0.5
+_CLIENTS_PER_NODE = (4, 8, 8)  # many clients wait for a node that is cut off
+_SHARE_WITH_MESSAGE_FAULT = 0.35
+_SHARE_AT_ACKNOWLEDGMENT = 0.45
+_SHARE_WITH_OVERLAP = 0.7
+_SHARE_WITH_JITTER = 0.7
 
 
 def add_failovers(
@@ -49,8 +51,7 @@ def add_failovers(
         return run
     seconds = min(round(unit * rng.uniform(*_RUN_LENGTHS), 1), max_seconds)
     splits = [fault for fault in usable if fault_traits(fault.fault).isolation and "target" not in fault.stated]
-    count = rng.choice((1, 2) if run.replicas >= 5 else (1, 1, 1, 2))
-    streams = [_hit_leaders(outages, splits, allowed, rng) for _ in range(count)]
+    streams = [_hit_leaders(outages, splits, allowed, rng)]
     streams += _disturb_messages(usable, seconds, unit, rng)
     name = "+".join(dict.fromkeys(choice.fault for stream in streams for choice in stream.choices))
     simulation = run.simulation
@@ -58,10 +59,10 @@ def add_failovers(
         jitter = min(unit * rng.uniform(*_JITTERS), run.clients.timeout_seconds * _MAX_JITTER_PER_TIMEOUT)
         simulation = simulation.model_copy(update={"jitter_ms": max(simulation.jitter_ms, round(jitter * 1000, 2))})
     clients = {
-        "concurrency": run.replicas * _CLIENTS_PER_NODE if run.clients.concurrency > 1 else 1,
+        "concurrency": min(200, run.replicas * rng.choice(_CLIENTS_PER_NODE)) if run.clients.concurrency > 1 else 1,
         "rate_per_second": round(rng.uniform(*_REQUESTS_PER_ELECTION) / unit, 2),
         # A request to a deposed leader should still be pending when that node rejoins.
-        "timeout_seconds": max(run.clients.timeout_seconds, round(unit * rng.choice((0, 4)), 2)),
+        "timeout_seconds": max(run.clients.timeout_seconds, round(unit * rng.choice((0, 0, 4)), 2)),
     }
     return run.model_copy(
         update={
@@ -78,7 +79,7 @@ def _hit_leaders(
 ) -> FaultStream:
     """Return a stream of `outages` of the current leader. In some runs, the campaign's own partitions are mixed in."""
     unit, choices = allowed.election_seconds, []
-    share_of_splits = rng.choice((0.0, 0.0, 0.5)) if splits else 0.0
+    share_of_splits = rng.choice((0.0, 0.0, 0.0, 0.5)) if splits else 0.0
     for _ in range(_CHOICES_PER_STREAM):
         fault = rng.choice(outages)
         options = fault.options
@@ -89,15 +90,30 @@ def _hit_leaders(
             options = options | isolation.for_long_isolation("one", options, fault.stated, rng)
         seconds = round(unit * log_uniform(rng, *_FAULT_LENGTHS), 3)
         choices.append(FaultChoice(fault=fault.fault, options=options, for_seconds=seconds))
+    return FaultStream(choices=choices, every_seconds=None, trigger=_leader_trigger(allowed, rng))
+
+
+def _leader_trigger(allowed: ExploreSpec, rng: random.Random) -> Trigger:
+    """Choose when a leader is hit: at one of its own events, or just after it has acknowledged an update to a client."""
+    unit = allowed.election_seconds
     event, _, kind = rng.choice(allowed.leader_events).partition(" ")
     trigger = Trigger(
         event=cast(TriggerEvent, event),
         kind=kind,
-        share=rng.choice((0.3, 1.0)),
+        share=rng.choice((0.1, 0.3, 1.0)),
         after_ms=rng.choice((0.001, round(1000 * unit * log_uniform(rng, *_TRIGGER_DELAYS), 3))),
         cooldown_seconds=rng.choice((0.0, round(unit * log_uniform(rng, *_COOLDOWNS), 3))),
+        # A leader that is cut off keeps sending, and would trigger its own isolation forever.
+        per_replica=event == "deliver" and rng.random() < _SHARE_WITH_OVERLAP,
     )
-    return FaultStream(choices=choices, every_seconds=None, trigger=trigger)
+    received = [event for event in allowed.leader_events if event.startswith("deliver")]
+    if not (received and allowed.acknowledgments) or rng.random() >= _SHARE_AT_ACKNOWLEDGMENT:
+        return trigger
+    return Trigger(
+        kind=rng.choice(allowed.acknowledgments),
+        leader_event=rng.choice(received),
+        per_replica=rng.random() < _SHARE_WITH_OVERLAP,
+    )
 
 
 def _disturb_messages(
@@ -106,8 +122,8 @@ def _disturb_messages(
     """Yield message faults that last for the whole run. A delayed message can arrive a few elections later."""
     for fault in faults:
         if fault_traits(fault.fault).category == "message" and rng.random() < _SHARE_WITH_MESSAGE_FAULT:
-            late_ms = min(round(1000 * unit * rng.choice((0.5, 2, 4))), 10_000)
-            chosen = {"share": rng.choice((0.1, 0.3)), "late_ms": late_ms, "within_ms": late_ms}
+            late_ms = min(round(1000 * unit * rng.choice((0.5, 1.5, 3))), 10_000)
+            chosen = {"share": rng.choice((0.15, 0.3, 0.5)), "late_ms": late_ms, "within_ms": late_ms}
             named, model = (
                 Named(name=fault.fault, options=fault.options, stated=fault.stated),
                 FAULTS[fault.fault].Options,

@@ -151,8 +151,11 @@ def generate_run(case: RunSpec, seed: int) -> RunSpec:
 
 
 def _generate_program_run(case: RunSpec, allowed: ExploreSpec, replicas: int, seed: int) -> RunSpec:
+    if allowed.leader_events and not allowed.replicas and run_rng(seed, "few nodes").random() < 0.5:
+        replicas = min(case.replicas, MIN_REPLICAS)  # the cheapest cluster that can fail over
     if case.clients.replica is not None:
         replicas = max(replicas, case.replica_names.index(case.clients.replica) + 1)
+    workload = WORKLOADS[case.workload.name]
     longest = min(case.duration_seconds, MAX_PROGRAM_SECONDS)
     duration = round(log_uniform(run_rng(seed, "duration"), MIN_SECONDS, longest), 1) or longest
     options = {name: run_rng(seed, "option", name).choice(values) for name, values in allowed.options.items()}
@@ -167,6 +170,8 @@ def _generate_program_run(case: RunSpec, allowed: ExploreSpec, replicas: int, se
             "clients": program_clients(case, replicas, seed),
             "duration_seconds": duration,
             "simulation": program_network(case, seed),
+            # Where no read may be stale, waiting a minute for a missing write would not change the verdict.
+            "patient_final_reads": case.patient_final_reads and (workload.is_eventual or workload.has_transactions()),
             "explore": None,
             "require": RequireSpec(),
         }

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
+from itertools import pairwise
 
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.fault_catalog import fault_traits
@@ -17,6 +18,7 @@ from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime, with
 from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec import ExploreSpec, FaultChoice, FaultStream, NemesisSpec, RunSpec
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.workloads import WORKLOADS
 
 _TRIAL_SECONDS = 8.0  # long enough for an election with generous timeouts
 _TRIAL_RATE_PER_SECOND = 10.0
@@ -61,6 +63,7 @@ def learn_from_trial(case: RunSpec) -> RunSpec:
     learned = {
         "message_types": types,
         "leader_events": _leader_events(trial, result, types),
+        "acknowledgments": _acknowledgments(trial, result),
         "election_seconds": max(_MIN_ELECTION_SECONDS, round(result.first_success_ns / SECOND, 1)),
     }
     unstated = {key: value for key, value in learned.items() if key not in allowed.model_fields_set}
@@ -81,6 +84,15 @@ def _leader_events(trial: RunSpec, result: SimulationResult, types: Sequence[str
         if len(nodes) >= _TRIAL_REPLICAS
         and max(counts.values()) >= max(_MIN_LEADER_EVENTS, _LEADER_SHARE * counts.total())
     )
+
+
+def _acknowledgments(trial: RunSpec, result: SimulationResult) -> list[str]:
+    """Return the types of the responses with which nodes confirmed operations other than reads."""
+    is_read, types = WORKLOADS[trial.workload.name].is_read, set()
+    for message, request in pairwise(result.trace or ()):
+        if (message["what"], request["what"]) == ("deliver", "request") and not is_read(request["operation"]):
+            types.add(f"{message['message']['type']}_ok")
+    return sorted(types)
 
 
 def _trial_run(case: RunSpec) -> RunSpec:

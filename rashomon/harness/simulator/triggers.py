@@ -27,6 +27,7 @@ class Triggers:
             if stream.trigger is not None
         ]
         self._events = {(stream.trigger.event, stream.trigger.kind) for stream in streams if stream.trigger is not None}
+        self._events |= {stream.leader_event for stream in self._streams if stream.leader_event is not None}
 
     def __bool__(self) -> bool:
         """Return whether any stream has a trigger."""
@@ -43,7 +44,9 @@ class Triggers:
     ) -> Iterator[PlannedInjection]:
         """Yield the fault injections that a replica's event triggers, numbered consecutively from `number`."""
         for stream in self._streams:
-            if stream.matches(event, kind):
+            if (event, kind) == stream.leader_event:
+                stream.leader = replica
+            if stream.matches(event, kind) and (stream.leader_event is None or replica == stream.leader):
                 planned = stream.inject(replica, peer, now_ns, number)
                 if planned is not None:
                     number += 1
@@ -52,6 +55,10 @@ class Triggers:
 
 class _TriggeredStream:
     def __init__(self, name: str, trigger: Trigger, choices: Sequence[FaultChoice], end_ns: int, seed: int) -> None:
+        event, _, kind = trigger.leader_event.partition(" ")
+        self.leader_event = (event, kind) if event else None
+        self.leader: str | None = None
+        """The replica on which `leader_event` occurred last."""
         self._name = name
         self._trigger = trigger
         self._choices = choices
@@ -60,8 +67,10 @@ class _TriggeredStream:
         self._seed = seed
         self._rng = random.Random(subseed(seed, name, "moments"))
         self._injected = 0
-        self._next_at_ns = 0
-        """The time at which the previous fault and its cooldown end. Until then, events trigger no fault."""
+        self._next_at_ns: dict[str, int] = {}
+        """The time at which the previous fault and its cooldown end. Until then, events trigger no fault. The key
+        is the replica if the trigger is `per_replica`, and otherwise empty.
+        """
 
     def matches(self, event: str, kind: str) -> bool:
         return event == self._trigger.event and self._trigger.kind in ("", kind)
@@ -70,14 +79,15 @@ class _TriggeredStream:
         """Return the fault injection that this event triggers, or None if it triggers no fault."""
         trigger = self._trigger
         at_ns = now_ns + round(trigger.after_ms * MILLISECOND)
-        if now_ns < self._next_at_ns or at_ns >= self._end_ns or self._rng.random() >= trigger.share:
+        scope = replica if trigger.per_replica else ""
+        if now_ns < self._next_at_ns.get(scope, 0) or at_ns >= self._end_ns or self._rng.random() >= trigger.share:
             return None
         choice = self._rng.choices(self._choices, self._weights)[0]
         options = dict(choice.options)
         if trigger.hits != "target":
             options["target"] = replica if trigger.hits == "replica" else peer
         until_ns = min(at_ns + round(choice.for_seconds * SECOND), self._end_ns)
-        self._next_at_ns = until_ns + round(trigger.cooldown_seconds * SECOND)
+        self._next_at_ns[scope] = until_ns + round(trigger.cooldown_seconds * SECOND)
         self._injected += 1
         own_seed = subseed(self._seed, self._name, "injection", self._injected)
         return PlannedInjection(at_ns / SECOND, until_ns / SECOND, choice.fault, options, number, own_seed)

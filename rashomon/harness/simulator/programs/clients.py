@@ -201,6 +201,8 @@ class ProgramClients:
             self._router.send_response(
                 sender, client, text, partial(self._receive, (client, msg_id), sender, line, response)
             )
+            if self._world.on_replica_event is not None:
+                self._world.on_replica_event("send", str(response.get("type")), sender, sender)
         elif response.get("type") == f"{setup.type}_ok":
             self._router.log_received(sender, client, text)
             self._world.loop.call_later(HOP_NS, self._continue_setup, setup)

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from typing import Any
+
 from pydantic import Field
 
 from rashomon.faults.randomness import random_share_for
 from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload, choose_by_weight
-from rashomon.harness.workloads.workload import WorkloadTraits
+from rashomon.harness.workloads.workload import Memory, WorkloadTraits
 from rashomon.node.machine import Operation
 
 _WEIGHT = "The weight of {} in the operation mix."
@@ -30,7 +33,8 @@ class LinearizableKeyValueOptions(KeyedOptions):
         ge=0,
         le=10_000,
         description="If above 0, each operation uses one of this many keys at random, instead of the key of its client's "
-        "group. A value then stays long enough to be read from several successive leaders.",
+        "group. A value then stays long enough to be read from several successive leaders. A compare-and-set "
+        "expects the value that its client saw last.",
     )
 
 
@@ -53,11 +57,11 @@ class LinearizableKeyValue(KeyedWorkload):
         option_values={
             "processes_per_key": (2, 3, 5),
             "operations_per_key": (20, 100, 100),
-            "shared_keys": (0, 2, 6, 6, 16),
-            "values": (5, 1000, 1000, 1000),
-            "write": (1.0, 2.5, 2.5),
-            "cas": (2.0, 0.5, 0.5),
-            "final_reads_per_key": (1, 3),
+            "shared_keys": (0, 4, 12, 12, 30, 30),
+            "values": (5, *[1_000_000] * 5),
+            "write": (2.0, 4.0),
+            "cas": (2.0, 4.0),
+            "final_reads_per_key": (1,),
         }
     )
     options: LinearizableKeyValueOptions
@@ -69,6 +73,22 @@ class LinearizableKeyValue(KeyedWorkload):
             return self.final_operation(key)
         expected, value = rng.randrange(options.values), self.value(process, number)
         return {"f": f, "key": key, "value": [expected, value] if f == "cas" else value}
+
+    def bind(self, planned: Operation, memory: Mapping[str, Any]) -> Operation:
+        """With `shared_keys`, make a compare-and-set expect the value that its client saw last, so that many succeed."""
+        if planned["f"] != "cas" or not memory:
+            return planned
+        return {"f": "cas", "key": memory["key"], "value": [memory["value"], planned["value"][1]]}
+
+    def observe(self, operation: Operation, result: Any, memory: Memory) -> None:
+        f, value = operation["f"], operation["value"]
+        seen = result if f == "read" else value if f == "write" else value[1] if result else None
+        if self.options.shared_keys and type(seen) is int:
+            memory.update(key=operation["key"], value=seen)
+
+    def planned_part(self, operation: Operation) -> Any:
+        is_bound = self.options.shared_keys and operation["f"] == "cas"
+        return ("cas", operation["value"][1]) if is_bound else operation
 
     def key(self, process: int, number: int) -> str:
         if count := self.options.shared_keys:
