@@ -188,6 +188,7 @@ def test_the_summary_has_the_commands_that_repeat_and_shrink_a_finding() -> None
         "runs": 1,
         "folder": "results/c/a run",
         "problem": None,
+        "divergence": None,
         "repeat": snapshot("rashomon replay 'results/c/a run'"),
         "shrink": snapshot("rashomon shrink 'results/c/a run'"),
     }

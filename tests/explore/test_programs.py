@@ -192,7 +192,9 @@ def test_faults_hit_the_leader_when_it_acknowledges_an_update(tmp_path: Path) ->
     for cut in cuts:
         earlier = [step for step in simulated.trace or () if "message" in step and step["time"] < cut.at_seconds * 1e9]
         reads = [step for step in earlier if step["what"] == "deliver" and " read " in step["key"]]
-        responses = [step for step in earlier if (step["what"], step["peer"]) == ("send", "client")]
+        sent = [step for step in earlier if step["what"] == "send"]
+        responses = [step for step in sent if step["message"]["type"] in ("cas_ok", "write_ok")]
+        assert cut.at_seconds == pytest.approx(responses[-1]["time"] / 1e9, abs=1e-5)
         assert cut.options["target"] == reads[-1]["replica"] == responses[-1]["replica"]
 
 

@@ -15,6 +15,9 @@ class EchoingExecutor:
 
     jobs = 1
 
+    def check_programs(self, specs: object) -> None:
+        pass
+
     def submit(self, function: Any, case: Any) -> Future[int]:
         future: Future[int] = Future()
         future.set_result(case.seed)

@@ -49,7 +49,7 @@ from rashomon.harness.explore.selftest.cases import promised_keys
 from rashomon.harness.explore.summary import as_json, exit_code, write
 from rashomon.harness.files import locked
 from rashomon.harness.runs.directories import make_results_directory
-from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime, is_clock_requested, with_clock
+from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime, prefer_virtual_time, why_no_virtual_time
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
@@ -157,13 +157,14 @@ def _cases_in_virtual_time(campaign: Path, only: str | None, dry_run: bool) -> l
     if names_external_system(campaign):
         systems = [entry["systems"] for entry in campaign_entries(campaign)]
         sources = [source_of(next(iter(system)) if isinstance(system, dict) else system) for system in systems]
-        if not all(source.is_python_class or source.only_cluster == "simulated" for source in sources):
+        if not all(source.is_python_class or source.cluster_kind("simulated", {}).runs_programs for source in sources):
             return None
-    cases = select_cases(load_simulated_cases(campaign), only)
-    if any(is_clock_requested(case) and not case.cluster_kind.has_virtual_time for case in cases):
-        return None
-    cases = [with_clock(case, "virtual") if case.cluster_kind.runs_programs else case for case in cases]
+    cases = [prefer_virtual_time(case) for case in select_cases(load_simulated_cases(campaign), only)]
     try:
+        if not all(case.cluster_kind.has_virtual_time for case in cases):
+            if reason := why_no_virtual_time():
+                raise NeedsRealTime(reason)
+            return None
         return cases if dry_run else [learn_from_trial(case) for case in cases]
     except NeedsRealTime as error:
         console().print(f"Exploring in real time, because {error.reason}.", markup=False, soft_wrap=True)

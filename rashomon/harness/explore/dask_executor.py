@@ -118,7 +118,7 @@ class DaskExecutor(RemoteExecutor):
         """See `RemoteExecutor.check_programs`. Programs are not sent along, because they may need any other files."""
         for command in map(list, {tuple(spec.system.command) for spec in specs if spec.system.command}):
             expected, query = hash_command(command), partial(self._client.run, hash_command, command, on_error="return")
-            for worker, digest in self._query_cluster(query, {}).items():
+            for worker, digest in self._query_cluster(query, dict[str, object]()).items():
                 if digest != expected:
                     raise BadInput(
                         f"the Dask worker {worker} has another version of {shlex.join(command)}, or none: copy the "

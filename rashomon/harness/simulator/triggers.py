@@ -26,7 +26,9 @@ class Triggers:
             for name, stream in named_streams(streams)
             if stream.trigger is not None
         ]
-        self._events = {(stream.trigger.event, stream.trigger.kind) for stream in streams if stream.trigger is not None}
+        self._events: set[tuple[str, str]] = {
+            (stream.trigger.event, stream.trigger.kind) for stream in streams if stream.trigger is not None
+        }
         self._events |= {stream.leader_event for stream in self._streams if stream.leader_event is not None}
 
     def __bool__(self) -> bool:

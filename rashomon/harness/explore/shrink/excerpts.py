@@ -18,8 +18,8 @@ from rashomon.harness.explore.simulate_and_check import RunFinding
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.workloads import WORKLOADS
 
-_FAULT_COUNTS = (1, 2, 2, 3, 3, 4)
-_SHARES_OF_OTHER_OPERATIONS = (0.0, 0.1, 0.3, 0.6)
+_FAULT_COUNTS = (1, 1, 1, 2, 2, 3, 4)
+_SHARES_OF_OTHER_OPERATIONS = (0.0, 0.0, 0.0, 0.1, 0.4)
 _MARGIN_SECONDS = 0.3
 _SQUEEZE = 0.05  # the factor by which the time between the proof's operations outside the excerpt is shortened
 
@@ -28,8 +28,8 @@ def random_excerpt(spec: RunSpec, finding: RunFinding, startup_seconds: float, r
     """Return changes that turn the run into an excerpt. `startup_seconds` is the time until the cluster serves requests."""
     scenario = spec.scenario
     assert scenario is not None
-    proof = likely_operations(scenario, finding.proof, WORKLOADS[spec.workload.name].is_read)[0]
-    anchor = rng.choice(proof[-2:]).at_seconds if proof else spec.duration_seconds
+    proof, related, *_ = likely_operations(scenario, finding.proof, WORKLOADS[spec.workload.name].is_read)
+    anchor = rng.choice(related[-3:]).at_seconds if proof else spec.duration_seconds
     faults, count = sorted(scenario.faults, key=lambda fault: fault.at_seconds), rng.choice(_FAULT_COUNTS)
     earlier = sum(fault.at_seconds <= anchor for fault in faults)
     first = max(0, min(earlier - rng.randint(0, count), len(faults) - count))
@@ -42,11 +42,12 @@ def random_excerpt(spec: RunSpec, finding: RunFinding, startup_seconds: float, r
         inside = min(max(time, begin), end)
         return new_begin + inside - begin + (time - inside) * _SQUEEZE
 
-    share, keeps_messages = rng.choice(_SHARES_OF_OTHER_OPERATIONS), rng.random() < 0.5
+    share, keeps_messages = rng.choice(_SHARES_OF_OTHER_OPERATIONS), rng.random() < 0.3
+    kept = rng.choice((proof, related))
     operations = [
         operation
         for operation in scenario.operations
-        if operation in proof or (begin <= operation.at_seconds <= end and rng.random() < share)
+        if operation in kept or (begin <= operation.at_seconds <= end and rng.random() < share)
     ]
     messages = {
         name: delivery

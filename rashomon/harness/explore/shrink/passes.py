@@ -191,6 +191,9 @@ class Shrinker(ShrinkAttempts):
             return
         earlier = [operation for operation in self._scenario.operations if operation.at_seconds <= end]
         scenario = self._scenario.model_copy(update={"operations": earlier})
+        if self._runs_programs:
+            messages = {name: fate for name, fate in scenario.messages.items() if (sent_seconds(name) or 0.0) <= end}
+            scenario = scenario.model_copy(update={"messages": messages})
         self._try(scenario=scenario, duration_seconds=round(end + _SECONDS_AFTER_LAST_OPERATION[0], 3))
 
     def _remove_groups(self) -> None:
