@@ -236,7 +236,9 @@ def test_the_terminal_the_report_and_json_have_the_same_figures() -> None:
 @pytest.mark.slow
 @needs_tracer
 def test_a_violation_is_shrunk_and_its_replay_command_can_be_pasted() -> None:
-    line = "test -w broadcast --node-count 3 --time-limit 4 --nemesis partition --seed 1 --shrink-seconds 600"
+    line = (
+        "test -w broadcast --node-count 3 --time-limit 4 --rate 110 --nemesis partition --seed 1 --shrink-seconds 600"
+    )
     result = maelstrom(
         f"{line} --json --log-net-send --results", "my results", "--bin", *program("c/broadcast", "no-retries")
     )
@@ -244,6 +246,7 @@ def test_a_violation_is_shrunk_and_its_replay_command_can_be_pasted() -> None:
     (run,), shrunk = document["runs"], document["shrunk"]
     assert (result.exit_code, run["replayable"], shrunk["replayable"]) == (1, True, True)
     assert (shrunk["after"]["operations"], shrunk["after"]["replicas"]) == (1, 2)
+    assert shrunk["before"]["operations"] < run["operations"]["ok"] / 2  # shrinking began with a lighter run
     assert shrunk["steps"] and all(text in result.stderr for text in (*shrunk["steps"], shrunk["replay"]))
     assert sum(line.startswith("send ") for line in result.stderr.splitlines()) == run["figures"]["msg-count"]["all"]
     replayed = CliRunner().invoke(main, shlex.split(shrunk["replay"])[1:])

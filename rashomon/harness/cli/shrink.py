@@ -139,10 +139,12 @@ def shrink_and_print(
     interrupt: threading.Event,
     executor: RemoteExecutor | None = None,
     searches: int = 1,
+    max_operations: int | None = None,
 ) -> tuple[ShrinkResult, RunResult]:
     """Shrink a stored simulated run, and save and print the smallest run found.
 
-    If `executor` is given, it runs `searches` searches in parallel.
+    If `executor` is given, it runs `searches` searches in parallel. If the time runs out while the run has more than
+    `max_operations`, nothing is saved, and `RunFailed` is raised.
     """
     spec = read_spec(directory)
     if spec.cluster_kind.runs_programs and not spec.cluster_kind.is_deterministic:
@@ -205,6 +207,8 @@ def shrink_and_print(
                 min_replicas,
                 found_at_ns,
             )
+    if max_operations is not None and not shrunk.minimal and shrunk.after.operations > max_operations:
+        raise out_of_time_error(interrupt.is_set(), f"when the run still had {shrunk.after.operations:,} operations")
     print_sizes(out, shrunk)
     result = _save(shrunk, results)
     _print_explanation(out, shrunk, result)

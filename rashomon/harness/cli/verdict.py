@@ -65,7 +65,8 @@ def print_verdict(out: Console, result: RunResult, story: Story | None = None, w
         print_indented(out, f"    [yellow]{escape(caveat)}[/]", "      ")
     if result.kept:
         print_indented(out, f"    {escape(result.kept.sentence)}", "      ")
-    shown = _findings_to_print(findings)
+    is_program = bool(result.system.command)
+    shown = _findings_to_print(_first_of_each_anomaly(findings) if is_program else findings)
     for index, finding in enumerate(shown):
         lines = split_finding(finding.checker, finding.anomaly, finding.sentence)
         print_finding(out, f"[red]{escape(lines.label)}[/]", lines, "    ", after="" if index else result.headline)
@@ -76,7 +77,7 @@ def print_verdict(out: Console, result: RunResult, story: Story | None = None, w
         print_point(out, point, result.headline, with_steps=not whole_story)
     if (demand := result.statistics("isolation").get("demand")) and demand not in reason:
         print_indented(out, f"    [dim]{escape(demand)}[/]", "      ")
-    if result.failover:
+    if result.failover and not is_program:  # the protocol does not say which node leads, if any
         print_indented(out, f"    failover: {escape(result.failover)}", "      ")
     if limits := limits_sentence(result):
         print_indented(out, f"    {escape(limits)}", "      ")
@@ -108,6 +109,14 @@ def print_verdict(out: Console, result: RunResult, story: Story | None = None, w
         out.print(f"    repeat: rashomon replay {path}", markup=False, soft_wrap=True)
         if result.system.cluster_kind(result.cluster).is_deterministic and not result.case.endswith(" shrunk"):
             out.print(f"    shrink: rashomon shrink {path}", markup=False, soft_wrap=True)
+
+
+def _first_of_each_anomaly(findings: list[Finding]) -> list[Finding]:
+    """Keep one finding of each kind. All nodes run the same program, so further findings mostly repeat the first."""
+    first_by_anomaly: dict[str, Finding] = {}
+    for finding in findings:
+        first_by_anomaly.setdefault(finding.anomaly, finding)
+    return list(first_by_anomaly.values())
 
 
 def _findings_to_print(findings: list[Finding]) -> list[Finding]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 import threading
+from collections.abc import Iterator
 from dataclasses import asdict
 from pathlib import Path
 
@@ -21,8 +22,11 @@ from rashomon.harness.simulator.event_loop import SECOND
 from rashomon.harness.simulator.programs.clock_choice import prefer_virtual_time
 from rashomon.harness.spec import RunSpec
 
-_MAX_REQUESTS = 1_000
-"""The size of the run in virtual time that tries to reproduce a violation from real time."""
+_LIGHT_REQUESTS = (100, 300, 1_000)
+"""The sizes of the lighter runs that try to reproduce a violation, because every attempt to shrink a large run is slow."""
+_MIN_SAVING = 4
+"""A run that can be shrunk as it is gets replaced only by a run that is this many times smaller."""
+_MAX_SHOWN_OPERATIONS = 30
 
 
 def shrink_violation(
@@ -32,17 +36,31 @@ def shrink_violation(
 
     A missed efficiency goal describes the whole run, so it is not shrunk.
     """
-    if not _shrinkable_kinds(result) or not result.operations.total:
+    if not _shrinkable_kinds(result) or not result.operations.total or result.divergence:
         return None
-    if not result.system.cluster_kind(result.cluster).has_virtual_time:
-        result = _reproduce_in_virtual_time(out, result, seconds, results, interrupt) or result
+    spec = prefer_virtual_time(read_spec(result.directory))
+    if not spec.cluster_kind.has_virtual_time:
+        return None
+    out.print("\nLooking for the smallest run with this violation. Ctrl-C ends the search.")
+    result = _find_lighter_run(out, spec, result, seconds, results, interrupt) or result
+    if interrupt.is_set():
+        return None
     if not result.replayable:
+        out.print(
+            "Only a run in virtual time can be shrunk, and lighter runs there did not repeat the violation. To try the "
+            "full load, add `--clock virtual`. A data race between threads shows only in real time."
+        )
         return None
-    out.print(f"\nLooking for the smallest run with this violation, for up to {seconds:g} s. Ctrl-C ends the search.")
     try:
-        shrunk, saved = shrink_and_print(result.directory, None, seconds, 1, results, interrupt)
+        shrunk, saved = shrink_and_print(
+            result.directory, None, seconds, 1, results, interrupt, max_operations=_MAX_SHOWN_OPERATIONS
+        )
+    except KeyboardInterrupt:
+        out.print("The search was interrupted. The violation above stands.")
+        return None
     except RashomonError as error:
-        out.print(f"`rashomon shrink {shlex.quote(str(result.directory))}` gave up: {error}", markup=False)
+        command = shlex.join(["rashomon", "shrink", str(result.directory), "--time-limit", "300"])
+        out.print(f"Not shrunk: {error}\nTo search for longer: {command}", markup=False, soft_wrap=True)
         return None
     if not shrunk.minimal:
         out.print(
@@ -64,36 +82,33 @@ def _shrinkable_kinds(result: RunResult) -> set[FindingKind]:
     return {kind for kind in kinds if not kind.is_about_performance}
 
 
-def _reproduce_in_virtual_time(
-    out: Console, result: RunResult, seconds: float, results: Path, interrupt: threading.Event
+def _find_lighter_run(
+    out: Console, spec: RunSpec, result: RunResult, seconds: float, results: Path, interrupt: threading.Event
 ) -> RunResult | None:
-    """If a run used real time only because of its load, try to save a lighter run in virtual time with the same finding."""
-    spec = prefer_virtual_time(read_spec(result.directory))
-    if not spec.cluster_kind.has_virtual_time:
-        return None
-    out.print("\nOnly a run in virtual time can be shrunk. Trying to get the violation there, with fewer requests.")
-    spec = _with_fewer_requests(spec, result)
-    findings = findings_of(spec, interrupt=ShrinkBudget(seconds, None, interrupt.is_set).interrupt())
-    if _shrinkable_kinds(result).isdisjoint(finding.kind for finding in findings):
-        if not interrupt.is_set():
-            out.print(
-                "That run did not show it. To try the full load, add `--clock virtual`. A data race between threads "
-                "shows only in real time."
-            )
-        return None
-    outcome, _ = run_quietly(spec, results, interrupt)
-    if isinstance(outcome, RashomonError):
-        out.print(f"That run failed: {outcome}", markup=False)
-        return None
-    if outcome.divergence:
-        out.print(f"That run is not replayable: {outcome.divergence}", markup=False)
-    return outcome
+    """Save and return a replayable run with fewer requests and the same kind of finding, if one is found in time."""
+    deadline = ShrinkBudget(seconds, None, interrupt.is_set).interrupt()
+    for duration, rate in dict.fromkeys(_lighter_loads(spec, result)):
+        if deadline.is_set():
+            break
+        out.print(f"  trying {duration:g} s at {rate:g} requests per second, in virtual time", style="dim")
+        clients = spec.clients.model_copy(update={"rate_per_second": rate})
+        lighter = spec.model_copy(update={"duration_seconds": duration, "clients": clients})
+        if _shrinkable_kinds(result) & {finding.kind for finding in findings_of(lighter, interrupt=deadline)}:
+            outcome, _ = run_quietly(lighter, results, interrupt)
+            if isinstance(outcome, RunResult) and outcome.replayable:
+                return outcome
+            if problem := outcome.divergence if isinstance(outcome, RunResult) else outcome:
+                out.print(f"  not replayable: {problem}", markup=False)
+            break
+    return None
 
 
-def _with_fewer_requests(spec: RunSpec, result: RunResult) -> RunSpec:
-    """End the run a second after the time of its first finding, and lower its rate if it still has too many requests."""
+def _lighter_loads(spec: RunSpec, result: RunResult) -> Iterator[tuple[float, float]]:
+    """Yield durations and rates. A shorter run keeps the races between requests, and a lower rate keeps the faults."""
     ends = [finding.prefix_end / SECOND + 1 for finding in result.findings if finding.prefix_end is not None]
-    seconds = round(min([spec.duration_seconds, *ends]), 1)
-    rate = min(spec.clients.rate_per_second, _MAX_REQUESTS / seconds)
-    clients = spec.clients.model_copy(update={"rate_per_second": rate})
-    return spec.model_copy(update={"duration_seconds": seconds, "clients": clients})
+    duration, rate = round(min([spec.duration_seconds, *ends]), 1), spec.clients.rate_per_second
+    for requests in _LIGHT_REQUESTS:
+        if not rate or (result.replayable and requests * _MIN_SAVING > result.operations.total):
+            return
+        yield min(duration, requests / rate), rate
+        yield duration, min(rate, requests / duration)

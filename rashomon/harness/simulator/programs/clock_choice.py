@@ -16,7 +16,7 @@ from rashomon.harness.spec import RunSpec
 ClockName = Literal["virtual", "real"]
 
 MAX_RATE = 500
-MAX_RATE_TIMES_NODES = 1_000
+MAX_RATE_TIMES_NODES = 2_500
 """Virtual time saves only the time in which all nodes wait, and makes each message more expensive. Above these numbers of
 requests per second, it is usually slower than real time.
 """

@@ -5,6 +5,7 @@ The node drives its program only through `NodeProcess`, so it works in real and 
 
 from __future__ import annotations
 
+import re
 import shutil
 from collections.abc import Callable
 from contextlib import suppress
@@ -29,6 +30,8 @@ MAX_BYTES_PER_SECOND = 100 * 2**20
 FLOOD_SECONDS = 5
 """The limits on a node's output apply to periods of this length, so that a short burst is allowed."""
 _QUOTED_LINES = 5
+_UNDERLINE = re.compile(r"^[ \t~^]+$", re.MULTILINE)
+"""Matches a line of a traceback that points into the line above, and so means nothing once the lines are joined."""
 
 
 class Node:
@@ -170,7 +173,7 @@ class Node:
         if self._is_input_closed:
             self.stop()
             return
-        death = describe_death(self.name, exit_code, self.log.tail, {}, _QUOTED_LINES)
+        death = describe_death(self.name, exit_code, _UNDERLINE.sub("", self.log.tail), {}, _QUOTED_LINES)
         if exit_code == 0:
             death = Death(self.name, f"{death.reason} (a node must keep running until its stdin is closed)")
         self.deaths.append(death._replace(reason=mistakes.printable(death.reason)))
