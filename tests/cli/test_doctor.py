@@ -43,7 +43,7 @@ def test_a_machine_that_has_everything() -> None:
     for cluster in ("local", "docker", "simulated"):
         done = run("--cluster", cluster)
         assert done.exit_code == 0 and f"{cluster} clusters can run here" in done.output
-        assert "missing" not in done.output and len(done.output.splitlines()) <= 10
+        assert "missing" not in done.output and len(done.output.splitlines()) <= 11
 
 
 def test_what_is_missing_counts_only_if_it_is_needed(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -85,5 +85,5 @@ def test_few_open_files_and_forbidden_networks(monkeypatch: pytest.MonkeyPatch) 
 def test_this_machine_can_be_examined(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.undo()
     names = [check.name for check in doctor.examine("local", tmp_path / "results")]
-    assert names == ["memory", "disk", "open files", "ports", "docker", "networks", "strace", "drivers"]
+    assert names == ["memory", "disk", "open files", "ports", "docker", "networks", "strace", "virtual time", "drivers"]
     assert not (tmp_path / "results").exists()
