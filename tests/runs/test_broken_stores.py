@@ -21,11 +21,28 @@ from tests.support.broken_stores import (
     Correct,
     DropsWrites,
     ForgetsOnRestart,
+    InventsValues,
 )
+from tests.support.rule_stores import AppliesHalfOfATransfer
 
-KAFKA = "tests.support.kafka_store:KafkaOnMachine"
+STAND_INS = {
+    "kafka": "tests.support.kafka_store:KafkaOnMachine",
+    "broadcast": "tests.support.rule_stores:SetOnMachine",
+    "g-set": "tests.support.rule_stores:SetOnMachine",
+    "g-counter": "tests.support.rule_stores:GrowingCounterOnMachine",
+    "pn-counter": "tests.support.rule_stores:CounterOnMachine",
+    "unique-ids": "tests.support.rule_stores:IdsOnMachine",
+    "echo": "tests.support.rule_stores:EchoOnMachine",
+}
+"""The workloads that have no built-in state machine, each with a subclass that has a state machine for tests."""
+TRANSFERS = "tests.support.rule_stores:TransfersOnMachine"
 _OVERWRITE = "writing the same value again at once changes nothing"
+_REPEATING = (AppliesWritesTwice, AppliesWritesAgainLater)
 UNOBSERVABLE = {
+    **{("echo", store): "an echo stores nothing" for store in BROKEN_STORES},
+    **{("unique-ids", store): "an ID may be skipped" for store in _REPEATING},
+    ("unique-ids", InventsValues): "the client sends no value",
+    **{(name, store): "a set holds each element once" for name in ("broadcast", "g-set") for store in _REPEATING},
     ("auction", AppliesWritesTwice): "the auction house rejects a repeated operation",
     ("auction", AppliesWritesAgainLater): "the auction house rejects a repeated operation",
     ("causal", AppliesWritesTwice): _OVERWRITE,
@@ -57,11 +74,22 @@ def check_store(tmp_path, store, workload, rate=100, more=""):
 
 @pytest.mark.long
 @pytest.mark.parametrize("store", [Correct, *BROKEN_STORES], ids=lambda store: store.__name__)
-@pytest.mark.parametrize("workload", [*(name for name in WORKLOADS.paths if WORKLOADS[name].machine), KAFKA])
+@pytest.mark.parametrize("workload", [*(name for name in WORKLOADS.paths if WORKLOADS[name].machine), *STAND_INS])
 def test_a_broken_store_is_a_violation_and_a_correct_one_is_valid(tmp_path, workload, store):
     expected = "valid" if store is Correct or (workload, store) in UNOBSERVABLE else "violation"
-    results = check_store(tmp_path, store, workload)
+    results = check_store(tmp_path, store, STAND_INS.get(workload, workload), rate=30 if workload in STAND_INS else 100)
     assert worst(result.verdict for result in results) == expected, [result.sentence for result in results]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("store", [Correct, *BROKEN_STORES, AppliesHalfOfATransfer], ids=lambda store: store.__name__)
+def test_the_total_of_a_bank_shows_only_transfers_that_are_not_atomic(tmp_path, store):
+    results = check_store(tmp_path, store, TRANSFERS, rate=30)
+    assert worst(result.verdict for result in results) == ("violation" if store is AppliesHalfOfATransfer else "valid")
+
+
+def test_every_workload_is_in_the_matrix():
+    assert set(STAND_INS) == {name for name in WORKLOADS.paths if not WORKLOADS[name].machine}
 
 
 def test_every_exception_names_a_workload_that_exists():
