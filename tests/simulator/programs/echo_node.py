@@ -39,6 +39,9 @@ def on_echo(request):
         reply(request)
     elif MODE == "unknown-destination":
         send("n7", {"type": "hello"})
+    elif MODE == "not-swapped":
+        print("  ")  # a blank line is not a mistake
+        send(me, {"type": "echo_ok", "in_reply_to": body["msg_id"]}, request["src"])
     elif MODE == "wrong-echo":
         reply(request, echo="wrong")
     elif MODE == "ignore":

@@ -24,6 +24,7 @@ from tests.simulator.programs.support import both_clocks, run_node, write_progra
         ("text-in-reply-to", "`in_reply_to` is not the `msg_id` of any request", '"in_reply_to": "'),
         ("wrong-shape", "malformed response to `echo`: `echo_ok` must have the field `echo`", '"type": "echo_ok"'),
         ("unknown-destination", "n0 sent a message to 'n7', which does not exist", '"dest": "n7"'),
+        ("not-swapped", "n0 sent the response for c0 to itself", '"dest": "n0"'),
         ("no-init", "n0 did not respond to `init` within 1 s", '"node_id":"n0"'),
         ("hang", "n0 did not respond to `init` within 1 s", "I am n0"),
         ("ignore", "n0 did not respond to `echo` within 1 s", '"type":"echo"'),
@@ -91,6 +92,14 @@ def test_a_damaged_body_is_a_mistake(body: bytes) -> None:
     line = b'{"src": "n0", "dest": "c0", "body": %b}' % body
     with pytest.raises(ProgramMistake, match=r"^n0 printed"):
         decode_body("n0", line, parse_line("n0", line)[3])
+
+
+@pytest.mark.parametrize(
+    ("line", "hint"), [(b"\xef\xbb\xbf{}", "without a BOM"), (b'{"Src": "n0"}', "is spelled `Src`")]
+)
+def test_a_line_that_looks_like_a_message_gets_a_specific_hint(line: bytes, hint: str) -> None:
+    with pytest.raises(ProgramMistake, match=hint):
+        parse_line("n0", line)
 
 
 def test_a_deeply_nested_response_is_a_mistake() -> None:

@@ -7,6 +7,7 @@ A body that goes from one node to another is never decoded. It arrives byte for 
 
 from __future__ import annotations
 
+import codecs
 import json
 from typing import Any
 
@@ -77,6 +78,8 @@ def _is_too_deep(body: Body) -> bool:
 
 
 def _explain(node: str, line: bytes, error: Exception) -> mistakes.ProgramMistake:
+    if line.startswith(codecs.BOM_UTF8):
+        return mistakes.byte_order_mark(node, line)
     if not line.lstrip().startswith(b"{"):
         return mistakes.not_a_message(node, line)
     try:
@@ -86,5 +89,7 @@ def _explain(node: str, line: bytes, error: Exception) -> mistakes.ProgramMistak
     for field, expected, noun in (("src", str, "a string"), ("dest", str, "a string"), ("body", dict, "an object")):
         if not isinstance(message.get(field), expected):
             problem_of_field = f"is not {noun}" if field in message else "is missing"
+            if field not in message and field.title() in message:  # a Go struct without JSON tags
+                problem_of_field = f"is spelled `{field.title()}`"
             return mistakes.invalid_envelope(node, line, f"`{field}` {problem_of_field}")
     return mistakes.invalid_json(node, line, str(error))  # such as NaN, which only Python's parser accepts

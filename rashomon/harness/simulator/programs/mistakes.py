@@ -33,6 +33,14 @@ def not_a_message(node: str, line: bytes) -> ProgramMistake:
     return _with_line(f"{node} printed a line to stdout that is not a message: print logs to stderr instead", line)
 
 
+def byte_order_mark(node: str, line: bytes) -> ProgramMistake:
+    return _with_line(f"{node} printed a byte order mark to stdout: write UTF-8 without a BOM", line)
+
+
+def not_swapped(node: str, line: bytes, client: str) -> ProgramMistake:
+    return _with_line(f"{node} sent the response for {client} to itself: swap the request's `src` and `dest`", line)
+
+
 def invalid_json(node: str, line: bytes, problem: str) -> ProgramMistake:
     return _with_line(
         f"{node} printed a line that is not valid JSON ({problem}): print each message as one JSON object on a line of "

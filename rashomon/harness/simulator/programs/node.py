@@ -261,7 +261,7 @@ class Node:
         if lines and (self._lines_left < 0 or self._bytes_left < 0):
             raise self._flood(lines[-1])
         for line in lines:
-            if line and line != b"\r":
+            if line and not line.isspace():
                 self.last_line_ns, self._asked_ns = self._loop.now, None
                 self.on_line(self, line)
 

@@ -103,6 +103,8 @@ class Router:
             kind = self._add_type(kind)
         if source in self._clients:
             self._sent_with_clients += target not in self._clients
+            if target == sender and kind.endswith("_ok"):
+                raise mistakes.not_swapped(sender, line, source)
         receiver = self._nodes.get(target)
         if receiver is not None:
             self._send(
