@@ -1,6 +1,6 @@
 """Measures how many messages the router of programs moves per CPU-second of the harness, in real runs.
 
-    python bench/router.py [--seconds 10] [--profile]
+    python bench/router.py [--seconds 20] [--profile]
 
 Each run floods broadcasts between 25 Go nodes. The CPU time is that of the whole harness from the start of the nodes until the
 trace is saved, so it includes the clients, the history and the logs. The baseline is a loop that only decodes and encodes the
@@ -44,7 +44,7 @@ def baseline_per_second(count: int = 100_000) -> float:
 def measure(topology: str, rate: int, seconds: float) -> tuple[int, float]:
     """Return the number of messages in one run, and the CPU seconds of the harness."""
     campaign = {
-        "systems": {"maelstrom": {"bin": program("go/flood")[0], "topology": topology}},
+        "systems": {"maelstrom": {"bin": program("go/flood")[0], "topology": topology, "clock": "real"}},
         "workloads": {"broadcast": {"quiet_seconds": 1}},
         "replicas": 25,
         "duration_seconds": seconds,
@@ -63,7 +63,7 @@ def measure(topology: str, rate: int, seconds: float) -> tuple[int, float]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--seconds", type=float, default=10.0, help="the duration of each run")
+    parser.add_argument("--seconds", type=float, default=20.0, help="the duration of each run")
     parser.add_argument("--profile", action="store_true", help="profile the first case instead")
     arguments = parser.parse_args()
     if arguments.profile:
@@ -71,6 +71,7 @@ def main() -> None:
             measure(*next(iter(CASES.values())), arguments.seconds)
         pstats.Stats(profile).sort_stats("tottime").print_stats(30)
         return
+    measure("grid", 100, 0.1)  # imports the modules that a run loads on first use
     baseline = baseline_per_second()
     print(f"baseline: {baseline:,.0f} messages decoded and encoded per CPU-second; goal: {GOAL_PER_SECOND:,} routed")
     for name, (topology, rate) in CASES.items():

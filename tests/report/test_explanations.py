@@ -3,18 +3,24 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 from typing import Any
 
 import pytest
+from click.testing import CliRunner
 from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.models.eventual_counter.model import EventualCounter
+from rashomon.harness.cli.main import main
 from rashomon.harness.report.narration.bodies import describe_body
 from rashomon.harness.report.narration.details import narrate_details
 from rashomon.harness.report.page import report_page
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.report.run_directory import RunDirectory
+from rashomon.harness.report.trace_file import stream_steps
+from tests.simulator.programs.support import both_clocks
+from tests.support.programs import program
 from tests.support.scripted_traffic import ScriptedTraffic
 
 GOSSIP = {"message": 157}
@@ -197,6 +203,33 @@ def test_the_steps_of_a_program_fold_its_retries(run: ScriptedTraffic) -> None:
             "n3 replies to p0's read: ok, []",
         ]
     )
+
+
+def test_a_trace_may_have_numbers_as_message_types(run: ScriptedTraffic, tmp_path: Path) -> None:
+    run.send("n1", "n3", {"type": 7, **GOSSIP}, "lost")
+    (tmp_path / "trace.jsonl").write_text("\n".join(map(json.dumps, run.steps)))
+    run.steps = list(stream_steps(tmp_path))
+    assert why_n3_lacks_it(run).startswith("n3 never received 157: n1 sent it once")
+
+
+@pytest.mark.slow
+@both_clocks
+def test_a_run_explains_its_finding_everywhere(tmp_path: Path, clock: str) -> None:
+    options = (
+        f"-w broadcast --node-count 2 --time-limit 1.5 --rate 200 --quiet-seconds 2 --nemesis partition --clock {clock}"
+    )
+    arguments = [*options.split(), "--seed", "1", "--shrink-seconds", "0", "--results", str(tmp_path)]
+    output = (
+        CliRunner()
+        .invoke(main, ["maelstrom", "test", *arguments, "--bin", *program("go/broadcast", "no-retries")])
+        .output
+    )
+    directory = next(tmp_path.rglob("results.json")).parent
+    for text in (output, *((directory / name).read_text() for name in ("results.json", "report.html", "junit.xml"))):
+        assert re.search(
+            r"n. never received \d+: n. sent it once, at \S+ s, and the partition dropped it", " ".join(text.split())
+        )
+    assert output.count("still lacks") == 1 and ": gossip {messages: [" in output
 
 
 def test_any_body_has_a_short_description() -> None:

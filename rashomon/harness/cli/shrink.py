@@ -343,7 +343,7 @@ def _print_explanation(out: Console, shrunk: ShrinkResult, result: RunResult) ->
     print_finding(out, f"[bold red]{escape(finding.qualified_label)}[/]", finding)
     for saved in result.findings:
         if (saved.checker, saved.anomaly) == shrunk.finding.kind:
-            print_explanation(out, saved)
+            print_explanation(out, saved, indent="  ")
             break
     path = shlex.quote(str(directory))
     repeat = (

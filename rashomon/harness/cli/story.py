@@ -62,16 +62,16 @@ def print_story(out: Console, story: Story) -> None:
     out.print()
 
 
-def print_explanation(out: Console, finding: Finding, with_messages: bool = False) -> None:
+def print_explanation(out: Console, finding: Finding, with_messages: bool = False, indent: str = "      ") -> None:
     """Print what the messages behind a finding about a program show, and optionally these messages."""
     if (explanation := finding.explanation) is None:
         return
     if explanation.summary:
-        print_indented(out, f"      [bold]{escape(explanation.summary)}[/]", "        ")
+        print_indented(out, f"{indent}[bold]{escape(explanation.summary)}[/]", f"{indent}  ")
     if with_messages and explanation.messages:
-        out.print("      The messages behind this finding:")
+        out.print(f"{indent}The messages behind this finding:")
         for line in explanation.lines:
-            print_indented(out, f"      {escape(line)}", " " * 18)
+            print_indented(out, f"{indent}{escape(line)}", indent + _TEXT_INDENT)
 
 
 def _print_condition(out: Console, condition: CheckedCondition) -> None:

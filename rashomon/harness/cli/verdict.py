@@ -124,11 +124,15 @@ def _findings_to_print(findings: list[Finding]) -> list[Finding]:
     yet.
 
     A later checker's finding, such as a crash, often explains the other findings, so it must not be hidden. If several
-    findings have the same text, only the first is kept.
+    findings have the same text, only the first is kept. Findings with messages are long, so each anomaly is explained once.
     """
+    explained: set[str] = set()
     first_by_sentence: dict[str, Finding] = {}
     for finding in findings:
-        first_by_sentence.setdefault(finding.sentence, finding)
+        if finding.anomaly not in explained:
+            first_by_sentence.setdefault(finding.sentence, finding)
+        if finding.explanation is not None:
+            explained.add(finding.anomaly)
     findings = list(first_by_sentence.values())
     shown = findings[:_MAX_FIRST_FINDINGS]
     for finding in findings[_MAX_FIRST_FINDINGS:]:

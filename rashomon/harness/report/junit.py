@@ -74,7 +74,8 @@ def _case(suite: ElementTree.Element, run: Summary) -> str | None:
         ElementTree.SubElement(properties, "property", name="failover_seconds", value=f"{run.failover_seconds:.3f}")
     kind = _problem(run)
     repeat = f"To repeat {'the check' if run.interactive else 'it'}: {run.replay}"
-    details = valid_xml("\n".join([*_explanation(run), repeat]))
+    caveats = [f"Not replayable: {run.divergence}"] if run.divergence else []
+    details = valid_xml("\n".join([*_explanation(run), repeat, *caveats]))
     if kind is None:
         ElementTree.SubElement(case, "system-out").text = details
     else:
@@ -97,6 +98,8 @@ def _explanation(run: Summary) -> list[str]:
     for finding, sentence in zip(run.findings, run.sentences, strict=True):
         text = split_finding(finding.checker, plain_text(finding.anomaly), sentence)
         lines += [f"- {text.headline}", *(f"  {detail}" for detail in text.details)]
+        if finding.explanation and finding.explanation.summary:
+            lines.append(f"  {plain_text(finding.explanation.summary)}")
     if run.findings_total > len(run.findings):
         lines.append(f"- and {run.findings_total - len(run.findings)} more findings")
     return lines

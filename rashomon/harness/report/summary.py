@@ -94,6 +94,8 @@ class Summary:
     """Whether `failover_seconds` is a lower bound, because no write succeeded after the fault."""
     limits: str = ""
     """A sentence about the limits of `require`. Empty if there are none, or if the verdict's reason covers them."""
+    divergence: str = ""
+    """A sentence about how a second run of the programs differed from the first. Empty unless they differed."""
 
     @property
     def outcome(self) -> str:
@@ -183,6 +185,7 @@ def summarize(result: RunResult, operations: Iterable[DisplayedOperation] = ()) 
         is_failover_unfinished=any(
             failover.get("ended") is False for failover in as_dictionaries(availability.get("failovers"))
         ),
+        divergence=_text(result.divergence),
         limits=_text(limits_sentence(result)),
     )
 

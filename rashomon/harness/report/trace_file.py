@@ -11,6 +11,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any
 
+from rashomon.harness.report.text import value_text
 from rashomon.harness.simulator.trace import DROPPED, MAX_STEPS, Step
 from rashomon.node.protocol import Protocol
 from rashomon.node.protocols import PROTOCOLS
@@ -89,7 +90,11 @@ def _parse_step(line: str) -> Step | None:
     if not all(type(step.get(name)) is expected for name, expected in types.items()) or abs(step["time"]) >= 2**63:
         return None
     message = step.get("message", {})
-    return step if isinstance(message, dict) and isinstance(message.get("type", ""), str) else None
+    if not isinstance(message, dict):
+        return None
+    if not isinstance(message.get("type", ""), str):  # a program may number its types
+        message["type"] = value_text(message["type"])
+    return step
 
 
 def find_protocol(name: str) -> type[Protocol] | None:
