@@ -36,6 +36,7 @@ STAND_INS = {
 }
 """The workloads that have no built-in state machine, each with a subclass that has a state machine for tests."""
 TRANSFERS = "tests.support.rule_stores:TransfersOnMachine"
+_KILL = "faults: {kill: {at_seconds: [4], for_seconds: 1}}\n"
 _OVERWRITE = "writing the same value again at once changes nothing"
 _REPEATING = (AppliesWritesTwice, AppliesWritesAgainLater)
 UNOBSERVABLE = {
@@ -60,12 +61,12 @@ UNOBSERVABLE = {
 }
 
 
-def check_store(tmp_path, store, workload, rate=100, more=""):
+def check_store(tmp_path, store, workload, rate=100, more="", kills=True):
     """Return the results of the workload's own checkers. The simulator's see inside the store, so they are left out."""
     (tmp_path / "campaign.yaml").write_text(
         f"systems: ['{store.__module__}:{store.__name__}']\nworkloads: {workload}\ncluster: simulated\nreplicas: 1\n"
         f"duration_seconds: 12\nclients: {{rate_per_second: {rate}}}\n"
-        f"faults: {{kill: {{at_seconds: [4], for_seconds: 1}}}}\n{more}"
+        f"{_KILL if kills else ''}{more}"
     )
     (spec,) = load_campaign(tmp_path / "campaign.yaml")
     print("seed", spec.seed)
@@ -77,7 +78,10 @@ def check_store(tmp_path, store, workload, rate=100, more=""):
 @pytest.mark.parametrize("workload", [*(name for name in WORKLOADS.paths if WORKLOADS[name].machine), *STAND_INS])
 def test_a_broken_store_is_a_violation_and_a_correct_one_is_valid(tmp_path, workload, store):
     expected = "valid" if store is Correct or (workload, store) in UNOBSERVABLE else "violation"
-    results = check_store(tmp_path, store, STAND_INS.get(workload, workload), rate=30 if workload in STAND_INS else 100)
+    if workload in STAND_INS:  # adds of unknown outcome, which a kill causes, can account for a small error in a sum
+        results = check_store(tmp_path, store, STAND_INS[workload], rate=30, kills=store in (Correct, ForgetsOnRestart))
+    else:
+        results = check_store(tmp_path, store, workload)
     assert worst(result.verdict for result in results) == expected, [result.sentence for result in results]
 
 
