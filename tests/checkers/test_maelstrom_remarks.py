@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 import pytest
@@ -9,7 +10,9 @@ import pytest
 from rashomon import check
 from rashomon.harness.checkers.maelstrom_gaps import MaelstromGap
 from rashomon.harness.checkers.maelstrom_remarks import add_maelstrom_remarks
+from rashomon.harness.history.message_counts import MessageCounts
 from tests.checkers.test_isolation import events
+from tests.support.scripted_traffic import ScriptedTraffic
 
 
 def gaps_of(history: Any, model: str) -> list[MaelstromGap]:
@@ -51,3 +54,16 @@ def test_a_key_that_vanishes(last: tuple[str, Any, Any], gaps: list[MaelstromGap
 )
 def test_transactions(text: str, level: str, gaps: list[MaelstromGap]) -> None:
     assert gaps_of(events(text), level) == gaps
+
+
+@pytest.mark.parametrize(("has_programs", "verdict"), [(True, "valid"), (False, "violation")])
+def test_the_history_file_of_a_program_may_have_stale_reads(tmp_path, has_programs: bool, verdict: str) -> None:
+    run = ScriptedTraffic()
+    run.add("n1", 5)
+    run.invoke("n2", "read")
+    run.complete([])
+    run.final_reads(n1=[5], n2=[5])
+    counts = {**MessageCounts().as_event(), "time": run.now, "index": len(run.history)}
+    path = tmp_path / "copy.jsonl"
+    path.write_text("".join(f"{json.dumps(event)}\n" for event in run.history + [counts] * has_programs))
+    assert check(path).verdict == verdict

@@ -134,7 +134,7 @@ def check(
             if record.is_from_rows:
                 name_of_model = model if isinstance(model, str) else getattr(model, "name", "")
                 interpret_results(record, initial, traits_by_name(name_of_model).write_may_be_rejected)
-        is_from_maelstrom = reader is not None and _is_from_maelstrom(reader, record)
+        is_from_maelstrom = record.is_from_programs or (reader is not None and _is_from_maelstrom(reader, record))
         wants_order = consistency is not None or linearization
         named = model
         if model == AUTO:

@@ -25,6 +25,7 @@ from typing import Any, Literal
 from msgspec import Struct
 
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, BadHistory, Event
+from rashomon.harness.history.message_counts import MESSAGES
 
 Outcome = Literal["ok", "info", "fail"]
 
@@ -114,6 +115,8 @@ class PairedOperations:
     """Whether the history records when operations began. If not, only the order within each process is known."""
     lines: Sequence[int] = field(default=(), repr=False, compare=False)
     """The line number on which each event or row ends. Empty if the history is not a file, or if several share a line."""
+    is_from_programs: bool = False
+    """Whether the history is that of a run of programs that speak Maelstrom's protocol."""
 
 
 def pair_events(
@@ -137,7 +140,7 @@ def pair_events(
     """The pending operation of each process."""
     operations: list[HistoryOperation] = []
     last_time = 0
-    are_final = False
+    are_final = counts_messages = False
     first_uninvoked = ""
     """The error message to raise if an invocation appears in a history that began with only completions."""
     has_invocations = needs_invocations
@@ -145,6 +148,7 @@ def pair_events(
         process = event.get("process")
         if process in (NEMESIS, HARNESS):
             are_final = are_final or (process == HARNESS and event.get("value") == FINAL_READS)
+            counts_messages = counts_messages or (process == HARNESS and event.get("f") == MESSAGES)
             continue
         time = event.get("time", position)
         if not isinstance(time, int) or (time < last_time and has_invocations):
@@ -184,6 +188,7 @@ def pair_events(
             finished(operation, operation.index)
     record = without_failed(operations)
     record.has_invocations, record.is_from_run = not first_uninvoked, are_final
+    record.is_from_programs = counts_messages
     return record
 
 

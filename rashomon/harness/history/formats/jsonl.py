@@ -40,6 +40,7 @@ from rashomon.harness.history.formats.text import (
     open_text,
 )
 from rashomon.harness.history.formats.transactions import StepCollector
+from rashomon.harness.history.message_counts import MESSAGES
 from rashomon.harness.history.operations import (
     FINAL,
     TRANSACTION,
@@ -217,7 +218,7 @@ def read_operations(
     operations: list[HistoryOperation] = []
     pending_operations: dict[int | str, HistoryOperation] = {}
     """The pending operation of each process."""
-    has_times = are_final = False
+    has_times = are_final = counts_messages = False
     latest = 0
     try:
         for position, event in enumerate(chain.from_iterable(lines)):
@@ -238,6 +239,7 @@ def read_operations(
                     return None
                 if process in (NEMESIS, HARNESS):
                     are_final = are_final or (process == HARNESS and event.value == FINAL_READS)
+                    counts_messages = counts_messages or (process == HARNESS and event.f == MESSAGES)
                     continue
             if time < latest:
                 return None
@@ -282,7 +284,7 @@ def read_operations(
         return None
     record = without_failed(operations)
     record.has_times, record.lines = has_times or not operations, line_numbers
-    record.is_from_run = are_final
+    record.is_from_run, record.is_from_programs = are_final, counts_messages
     return None if latest > MAX_TIME_NS else record
 
 
