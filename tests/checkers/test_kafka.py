@@ -146,7 +146,7 @@ def test_a_poll_that_skips_a_message() -> None:
         ]
     )
     assert explanation(*sends, poll(0, [1, 8]), final)[-1] == snapshot(
-        "Maelstrom would let this pass: it compares a poll only with the same client's previous poll, and not with the requested offset."
+        "The violation is real, but Maelstrom would let this pass: it compares a poll only with the same client's previous poll, and not with the requested offset."
     )
     assert explanation(*sends, poll(0, [0, 7], [2, 9])) == snapshot(
         [
@@ -190,7 +190,7 @@ def test_a_sender_whose_offsets_go_back() -> None:
             "p0 sent 7 and was given offset 1 between 1.000 s and 2.000 s.",
             "p0 sent 8 and was given offset 0 between 5.000 s and 6.000 s.",
             "The later message needs an offset above 1.",
-            "Maelstrom would let this pass: it does not compare the offsets of a client's sends across an assignment of other keys.",
+            "The violation is real, but Maelstrom would let this pass: it does not compare the offsets of a client's sends across an assignment of other keys.",
         ]
     )
     assert verdict(send(7, 1), send(8, 0, 4), poll_all([0, 8], [1, 7])) == "valid"
@@ -204,7 +204,7 @@ def test_a_committed_offset_that_nobody_reached() -> None:
             "p0 sent 8 and was given offset 1 between 3.000 s and 4.000 s.",
             "p3 was told that offset 2 is committed between 9.000 s and 10.000 s.",
             "No client had polled as far as offset 1 by then, so a consumer that resumes at 2 misses that message.",
-            "Maelstrom would let this pass: it does not check committed offsets.",
+            "The violation is real, but Maelstrom would let this pass: it does not check committed offsets.",
         ]
     )
     assert verdict(*calls, assign({"a": 1}), final) == "valid"
@@ -218,7 +218,7 @@ def test_a_message_that_the_final_polls_miss() -> None:
             "p0 sent 7 and was given offset 0 between 1.000 s and 2.000 s.",
             "p2 polled the whole log and received nothing between 5.000 s and 6.000 s.",
             "The final polls reached the end of the log, and none of them returned the message.",
-            "Maelstrom would let this pass: it does not count a message as lost if any poll has ever returned it.",
+            "The violation is real, but Maelstrom would let this pass: it does not count a message as lost if any poll has ever returned it.",
         ]
     )
 

@@ -76,7 +76,7 @@ def test_only_maelstrom_programs_get_the_remark_and_only_if_maelstrom_would_pass
         return result.findings[0].sentence.splitlines()[-1]
 
     assert last_line([read(1, []), read(0, [7])], True) == snapshot(
-        "Maelstrom would let this pass: it counts an element as lost only if the very last read lacks it, whichever node that read goes to."
+        "The violation is real, but Maelstrom would let this pass: it counts an element as lost only if the very last read lacks it, whichever node that read goes to."
     )
     assert "Maelstrom" not in last_line([read(1, []), read(0, [7])], False)
     assert "Maelstrom" not in last_line([read(0, [7]), read(1, [])], True)
@@ -167,7 +167,7 @@ The other nodes ended with 14 (n0) and 4 (n1).\
 A read returned 3, which is not the sum of any of the adds.
 p1 read 3 (n1) by 5.000 s.
 By then, 2 adds had begun and not failed, so the sum could be between -2 and 4, but not 3.
-Maelstrom would let this pass: it checks only the final reads of a counter.\
+The violation is real, but Maelstrom would let this pass: it checks only the final reads of a counter.\
 """,
         ]
     )
@@ -211,7 +211,7 @@ The ID 1 was generated twice.
 p0 received 1 (n0) at 1.000 s.
 p0 received 1.0 (n0) at 3.000 s.
 JSON has only one type of number, so these IDs are equal.
-Maelstrom would let this pass: it treats an integer and the equal floating-point number as different IDs.\
+The violation is real, but Maelstrom would let this pass: it treats an integer and the equal floating-point number as different IDs.\
 """)
     assert "Maelstrom" not in generated({"a": 1, "b": 2}, {"b": 2, "a": 1}).findings[0].sentence
 

@@ -156,10 +156,14 @@ def counter_summary(*calls: tuple[str, str, int], final: int) -> str:
 
 def test_a_write_that_overwrites_an_unread_value() -> None:
     assert counter_summary(("n2", "read", 0), ("n1", "write", 2), ("n2", "write", 3), final=3) == snapshot(
-        'n2 overwrote the key "k" in seq-kv at 8.000 s, without having read the value 2 that n1 stored at 6.000 s. A `read` followed by a `write` is not atomic.'
+        'n2 overwrote the key "k" in seq-kv at 8.000 s, without having read the value 2 that n1 stored at 6.000 s. A `read` followed by a `write` is not atomic: use `cas`, and retry if it fails.'
     )
     assert counter_summary(("n1", "write", 2), ("n2", "read", 2), ("n2", "write", 3), final=3) == ""
     assert counter_summary(("n2", "read", 0), ("n1", "write", 2), ("n2", "cas", 3), final=3) == ""
+
+
+def test_a_write_that_seq_kv_may_have_executed_on_an_old_state_proves_nothing() -> None:
+    assert counter_summary(("n1", "write", 1), ("n2", "read", 1), ("n1", "write", 3), ("n2", "write", 1), final=3) == ""
 
 
 def test_a_stale_read_from_a_service() -> None:

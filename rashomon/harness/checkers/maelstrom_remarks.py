@@ -18,7 +18,9 @@ def _with_remark(finding: Finding, result: CheckResult) -> Finding:
     gap = finding.maelstrom_gap or _derived_gap(finding, result)
     if gap is None:
         return finding
-    return replace(finding, sentence=f"{finding.sentence}\nMaelstrom would let this pass: {gap.value}.")
+    return replace(
+        finding, sentence=f"{finding.sentence}\nThe violation is real, but Maelstrom would let this pass: {gap.value}."
+    )
 
 
 def _derived_gap(finding: Finding, result: CheckResult) -> MaelstromGap | None:

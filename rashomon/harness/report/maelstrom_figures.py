@@ -63,7 +63,7 @@ class MaelstromFigures:
                 for quantile, name in _HIGH_QUANTILES.items()
                 if quantile in latencies
             ]
-            lost = f"; without the lost elements ({self.stability.lost:,})" if self.stability.lost else ""
+            lost = f"; not counting {self.stability.lost:,} lost" if self.stability.lost else ""
             yield FigureText(
                 "stable-latencies",
                 f"{latencies[0.5]:,.0f} ms",

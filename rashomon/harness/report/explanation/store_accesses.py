@@ -5,7 +5,7 @@ The protocol defines the messages of services, so their meaning is known, unlike
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Collection, Hashable, Iterator, Sequence
 from typing import Any, NamedTuple
 
@@ -15,6 +15,8 @@ from rashomon.harness.report.narration.bodies import describe_json, words_in
 from rashomon.harness.systems.maelstrom.errors import ErrorCode, error_code
 from rashomon.harness.systems.maelstrom.services import SERVICE_NAMES
 
+_SEQUENTIAL_STORE, _EVENTUAL_STORE = "seq-kv", "lww-kv"
+_RECENT_VALUES = 128  # well above the number of old states that this store keeps
 _CHANGES = ("write_ok", "cas_ok")
 
 
@@ -23,6 +25,8 @@ class _StoreAccess(NamedTuple):
 
     request: SentMessage
     response: SentMessage
+    may_be_void: bool = False
+    """Whether this is a change that the service may have executed on an old state, in which it changed nothing."""
 
     @property
     def node(self) -> str:
@@ -76,11 +80,19 @@ class StoreAccesses:
         unmatched = {
             change.source: change.number for change in responses if change.type in _CHANGES and not change.request
         }
+        recent: dict[Hashable, deque[Hashable]] = defaultdict(lambda: deque(maxlen=_RECENT_VALUES))
         for response in responses:
             request = response.request
             if request and response.number > unmatched.get(response.source, -1) and _is_access(request, response):
                 key = self._keys[request] = response.source, canonical(request.body.get("key"))
-                self._by_key[key].append(_StoreAccess(request, response))
+                access = _StoreAccess(request, response)
+                if response.source == _SEQUENTIAL_STORE and not access.is_read:
+                    value = canonical(access.value)
+                    if request.type == "cas" and recent[key] and value == canonical(request.body.get("from")):
+                        continue
+                    access = access._replace(may_be_void=request.type == "write" and value in recent[key])
+                    recent[key].append(value)
+                self._by_key[key].append(access)
 
     def stale_read(
         self, messages: Sequence[SentMessage], values: Collection[str], lacking: bool = False
@@ -93,7 +105,7 @@ class StoreAccesses:
             change = None
             for access in self._by_key[key]:
                 if not access.is_read:
-                    change = access
+                    change = None if access.may_be_void else access
                 elif access.request is request and change and not change.has_value_of(access):
                     if lacking and not change.has_more_than(access, values):
                         break
@@ -111,7 +123,8 @@ class StoreAccesses:
         """Describe the first overwrite that undid a change of a key that `messages` read."""
         reads = [message for message in messages if message.type == "read"]
         for overwrite in self._overwrites(reads):
-            is_change = (overwrite.lost.value or None) != (overwrite.read.value or None)
+            before = overwrite.read.value or None  # a missing key counts as 0
+            is_change = before not in (overwrite.lost.value or None, overwrite.write.value or None)
             if is_change and overwrite.is_race and overwrite.write.response.time_ns <= reads[-1].time_ns:
                 return _describe_overwrite(overwrite, ())
         return None
@@ -133,10 +146,11 @@ class StoreAccesses:
                 if (
                     change
                     and access.request.type == "write"
+                    and not access.may_be_void
                     and (read := _outdated_read(reads[access.node], change, access))
                 ):
                     yield _Overwrite(read, change, access)
-                change = access
+                change = None if access.may_be_void else access
 
 
 def _outdated_read(reads: Sequence[_StoreAccess], change: _StoreAccess, write: _StoreAccess) -> _StoreAccess | None:
@@ -160,7 +174,7 @@ def _describe_stale_read(change: _StoreAccess, read: _StoreAccess, focus: Collec
         f"although it had acknowledged {change.node}'s change to {describe_json(change.value, focus)} at "
         f"{seconds(change.response.time_ns)}. Reads from {service} can be stale."
     )
-    return TracedCause(summary, [*change, *read])
+    return TracedCause(summary, [*change.request.exchange, *read.request.exchange])
 
 
 def _is_access(request: SentMessage, response: SentMessage) -> bool:
@@ -170,10 +184,12 @@ def _is_access(request: SentMessage, response: SentMessage) -> bool:
 
 
 def _describe_overwrite(overwrite: _Overwrite, focus: Collection[str]) -> TracedCause:
-    read, lost, write = overwrite
+    _, lost, write = overwrite
+    has_atomic_cas = write.request.target != _EVENTUAL_STORE
+    advice = "use `cas`, and retry if it fails" if has_atomic_cas else "give each node its own key"
     summary = (
         f"{write.node} overwrote the key {write.key_name} in {write.request.target} at {seconds(write.response.time_ns)}, "
         f"without having read the value {describe_json(lost.value, focus)} that {lost.node} stored at "
-        f"{seconds(lost.response.time_ns)}. A `read` followed by a `write` is not atomic."
+        f"{seconds(lost.response.time_ns)}. A `read` followed by a `write` is not atomic: {advice}."
     )
-    return TracedCause(summary, [*read, *lost, *write])
+    return TracedCause(summary, [message for access in overwrite for message in access.request.exchange])

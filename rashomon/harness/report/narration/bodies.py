@@ -10,7 +10,7 @@ from rashomon.harness.report.text import plain_text
 
 ENVELOPE_FIELDS = ("type", "msg_id", "in_reply_to")
 _OMITTED = "..."
-_MAX_ENTRIES = 6
+MAX_ENTRIES = 6
 _MAX_OBJECTS = 3
 _MAX_DEPTH = 4
 _MAX_STRING_LENGTH = 60
@@ -48,7 +48,7 @@ def abbreviate(value: Any, focus: Collection[str] = (), depth: int = 0) -> Any:
     entries = list(value.items() if isinstance(value, dict) else value)
     kept = set(range(len(entries)))
     has_objects = any(isinstance(entry, dict) for entry in entries[:1]) and _OMITTED not in value
-    if len(entries) > (_MAX_OBJECTS if has_objects else _MAX_ENTRIES):
+    if len(entries) > (_MAX_OBJECTS if has_objects else MAX_ENTRIES):
         wanted = [
             index
             for index, entry in enumerate(entries if focus else ())

@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Literal, NamedTuple, TypeGuard
 
 from rashomon.harness.history.values import show
-from rashomon.harness.report.narration.bodies import describe_body, describe_json
+from rashomon.harness.report.narration.bodies import MAX_ENTRIES, describe_body, describe_json
 from rashomon.node.describe import describe_message, describe_operation, describe_value
 from rashomon.node.protocol import Protocol
 
@@ -278,8 +278,12 @@ class ProgramNarrator(Narrator):
         return " ".join(filter(None, words))
 
     def _content(self, operation: Fields, outcome: Fields) -> str | None:
-        if isinstance(outcome.get("result"), list | dict) and not is_transaction(operation.get("value")):
-            return describe_json(outcome["result"])
+        result = outcome.get("result")
+        if isinstance(result, list | dict) and not is_transaction(operation.get("value")):
+            is_long = isinstance(result, list) and len(result) > MAX_ENTRIES
+            return (
+                f"{len(result):,} values" if is_long else describe_json(result)
+            )  # `...` would seem to hide a missing value
         return super()._content(operation, outcome)
 
 
