@@ -49,6 +49,10 @@ def pytest_configure(config: pytest.Config) -> None:
     """
     config.option.rashomon_no_skip = True
     os.environ.pop("GITHUB_STEP_SUMMARY", None)  # the commands under test must not write to the real job page
+    # pytest imports `readline`, which sets COLUMNS for child processes without updating `os.environ`. Commands would then
+    # wrap their output in parallel workers, but not in a serial run.
+    os.environ.pop("COLUMNS", None)
+    os.unsetenv("COLUMNS")
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
     if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
