@@ -20,6 +20,10 @@ EXPECTED_BY_PROBE = {
     "main_exits": ["1000 ms: joined 0"],
     "counter": ["1000 ms: megacycles 1000"],
     "naps_like_go": ["100 ms: slept 100"],
+    "two_timer_threads": ["600 ms: callback 0", "600 ms: callback 0"],
+    "wide_select": ["1000 ms: select 0", "1000 ms: neighbor 7"],
+    "long_select": ["1500 ms: select 0"],
+    "socket_timeout": ["1000 ms: recv -4"],
 }
 
 

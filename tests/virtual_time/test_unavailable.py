@@ -68,6 +68,22 @@ def test_a_network_connection(start: Start) -> None:
     )
 
 
+@pytest.mark.parametrize("use", ["read line <&3", "echo hello >&3"])
+def test_a_named_pipe_that_other_nodes_could_share(start: Start, tmp_path: Path, use: str) -> None:
+    reason = reason_for(start, shell(f"cd '{tmp_path}'; mkfifo p; exec 3<>p; {use}"))
+    assert reason == "the program uses a named pipe outside its working directory"
+
+
+def test_a_robust_mutex(start: Start) -> None:
+    assert reason_for(start, program("c/probe", "robust_mutex")) == snapshot("the program waits for a robust mutex")
+
+
+def test_timers_that_share_a_standard_signal(start: Start) -> None:
+    assert reason_for(start, program("c/probe", "two_alarms")) == snapshot(
+        "several timers of the program send signal 14 at the same time"
+    )
+
+
 def test_a_build_tool(start: Start) -> None:
     assert reason_for(start, shell("cp /bin/true go; exec ./go run .")) == snapshot(
         "the program starts the build tool `go` (build first, and test the executable)"
@@ -106,6 +122,37 @@ def test_a_long_chain_of_callbacks_causes_no_timeout(tmp_path: Path) -> None:
     with pytest.raises(NeedsRealTime) as raised:
         simulate(spec_of(tmp_path, options={"clock": "virtual"}, replicas=1))
     assert raised.value.reason == snapshot("n0 polled without sleeping for a second while a request was waiting")
+
+
+_PRINTING_NODE = """
+import json, select, sys
+def send(dest, **body): print(json.dumps({"src": "n0", "dest": dest, "body": body}), flush=True)
+for message in map(json.loads, sys.stdin):
+    body = message["body"]
+    for step in range(STEPS.pop(body["type"], 0)):
+        select.select([], [], [], 0)
+        if step % 200 == 0: send("n0", type="heartbeat")
+    if "msg_id" in body:
+        send(message["src"], type=body["type"] + "_ok", in_reply_to=body["msg_id"], echo=body.get("echo"))
+"""
+
+
+@pytest.mark.parametrize(
+    ("steps", "expected"),
+    [
+        ({"init": 20_000}, "n0 polled without sleeping for a second while a request was waiting"),
+        ({"echo": 20_000}, "a request timed out while n0 polled without sleeping"),
+        ({"echo": 1_500}, None),
+    ],
+)
+def test_a_chain_of_callbacks_that_keeps_printing(tmp_path: Path, steps: dict[str, int], expected: str | None) -> None:
+    write_program(tmp_path / "node.py", f"#!{PYTHON} -IS\nSTEPS = {steps}{_PRINTING_NODE}")
+    reason = None
+    try:
+        simulate(spec_of(tmp_path, options={"clock": "virtual"}, replicas=1, clients={"timeout_seconds": 1}))
+    except NeedsRealTime as error:
+        reason = error.reason
+    assert reason == expected
 
 
 def test_ptrace_is_forbidden() -> None:

@@ -12,6 +12,7 @@ import select
 import stat
 from collections.abc import Mapping
 from enum import Enum, auto
+from pathlib import Path
 
 from rashomon.harness.virtual_time import linux
 from rashomon.harness.virtual_time.tracing import TraceeDied
@@ -37,6 +38,10 @@ class DescriptorCopy:
         status = os.fstat(descriptor)
         self.identity = (status.st_dev, status.st_ino)
         self.kind = _kind_of(status)
+        self.fifo_path: bytes | None = None
+        """The real path of the file, if it is a named pipe."""
+        if stat.S_ISFIFO(status.st_mode) and (path := Path(f"/proc/self/fd/{descriptor}").readlink()).is_absolute():
+            self.fifo_path = bytes(path)
 
 
 def _kind_of(status: os.stat_result) -> OpenFileKind:

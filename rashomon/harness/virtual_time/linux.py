@@ -99,6 +99,11 @@ def signal_sets(tid: int) -> SignalSets:
     return SignalSets(field(b"SigPnd") | field(b"ShdPnd"), field(b"SigBlk"), field(b"SigIgn"), field(b"SigCgt"))
 
 
+def descriptor_slots(tid: int) -> int:
+    """Return the current size of a thread's descriptor table; see FDSize in proc(5)."""
+    return int(Path(f"/proc/{tid}/status").read_bytes().partition(b"\nFDSize:")[2].split()[0])
+
+
 def thread_state(tid: int) -> tuple[str, float]:
     """Return a thread's state, such as R (running) or S (sleeping), and a CPU time that grows while the thread runs."""
     return _read_stat(f"/proc/{tid}/task/{tid}/stat")

@@ -75,6 +75,10 @@ class TracedProgram:
         self._last_id += 1
         return self._last_id
 
+    def has_assigned_id(self, number: int) -> bool:
+        """Say whether a number is the virtual ID of a thread, which may have ended."""
+        return self.harness_id < number <= self._last_id
+
     def add_process(self, process: TracedProcess) -> None:
         self.processes[process.virtual_id] = process
         self.virtual_ids_by_pid[process.pid] = process.virtual_id

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import ctypes
 import errno
+import itertools
 import os
 import struct
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 from rashomon.harness.virtual_time import linux
@@ -19,6 +20,7 @@ from rashomon.harness.virtual_time.x86_64 import ARGUMENT_REGISTERS, ORIG_RAX, R
 PTRACE_CONT, PTRACE_GETREGS, PTRACE_SETREGS, PTRACE_SYSCALL = 7, 12, 13, 24
 PTRACE_SETOPTIONS, PTRACE_GETEVENTMSG, PTRACE_GETSIGINFO, PTRACE_SETSIGINFO = 0x4200, 0x4201, 0x4202, 0x4203
 PTRACE_SEIZE, PTRACE_INTERRUPT, PTRACE_GETSIGMASK, PTRACE_SETSIGMASK = 0x4206, 0x4207, 0x420A, 0x420B
+PTRACE_PEEKSIGINFO, PTRACE_PEEKSIGINFO_SHARED = 0x4209, 1
 
 EVENT_FORK, EVENT_VFORK, EVENT_CLONE, EVENT_EXEC, EVENT_SECCOMP = 1, 2, 3, 4, 7
 _OPTION_TRACESYSGOOD = 1  # distinguishes system call stops from SIGTRAP
@@ -271,6 +273,16 @@ class Tracee:
         buffer = ctypes.create_string_buffer(linux.SIGINFO_SIZE)
         self._request(PTRACE_GETSIGINFO, 0, ctypes.addressof(buffer))
         return buffer.raw
+
+    def pending_siginfos(self) -> Iterator[bytes]:
+        """Yield the `siginfo_t` of each signal that is pending for the thread or for its process."""
+        buffer = ctypes.create_string_buffer(linux.SIGINFO_SIZE)
+        for flags in (0, PTRACE_PEEKSIGINFO_SHARED):
+            for position in itertools.count():
+                query = ctypes.create_string_buffer(struct.pack("QIi", position, flags, 1))
+                if self._ptrace(PTRACE_PEEKSIGINFO, self.tid, ctypes.addressof(query), ctypes.addressof(buffer)) <= 0:
+                    break
+                yield buffer.raw
 
     def replace_siginfo(self, siginfo: bytes) -> None:
         buffer = ctypes.create_string_buffer(siginfo, linux.SIGINFO_SIZE)

@@ -8,6 +8,8 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/epoll.h>
+#include <sys/select.h>
+#include <sys/socket.h>
 #include <sys/syscall.h>
 #include <sys/timerfd.h>
 #include <time.h>
@@ -122,6 +124,58 @@ static void endless_faults(void) {
     __builtin_trap();
 }
 
+static void start_two_timers(struct sigevent event) {
+    for (int i = 0; i < 2; i++) {
+        timer_t timer;
+        timer_create(CLOCK_MONOTONIC, &event, &timer);
+        timer_settime(timer, 0, &(struct itimerspec){{0, 600 * MS}, {0, 600 * MS}}, NULL);
+    }
+    sleep(1);
+}
+
+static void two_timer_threads(void) {
+    start_two_timers((struct sigevent){.sigev_notify = SIGEV_THREAD, .sigev_notify_function = on_timer});
+}
+
+static void two_alarms(void) {
+    signal(SIGALRM, do_nothing);
+    start_two_timers((struct sigevent){.sigev_signo = SIGALRM});
+}
+
+static void wide_select(void) {
+    struct { fd_set set; long neighbor; } memory = {.neighbor = 7};
+    show("select", select(1 << 20, &memory.set, NULL, NULL, &(struct timeval){1, 0}));
+    show("neighbor", memory.neighbor);
+}
+
+static void long_select(void) { show("select", syscall(SYS_select, 0, NULL, NULL, NULL, &(struct timeval){0, 1500000})); }
+
+static void socket_timeout(void) {
+    int ends[2], data;
+    socketpair(AF_UNIX, SOCK_STREAM, 0, ends);
+    setsockopt(ends[0], SOL_SOCKET, SO_RCVTIMEO, &(struct timeval){2, 0}, sizeof(struct timeval));
+    sigaction(SIGALRM, &(struct sigaction){.sa_handler = do_nothing, .sa_flags = SA_RESTART}, NULL);
+    alarm(1);
+    show("recv", recv(ends[0], &data, sizeof data, MSG_WAITALL) < 0 ? -errno : 0);
+}
+
+static void *lock_and_end(void *mutex) {
+    pthread_mutex_lock(mutex);
+    return NULL;
+}
+
+static void robust_mutex(void) {
+    static pthread_mutex_t mutex;
+    pthread_mutexattr_t attributes;
+    pthread_t thread;
+    pthread_mutexattr_init(&attributes);
+    pthread_mutexattr_setrobust(&attributes, PTHREAD_MUTEX_ROBUST);
+    pthread_mutex_init(&mutex, &attributes);
+    pthread_create(&thread, NULL, lock_and_end, &mutex);
+    pthread_join(thread, NULL);
+    show("lock", pthread_mutex_lock(&mutex));
+}
+
 #define PROBE(name) if (!strcmp(argv[1], #name)) name()
 
 int main(int argc, char **argv) {
@@ -134,5 +188,11 @@ int main(int argc, char **argv) {
     PROBE(counter);
     PROBE(naps_like_go);
     PROBE(endless_faults);
+    PROBE(two_timer_threads);
+    PROBE(two_alarms);
+    PROBE(wide_select);
+    PROBE(long_select);
+    PROBE(socket_timeout);
+    PROBE(robust_mutex);
     return 0;
 }

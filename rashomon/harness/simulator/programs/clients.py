@@ -184,6 +184,8 @@ class ProgramClients:
 
     def _time_out(self, key: tuple[str, int]) -> None:
         if (progress := self._pending.pop(key, None)) is not None:
+            for node in self._nodes.values():  # the response may depend on any node
+                node.check_timed_out_request(self._world.loop.now - self._timeout_ns)
             self._resume(progress, TIMEOUT)
 
     # ---- responses

@@ -30,6 +30,8 @@ MAX_BYTES_PER_SECOND = 100 * 2**20
 FLOOD_SECONDS = 5
 """The limits on a node's output apply to periods of this length, so that a short burst is allowed."""
 _QUOTED_LINES = 5
+_LONG_POLLING_NS = SECOND // 10
+"""A delay for busy waiting that may contribute to a timeout. It takes about a thousand polls in a row."""
 _UNDERLINE = re.compile(r"^[ \t~^]+$", re.MULTILINE)
 """Matches a line of a traceback that points into the line above, and so means nothing once the lines are joined."""
 
@@ -71,6 +73,8 @@ class Node:
         """The time of the earliest scheduled call of `advance` for a timeout of the program."""
         self._asked_ns: int | None = None
         """The time of the first request, including `init`, since the node last printed a line."""
+        self._last_polling_ns: int | None = None
+        """The last time at which a thread's delay for busy waiting exceeded `_LONG_POLLING_NS`."""
         self._period_end_ns = 0
         self._lines_left = self._bytes_left = 0
         """How much more the node may print before `_period_end_ns`."""
@@ -215,18 +219,25 @@ class Node:
         if self._process is None:
             return
         wake_ns = self._process.advance(self._loop.now)
-        if wake_ns is not None and self._asked_ns is not None:
-            self._check_busy_waiting(self._process, self._loop.now - self._asked_ns)
+        if wake_ns is not None and self._process.busy_waiting_ns > _LONG_POLLING_NS:
+            self._last_polling_ns = self._loop.now
+            self._check_busy_waiting(self._process)
         if wake_ns is not None and (self._wake_ns is None or wake_ns < self._wake_ns):
             self._wake_ns = wake_ns
             self._loop.call_at(wake_ns, self._on_timeout, wake_ns)
 
-    def _check_busy_waiting(self, process: NodeProcess, silent_ns: int) -> None:
+    def _check_busy_waiting(self, process: NodeProcess) -> None:
         """Give up virtual time if its delays, rather than the program, may be why a request gets no response."""
-        if silent_ns > SECOND and process.busy_waiting_ns > SECOND:
+        is_silent = self._asked_ns is not None and self._loop.now - self._asked_ns > SECOND
+        if (is_silent or not self.is_ready) and process.busy_waiting_ns > SECOND:
             raise VirtualTimeUnavailable(
                 f"{self.name} polled without sleeping for a second while a request was waiting"
             )
+
+    def check_timed_out_request(self, sent_ns: int) -> None:
+        """Give up virtual time if it has delayed this node for long since a request was sent that has now timed out."""
+        if self._last_polling_ns is not None and self._last_polling_ns >= sent_ns:
+            raise VirtualTimeUnavailable(f"a request timed out while {self.name} polled without sleeping")
 
     def _on_timeout(self, wake_ns: int) -> None:
         if wake_ns == self._wake_ns:

@@ -24,6 +24,7 @@ _WAIT, _WAKE, _REQUEUE, _CMP_REQUEUE, _WAKE_OP, _WAIT_BITSET, _WAKE_BITSET = 0, 
 _PRIORITY_INHERITANCE = frozenset({6, 8, 11, 12, 13})
 _PRIVATE_FLAG, _CLOCK_REALTIME_FLAG = 128, 256
 _MATCH_ANY = -1
+_WAITERS = 0x80000000  # the word of a contended robust mutex holds this bit and the ID of its owner
 
 # The fields of FUTEX_WAKE_OP's last argument.
 _OPERATIONS = (lambda _, new: new, operator.add, operator.or_, lambda old, new: old & ~new, operator.xor)
@@ -96,6 +97,9 @@ def _wait(call: SystemCall, command: int, bitset: int) -> WaitingResult:
         deadline = ClockDeadline(call.read_time(timeout), on_wall_clock=bool(operation & _CLOCK_REALTIME_FLAG))
     if call.memory.unpack("i", address)[0] != int32(expected):
         return -errno.EAGAIN
+    if not operation & _PRIVATE_FLAG and call.program.has_assigned_id(int32(expected ^ _WAITERS)):
+        # The kernel knows no virtual IDs, so it would not release the mutex if the owner died; see set_robust_list(2).
+        raise VirtualTimeUnavailable("the program waits for a robust mutex")
     waiter = FutexWaiter(call.thread, _key(call.process, address, operation), bitset)
     call.program.futex_waiters.append(waiter)
     end = yield from wait_until(call, deadline, condition=lambda: waiter.woken)

@@ -9,9 +9,9 @@ from __future__ import annotations
 import errno
 import struct
 
-from rashomon.harness.virtual_time.calls.call import CallHandler, SystemCall, WaitingResult
+from rashomon.harness.virtual_time.calls.call import CallFailed, CallHandler, SystemCall, WaitingResult
 from rashomon.harness.virtual_time.calls.waiting import WaitEnd, wait_until
-from rashomon.harness.virtual_time.clocks import ClockDeadline
+from rashomon.harness.virtual_time.clocks import NEVER, ClockDeadline
 from rashomon.harness.virtual_time.go_runtime import epoll_delay_ns
 from rashomon.harness.virtual_time.linux import (
     MICROSECOND,
@@ -21,12 +21,15 @@ from rashomon.harness.virtual_time.linux import (
     POLLIN,
     POLLOUT,
     POLLPRI,
+    SECOND,
+    descriptor_slots,
     int32,
 )
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
 _POLLFD = struct.Struct("iHH")  # fd, events, revents
 _MAX_DESCRIPTORS = 1 << 20  # the default of fs.nr_open
+_FD_SETSIZE = 1024
 
 # The events that put a descriptor into each of the three sets of select; see "Correspondence" in select(2).
 _EVENTS_BY_SET = (POLLIN | POLLHUP | POLLERR, POLLOUT | POLLERR, POLLPRI)
@@ -37,8 +40,18 @@ def _after_milliseconds(call: SystemCall, register: int) -> ClockDeadline | None
     return None if milliseconds < 0 else call.program.clock.after(milliseconds * MILLISECOND)
 
 
-def _after_time(call: SystemCall, address: int, unit_ns: int = 1) -> ClockDeadline | None:
-    return call.program.clock.after(call.read_time(address, unit_ns)) if address else None
+def _after_time(call: SystemCall, address: int) -> ClockDeadline | None:
+    return call.program.clock.after(call.read_time(address)) if address else None
+
+
+def _after_timeval(call: SystemCall, address: int) -> ClockDeadline | None:
+    """Read the timeout of select, which unlike other calls accepts a million microseconds or more."""
+    if not address:
+        return None
+    seconds, microseconds = call.memory.unpack("qq", address)
+    if seconds < 0 or microseconds < 0:
+        raise CallFailed(errno.EINVAL)
+    return call.program.clock.after(min(seconds * SECOND + microseconds * MICROSECOND, NEVER))
 
 
 def _read_mask(call: SystemCall, address: int) -> int | None:
@@ -77,12 +90,14 @@ def _poll(call: SystemCall) -> WaitingResult:
 
 def _select(call: SystemCall) -> WaitingResult:
     count, *set_addresses, timeout, mask_argument = call.arguments
-    count = min(int32(count), _MAX_DESCRIPTORS)
+    count = int32(count)
+    if count > _FD_SETSIZE:  # as in select(getdtablesize(), ...), whose sets are shorter; see BUGS in select(2)
+        count = min(count, descriptor_slots(call.tracee.tid))
     if count < 0:
         return -errno.EINVAL
     is_pselect = call.number == Syscall.PSELECT6
     unit_ns = 1 if is_pselect else MICROSECOND
-    deadline = _after_time(call, timeout, unit_ns)
+    deadline = _after_time(call, timeout) if is_pselect else _after_timeval(call, timeout)
     # The last argument of pselect6 points to a structure that starts with the address of the mask.
     mask = _read_mask(call, call.memory.unpack("Q", mask_argument)[0]) if is_pselect and mask_argument else None
     size = (count + 7) // 8

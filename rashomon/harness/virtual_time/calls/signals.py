@@ -69,6 +69,17 @@ def virtual_siginfo(program: TracedProgram, siginfo: bytes) -> bytes:
     return bytes(changed)
 
 
+def timers_with_pending_signal(threads: list[TracedThread], number: int) -> set[int]:
+    """Return the IDs of the POSIX timers that have queued the given signal for any of the threads."""
+    return {
+        struct.unpack_from("i", siginfo, SIGINFO_HEADER.size)[0]
+        for thread in threads
+        if thread.may_have_signals
+        for siginfo in thread.tracee.pending_siginfos()
+        if SIGINFO_HEADER.unpack_from(siginfo) == (number, _DISGUISE + SI_TIMER, SI_QUEUE)
+    }
+
+
 def _send(
     call: SystemCall, targets: list[TracedProcess] | list[TracedThread], number: int, code: int, details: bytes = b""
 ) -> int:

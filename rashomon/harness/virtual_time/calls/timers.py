@@ -13,7 +13,7 @@ import struct
 from rashomon.harness.node_processes.process import VirtualTimeUnavailable
 from rashomon.harness.virtual_time import linux
 from rashomon.harness.virtual_time.calls.call import CallFailed, CallHandler, SystemCall
-from rashomon.harness.virtual_time.calls.signals import SI_KERNEL, SI_TIMER, post_signal
+from rashomon.harness.virtual_time.calls.signals import SI_KERNEL, SI_TIMER, post_signal, timers_with_pending_signal
 from rashomon.harness.virtual_time.calls.sleeping import TIMER_ABSTIME
 from rashomon.harness.virtual_time.calls.timer_files import eventfd_id, reset_counter
 from rashomon.harness.virtual_time.clocks import MONOTONIC_CLOCK_IDS, WALL_CLOCK_IDS, ClockDeadline, is_cpu_clock
@@ -23,7 +23,7 @@ from rashomon.harness.virtual_time.tasks import ProgramTimer, TracedProcess, Tra
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
 _ITIMER_REAL, _ITIMER_VIRTUAL, _ITIMER_PROF = range(3)
-_SIGPROF = 27
+_SIGPROF, _SIGRTMIN = 27, 32
 _CPU_TIMER = "the program sets a timer that measures CPU time"
 _CLOCK_IDS_BY_ITIMER = {_ITIMER_REAL: 1, _ITIMER_VIRTUAL: 2, _ITIMER_PROF: 2}
 _SIGEVENT = "qiii"  # sigev_value, sigev_signo, sigev_notify, sigev_notify_thread_id; see sigevent(7)
@@ -104,7 +104,10 @@ def _timer_create(call: SystemCall) -> int:
         if method == _SIGEV_NONE or not receivers:
             return
         # A timer has at most one signal in the queue. Further expirations are overruns; see timer_getoverrun(2).
-        if timer.interval_ns and any(_is_pending(thread, number) for thread in receivers):
+        pending_timers = timers_with_pending_signal(receivers, number)
+        if number < _SIGRTMIN and pending_timers - {timer_id}:  # the tracer cannot queue a standard signal twice
+            raise VirtualTimeUnavailable(f"several timers of the program send signal {number} at the same time")
+        if timer.interval_ns and timer_id in pending_timers:
             timer.overruns = min(timer.overruns + expirations, _MAX_OVERRUNS)
         else:
             timer.overruns = min(expirations - 1, _MAX_OVERRUNS)
@@ -113,10 +116,6 @@ def _timer_create(call: SystemCall) -> int:
     call.memory.pack("i", id_address, timer_id)
     timer = process.posix_timers[timer_id] = ProgramTimer(expire, clock_id)
     return 0
-
-
-def _is_pending(thread: TracedThread, number: int) -> bool:
-    return thread.may_have_signals and bool(linux.signal_sets(thread.tracee.tid).pending & linux.signal_bit(number))
 
 
 def _posix_timer(call: SystemCall) -> ProgramTimer:

@@ -99,6 +99,12 @@ def fill_randomly(call: SystemCall, buffers: list[tuple[int, int]]) -> int:
     return sum(size for _, size in buffers)
 
 
+def _reject_outside_fifo(call: SystemCall, file: DescriptorCopy) -> None:
+    """Reject a named pipe whose other end may be outside the program, because that end could not wake a parked thread."""
+    if file.fifo_path and not file.fifo_path.startswith(call.program.directory + b"/"):
+        raise VirtualTimeUnavailable("the program uses a named pipe outside its working directory")
+
+
 def _read(call: SystemCall) -> int | WaitingResult | None:
     file = call.process.descriptors.get(int32(call.arguments[0]))
     if file is None or file.kind is OpenFileKind.STORAGE:
@@ -107,6 +113,7 @@ def _read(call: SystemCall) -> int | WaitingResult | None:
         return fill_randomly(call, _buffers(call))
     if call.number == Syscall.PREAD64 or (call.number == Syscall.READ and not call.arguments[2]):
         return None
+    _reject_outside_fifo(call, file)
     return _read_when_ready(call, file)
 
 
@@ -132,7 +139,7 @@ def _receive_all(call: SystemCall, files: dict[int, int], deadline: ClockDeadlin
     while received < size:
         end = yield from wait_until(call, deadline, files=files)
         if end is not WaitEnd.READY:
-            return received or _unfinished(call, end)
+            return received or _unfinished(call, end, deadline)
         result = call.execute(number, address + received, size - received, flags | _MSG_DONTWAIT)
         if result <= 0:
             return received or result
@@ -140,8 +147,11 @@ def _receive_all(call: SystemCall, files: dict[int, int], deadline: ClockDeadlin
     return received
 
 
-def _unfinished(call: SystemCall, end: WaitEnd) -> int:
-    return -errno.EAGAIN if end is WaitEnd.TIMED_OUT else call.fail_with_restart(linux.ERESTARTSYS)
+def _unfinished(call: SystemCall, end: WaitEnd, deadline: ClockDeadline | None) -> int:
+    if end is WaitEnd.TIMED_OUT:
+        return -errno.EAGAIN
+    # A call on a socket with a timeout is never restarted; see signal(7).
+    return -errno.EINTR if deadline else call.fail_with_restart(linux.ERESTARTSYS)
 
 
 def _write(call: SystemCall) -> int | WaitingResult | None:
@@ -157,6 +167,7 @@ def _write(call: SystemCall) -> int | WaitingResult | None:
         return -errno.ENOTSOCK
     if receiver := call.program.pipes.receivers_by_file.get(file.identity):
         return _deliver(call, receiver)
+    _reject_outside_fifo(call, file)
     return _write_all(call, file) if _may_block(call, file) else None
 
 
@@ -183,7 +194,7 @@ def _write_all(call: SystemCall, file: DescriptorCopy) -> WaitingResult:
         if end is None:
             return written or None  # the kernel repeats the error, and raises SIGPIPE where that is due
         if end is not WaitEnd.READY:
-            return written or _unfinished(call, end)
+            return written or _unfinished(call, end, deadline)
     return written
 
 
