@@ -171,7 +171,7 @@ def shrink_and_print(
         nonlocal progress
         progress = (
             f"{counted(size.operations, 'operation')}, {counted(size.faults, 'fault')}, "
-            f"{counted(size.messages, 'message')}, {counted(size.replicas, 'replica')}, "
+            f"{counted(size.messages, 'message fault')}, {counted(size.replicas, 'replica')}, "
             f"{size.seconds:g} second{'s' * (size.seconds != 1)}, {counted(attempts, 'run')} tried"
         )
 
@@ -299,6 +299,8 @@ def print_sizes(out: Console, shrunk: ShrinkResult) -> None:
         out.print(f"  {_size_title(name):<16}{before:>8g} -> {after:g}", highlight=False)
     end = "nothing more can be removed" if shrunk.minimal else "ended early: a smaller run may exist"
     out.print(f"  [dim]{shrunk.attempts} runs tried; {end}[/]", highlight=False)
+    if shrunk.spec.cluster_kind.runs_programs and shrunk.spec.patient_final_reads:
+        out.print("  [dim]the run still ends with final reads, which are not counted here[/]")
     if shrunk.from_similar_run:
         why = (
             "this result comes from another run with the same faults, because that run shrank further than the original"

@@ -329,7 +329,8 @@ class Shrinker(ShrinkAttempts):
     def _try_replicas(self, scenario: ScenarioSpec, count: int) -> bool:
         scenario = keep_replicas(scenario, self.smallest.replica_names[:count])
         changes = {"replicas": count, "names": self.smallest.names[:count], "scenario": scenario}
-        if self._runs_programs and (self.kind.is_stall or self.kind.is_crash):
+        is_unspecific = self.kind.is_stall or (self.kind.is_crash and not self.finding.crash_signature)
+        if self._runs_programs and is_unspecific and RunSize.from_spec(self.smallest).steps:
             # A program may not work at all in so small a cluster, which would be a different bug.
             empty = scenario.model_copy(update={"operations": [], "faults": [], "messages": {}})
             if self._reproduce(self.smallest.model_copy(update={**changes, "scenario": empty}), False):
