@@ -49,8 +49,9 @@ class ShrinkAttempts:
         self._runs_programs = spec.cluster_kind.runs_programs
         self._rejected: set[bytes] = set()
         """The digests of the runs of a program that lacked the finding. Such runs are too slow to try twice."""
+        self._failures = 0
         self._patience = math.inf
-        """The number of failed attempts after which the current pass is postponed."""
+        """The number of consecutive `_failures` after which the current pass is postponed."""
         self._rng = random.Random(f"{spec.seed}/shaken")
         self._stop_at_violation = finding.kind.checker == "invariants" and bool(self._reproduce(spec, True))
         """Whether attempts may stop at the first violation of an invariant, which saves time."""
@@ -69,16 +70,17 @@ class ShrinkAttempts:
         digest = hashlib.sha256(repr(candidate).encode()).digest() if self._runs_programs else None
         if candidate == self.smallest or digest in self._rejected:
             return False
-        if self._patience <= 0:
+        if self._failures >= self._patience:
             raise PassPostponed
         self._budget.attempts += 1
         finding = self._reproduce(candidate, self._stop_at_violation)
         self._progress(RunSize.from_spec(self.smallest), self._budget.attempts)
         if finding is not None:
             self.smallest, self._latest_finding = candidate, finding
+            self._failures = 0
         elif digest is not None and not self._is_used_up():
             self._rejected.add(digest)
-            self._patience -= 1
+            self._failures += 1
         return finding is not None
 
     def _reproduce(self, spec: RunSpec, stop_at_violation: bool) -> RunFinding | None:

@@ -49,8 +49,8 @@ from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec import ClientsSpec, ScenarioFault, ScenarioSpec, SimulationSpec
 from rashomon.harness.workloads import WORKLOADS
 
-_PATIENCE = 5  # the number of failed attempts after which a coarse pass over a program's run is postponed
-_EXCERPTS_PER_ROUND = 30
+_PATIENCE = 6  # the number of consecutive failures after which a coarse pass over a program's run is postponed
+_EXCERPTS_PER_ROUND = 15
 _STARTUP_FACTOR = 1.2  # with another seed, the first election may take longer
 _SKIPPED_SHARES = (0.8, 0.5, 0.25)  # fractions of the run's duration to remove from its beginning
 _MAX_PAUSES_SECONDS = (0.2, 0.5, 1.0, 2.0)  # the limits that are tried for idle periods
@@ -153,13 +153,13 @@ class Shrinker(ShrinkAttempts):
             for run_pass, patience in (
                 (self._cut_after_finding, _PATIENCE),
                 (self._guess_operations, _PATIENCE),
+                (self._fewer_operations, _PATIENCE),
                 (self._try_excerpts, math.inf),
-                (self._fewer_operations, 2 * _PATIENCE),
                 (self._fewer_faults, _PATIENCE),
             ):
                 if RunSize.from_spec(self.smallest).steps <= MAX_PROGRAM_STEPS:
                     return
-                self._patience = patience
+                self._patience, self._failures = patience, 0
                 try:
                     run_pass()
                 except PassPostponed:
