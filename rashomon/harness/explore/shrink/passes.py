@@ -50,6 +50,7 @@ from rashomon.harness.spec import ClientsSpec, ScenarioFault, ScenarioSpec, Simu
 from rashomon.harness.workloads import WORKLOADS
 
 _PATIENCE = 6  # the number of consecutive failures after which a coarse pass over a program's run is postponed
+_THINNED_SHARES = (0.1, 0.3, 0.1, 0.5) * 3  # the fractions of unrelated operations that successive attempts keep
 _EXCERPTS_PER_ROUND = 15
 _STARTUP_FACTOR = 1.2  # with another seed, the first election may take longer
 _SKIPPED_SHARES = (0.8, 0.5, 0.25)  # fractions of the run's duration to remove from its beginning
@@ -153,6 +154,7 @@ class Shrinker(ShrinkAttempts):
             for run_pass, patience in (
                 (self._cut_after_finding, _PATIENCE),
                 (self._guess_operations, _PATIENCE),
+                (self._thin_out_operations, math.inf),
                 (self._fewer_operations, _PATIENCE),
                 (self._try_excerpts, math.inf),
                 (self._fewer_faults, _PATIENCE),
@@ -167,6 +169,17 @@ class Shrinker(ShrinkAttempts):
                 finally:
                     self._patience = math.inf
             has_more = has_more or before != self.smallest
+
+    def _thin_out_operations(self) -> None:
+        """Try random subsets of the operations that include the proof. Each subset gives the elections another chance."""
+        is_read = WORKLOADS[self.smallest.workload.name].is_read
+        for share in _THINNED_SHARES:
+            if RunSize.from_spec(self.smallest).steps <= MAX_PROGRAM_STEPS:
+                return
+            needed = self._rng.choice(likely_operations(self._scenario, self._latest_finding.proof, is_read)[:2])
+            operations = self._scenario.operations
+            kept = [operation for operation in operations if operation in needed or self._rng.random() < share]
+            self._try_scenario(operations=kept)
 
     def _try_excerpts(self) -> None:
         startup_seconds = _STARTUP_FACTOR * self.finding.first_success_ns / 1e9
