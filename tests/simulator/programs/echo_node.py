@@ -35,6 +35,8 @@ def on_echo(request):
         send(request["src"], {"type": "echo_ok", "echo": body["echo"]})
     elif MODE == "text-in-reply-to":
         send(request["src"], {"type": "echo_ok", "in_reply_to": str(body["msg_id"])})
+    elif MODE == "constant-in-reply-to":
+        reply(request, in_reply_to=1, echo=body["echo"])
     elif MODE == "wrong-shape":
         reply(request)
     elif MODE == "unknown-destination":

@@ -22,6 +22,7 @@ from tests.simulator.programs.support import both_clocks, run_node, write_progra
         ("body-only", "n0 printed JSON in which `src` is missing", '{"type": "echo_ok"}'),
         ("no-in-reply-to", "a response without `in_reply_to`", '"type": "echo_ok"'),
         ("text-in-reply-to", "`in_reply_to` is not the `msg_id` of any request", '"in_reply_to": "'),
+        ("constant-in-reply-to", "the `in_reply_to` of the earlier `init` request", '"in_reply_to": 1'),
         ("wrong-shape", "malformed response to `echo`: `echo_ok` must have the field `echo`", '"type": "echo_ok"'),
         ("unknown-destination", "n0 sent a message to 'n7', which does not exist", '"dest": "n7"'),
         ("not-swapped", "n0 sent the response for c0 to itself", '"dest": "n0"'),

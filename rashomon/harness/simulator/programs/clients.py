@@ -81,6 +81,8 @@ class ProgramClients:
         self._timeout_error = no_response(spec.clients.timeout_seconds)
         self._workload_clients: dict[tuple[str, str], MaelstromClient] = {}
         self._last_ids: dict[str, int] = {}
+        self._setup_types: dict[tuple[str, int], str] = {}
+        """The type of every setup request so far, by client and `msg_id`."""
         self._pending: dict[tuple[str, int], _OperationInProgress] = {}
         self._held: dict[str, list[tuple[tuple[str, int], bytes]]] = {name: [] for name in nodes}
         """The requests that wait for each node to finish its setup."""
@@ -115,6 +117,7 @@ class ProgramClients:
             node, requests[0]["type"], line.rstrip(), self._world.loop.now, node.incarnation, requests[1:]
         )
         self.pending_setups[client, msg_id] = setup
+        self._setup_types[client, msg_id] = setup.type
         node.receive(line)
 
     def _continue_setup(self, setup: SetupRequest) -> None:
@@ -200,6 +203,7 @@ class ProgramClients:
             raise mistakes.wrong_in_reply_to(sender, line, client)
         setup = self.pending_setups.pop((client, msg_id), None)
         if setup is None:
+            self._reject_response_to_setup(client, msg_id, sender, line, response)
             self._router.send_response(
                 sender, client, text, partial(self._receive, (client, msg_id), sender, line, response)
             )
@@ -210,6 +214,16 @@ class ProgramClients:
             self._world.loop.call_later(HOP_NS, self._continue_setup, setup)
         else:
             raise mistakes.failed_setup(sender, line, setup.type)
+
+    def _reject_response_to_setup(self, client: str, msg_id: int, sender: str, line: bytes, response: Body) -> None:
+        """Raise `ProgramMistake` if the response to a pending operation has the `msg_id` of a setup request.
+
+        This happens if `in_reply_to` is a constant. Ignoring it as a late response would only make the operation time out.
+        """
+        setup_type = self._setup_types.get((client, msg_id))
+        pending = self._pending.get((client, self._last_ids[client]))
+        if setup_type and pending and response.get("type") == f"{pending.request_type}_ok":
+            raise mistakes.stale_in_reply_to(sender, line, pending.request_type, setup_type)
 
     def _receive(self, key: tuple[str, int], sender: str, line: bytes, response: Body) -> None:
         progress = self._pending.pop(key, None)

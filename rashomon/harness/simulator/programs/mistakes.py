@@ -83,6 +83,14 @@ def wrong_in_reply_to(node: str, line: bytes, client: str) -> ProgramMistake:
     )
 
 
+def stale_in_reply_to(node: str, line: bytes, request_type: str, setup_type: str) -> ProgramMistake:
+    return _with_line(
+        f"{node} responded to `{request_type}` with the `in_reply_to` of the earlier `{setup_type}` request: copy each "
+        "request's own `msg_id` into that field",
+        line,
+    )
+
+
 def malformed_response(node: str, line: bytes, request_type: str, problem: str) -> ProgramMistake:
     return _with_line(f"{node} sent a malformed response to `{request_type}`: {problem}", line)
 
