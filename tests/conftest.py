@@ -12,7 +12,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 from xdist.remote import Producer
 
-from tests.support.scheduling import BACKGROUND_NICENESS, BackgroundScheduling, is_background_worker
+from tests.support.scheduling import BackgroundScheduling
 
 # A busy machine may take long for one example, and that proves nothing.
 settings.register_profile("rashomon", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -24,21 +24,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--background-workers",
         type=int,
         default=0,
-        help="with --dist loadgroup: how many of the workers run the tests that only compute, at a lower priority",
+        help="with --dist loadgroup: how many of the workers begin with the tests that only compute",
     )
 
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> BackgroundScheduling | None:
     return BackgroundScheduling(config, log) if config.getoption("background_workers") else None
-
-
-def pytest_collection_finish(session: pytest.Session) -> None:
-    """Lower the priority of a background worker. Not earlier, because no test starts until all workers have collected."""
-    if hasattr(session.config, "workerinput") and is_background_worker(
-        session.config, session.config.workerinput["workerid"]
-    ):
-        os.nice(BACKGROUND_NICENESS)
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -50,10 +50,15 @@ def distribute(nodeids: list[str], workers: int, background: int) -> list[list[s
     return list(executed.values())
 
 
-def test_background_workers_get_whole_files_that_only_compute() -> None:
+def test_background_workers_begin_with_whole_files_that_only_compute() -> None:
     first, second, *foreground = distribute(WAITING + COMPUTING, workers=4, background=2)
-    assert [first, second] == [COMPUTING[:2], COMPUTING[2:]]
-    assert all(foreground) and sorted(foreground[0] + foreground[1]) == sorted(WAITING)
+    assert first[:2] + second[: len(COMPUTING) - 2] == COMPUTING
+    assert all(tests and set(tests) <= set(WAITING) for tests in foreground)
+
+
+def test_a_worker_without_tests_of_its_kind_helps_the_others() -> None:
+    assert all(distribute(WAITING, workers=2, background=1))
+    assert all(distribute(COMPUTING, workers=2, background=1))
 
 
 @pytest.mark.parametrize("nodeids", [COMPUTING, WAITING, WAITING[:1], WAITING + COMPUTING], ids=len)

@@ -16,7 +16,7 @@ from rashomon.harness.runs.run import NoProgress, run
 from tests.support.browser import Browser, find_browser
 from tests.support.stories import builtin_scenarios, lines_of, story_in
 
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("built-in stories")]  # the tests share the runs
+pytestmark = [pytest.mark.long, pytest.mark.xdist_group("built-in stories")]  # the tests share the runs
 
 # Returns the texts that overlap another text or an arrow, or that stick out of their diagram.
 MISPLACED_LABELS = """

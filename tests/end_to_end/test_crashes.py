@@ -117,6 +117,7 @@ def test_replicas_that_crash_or_never_respond_again_are_a_violation(
     assert anomaly in report.read_text("utf-8")
 
 
+@pytest.mark.long
 def test_a_program_that_knows_nothing_of_rashomon_may_crash_too(tmp_path: Path) -> None:
     dictionary = example("how-to/write-a-client.md", "dictionary.py")
     (tmp_path / "dictionary.py").write_text(dictionary, "utf-8")

@@ -141,6 +141,7 @@ def test_replicas_do_not_share_tmp(trial: Trial) -> None:
     assert not list(Path("/tmp").glob("mine.*"))
 
 
+@pytest.mark.long
 def test_one_replica_is_a_register_until_it_is_killed(trial: Trial) -> None:
     assert results_of(trial, dictionary(1, "none"))["verdict"] == "valid"
     killed = results_of(trial, dictionary(1, "{kill: {at_seconds: [1], for_seconds: 0.5}}"))
@@ -178,6 +179,7 @@ def test_faults_take_effect(trial: Trial) -> None:
     assert results["verdict"] == "violation"  # each replica has a separate dictionary
 
 
+@pytest.mark.long
 def test_the_store_of_the_manual_is_broken_by_its_campaign(trial: Trial) -> None:
     program, description, campaign = (
         example("how-to/test-a-service.md", title) for title in ("store.py", "store.yaml", "break-store.yaml")
@@ -414,6 +416,7 @@ def test_nothing_outlives_a_killed_harness(trial: Trial) -> None:
     trial.assert_nothing_left({})
 
 
+@pytest.mark.long
 def test_a_cluster_stays_up_to_try_things_out(trial: Trial) -> None:
     description = str(trial.folder / "dictionary.yaml")
     code, output = trial.run("up", description, "--replicas", "2")
@@ -529,6 +532,7 @@ def test_a_failed_start_reports_the_reason(trial: Trial, description: str, sente
     trial.assert_nothing_left({})
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("first_line", "code", "sentence"),
     [

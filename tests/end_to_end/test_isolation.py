@@ -27,7 +27,7 @@ READS_ONLY = {("mariadb", "repeatable read"): "PMP G-single"}
 PROGRAMS = {"postgresql-plain": "psql", "mariadb": "mariadbd"}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("system", PROGRAMS if ALL_SYSTEMS else ["postgresql-plain"])
 def test_levels_prevent_what_is_published(tmp_path: Path, system: str) -> None:
     require_program(PROGRAMS[system])

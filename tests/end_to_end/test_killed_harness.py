@@ -104,6 +104,7 @@ def check_history(trial: Trial, may_violate: bool = False) -> int:
     return len(events)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("number", range(KILLS))
 def test_no_process_outlives_a_killed_harness(tmp_path: Path, number: int) -> None:
     rng = random.Random(f"{SEED}/{number}")

@@ -42,6 +42,7 @@ def check(directory: Path, system: str, replicas: str = "{server: 3, spare: 2}",
         assert (change.proof, change.healing) == ("verified", "verified"), change
 
 
+@pytest.mark.long
 def test_members_of_processes(tmp_path: Path) -> None:
     check(tmp_path, PRIMARY_BACKUP)
 

@@ -82,6 +82,7 @@ def test_a_killed_dictionary_has_forgotten_everything(tmp_path: Path) -> None:
     assert results["faults"] == {"injected": 1, "verified": 1, "ineffective": 0, "unverified": 0}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("fault", "options"), [("partition", {"shape": "isolate"}), ("pause", {"target": "n2"})])
 def test_faults_are_verified_without_the_help_of_the_replicas(
     tmp_path: Path, fault: str, options: dict[str, object]

@@ -28,6 +28,7 @@ FAULTS = [
 ]
 
 
+@pytest.mark.long
 def test_every_recorded_outcome_agrees_with_what_was_executed(tmp_path: Path) -> None:
     print(f"RASHOMON_SEED={SEED}")
     with Store() as store:

@@ -31,6 +31,7 @@ checks: {{checkers: [linearizable]}}
 FORGETFUL = "tests.support.replica_protocols:NeverSyncs"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("system", "power", "verdict"),
     [("raft", "true", "valid"), (FORGETFUL, "false", "valid"), (FORGETFUL, "true", "violation")],

@@ -83,6 +83,7 @@ def web_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setenv(name, "")
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("web_proxy")
 def test_the_web_proxy_of_the_caller_is_not_used(trial: Trial) -> None:
     up(trial, f"run: test -z $http_proxy; {SERVE}\nassemble: python3 $HERE/fetch.py http://n2:8000/x")
@@ -127,6 +128,7 @@ def test_a_system_in_python_is_reached_directly(monkeypatch: pytest.MonkeyPatch,
         assert os.environ["no_proxy"] == "example.org,127.0.0.1"
 
 
+@pytest.mark.long
 def test_a_replica_has_a_host_name_that_it_finds(trial: Trial) -> None:
     up(trial, f"run: hostname > name; {SERVE}")
     for replica in ("n1", "n2"):
@@ -135,6 +137,7 @@ def test_a_replica_has_a_host_name_that_it_finds(trial: Trial) -> None:
         assert lines[3].split() == [f"10.77.0.{replica[1:]}", replica]
 
 
+@pytest.mark.long
 def test_replica_names_resolve_with_any_resolver_configuration(trial: Trial) -> None:
     """In a private mount namespace, this machine has a name cache (nscd) and never reads /etc/hosts."""
     (trial.folder / "nsswitch.conf").write_text("passwd: files\nhosts: dns\n")
@@ -164,6 +167,7 @@ def test_variables_of_the_caller_do_not_lead_another_user_to_inaccessible_direct
     assert run_script(trial, "n1", f"cat seen; {show}") == ["/tmp /tmp nobody /mnt /mnt none none"] * 2
 
 
+@pytest.mark.long
 def test_another_user_finds_the_files_next_to_the_description(trial: Trial) -> None:
     """This also works if the parent directories are inaccessible, as `/root` is."""
     trial.folder.parent.chmod(0o700)
@@ -186,6 +190,7 @@ def test_scripts_need_no_quotes_if_directories_have_blanks(directory: Path) -> N
     trial.assert_nothing_left({})
 
 
+@pytest.mark.long
 def test_variables_that_a_description_sets_are_kept(trial: Trial, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("TMPDIR", "http_proxy"):
         monkeypatch.setenv(name, "/nowhere")
