@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 import os
 import random
-import shutil
+import signal
 import subprocess
 import time
 from pathlib import Path
@@ -128,7 +128,9 @@ def test_no_process_outlives_a_killed_harness_whose_files_are_gone(tmp_path: Pat
     trial = Trial(tmp_path)
     with ended(trial.start(CAMPAIGNS["all paused"])) as process:
         trial.wait_for_phase(process, "working")
-        shutil.rmtree(next(trial.state.glob("rashomon-*")))
+        process.send_signal(signal.SIGSTOP)  # otherwise the harness could write its records again
+        wait_for(lambda: is_stopped(process.pid))
+        next(trial.state.glob("rashomon-*")).rename(tmp_path / "gone")  # atomically, because the replicas still write
         process.kill()
         process.wait(LIMIT_SECONDS)
     wait_for(lambda: not trial.running())
