@@ -143,6 +143,17 @@ def test_a_stall_keeps_its_recovery_phase(tmp_path: Path) -> None:
     assert shrunk.finding.kind.is_stall and shrunk.after.operations < shrunk.before.operations
 
 
+@pytest.mark.parametrize(
+    ("bug", "fault"),
+    [("duplicates", {"duplicate": {"share": 0.5}}), ("clock", {"clock": {"target": "all"}})],
+)
+def test_an_opt_in_fault_reveals_its_bug(tmp_path: Path, bug: str, fault: dict[str, Any]) -> None:
+    timed = {name: {**options, "at_seconds": [0.3], "for_seconds": 0.4} for name, options in fault.items()}
+    shrunk = shrink_soundly(case_of(tmp_path, id_node(tmp_path, bug), faults={"opt-in": [timed]}), max_attempts=8)
+    assert shrunk.finding.kind.checker == "unique-ids"
+    assert shrunk.after.faults + shrunk.after.messages > 0
+
+
 def test_an_eventual_workload_keeps_its_quiet_period(tmp_path: Path) -> None:
     keys = {"workloads": {"broadcast": {"quiet_seconds": 2}}, "replicas": 3, "faults": PARTITION}
     shrunk = shrink_soundly(case_of(tmp_path, program("c/broadcast", "no-retries"), **keys))

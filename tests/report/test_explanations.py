@@ -168,7 +168,7 @@ def test_a_write_that_seq_kv_may_have_executed_on_an_old_state_proves_nothing() 
 
 def test_a_stale_read_from_a_service() -> None:
     assert counter_summary(("n2", "cas", 3), ("n1", "cas", 5), final=3) == snapshot(
-        'seq-kv returned 3 for the key "k" to n3 at 9.000 s, although it had acknowledged n1\'s change to 5 at 6.000 s. Reads from seq-kv can be stale.'
+        'seq-kv returned 3 for the key "k" to n3 at 9.000 s, although it had acknowledged n1\'s change to 5 at 6.000 s. Reads from seq-kv can be stale. To read the latest state, first write a new, unique value to any key.'
     )
     assert counter_summary(("n2", "cas", 3), ("n1", "cas", 5), final=5) == ""
 

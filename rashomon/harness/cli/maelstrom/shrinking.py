@@ -15,6 +15,7 @@ from rashomon.harness.cli.shrink import narrate_shrunk_run, shrink_and_print
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.explore.shrink.budget import ShrinkBudget
 from rashomon.harness.explore.simulate_and_check import FindingKind, findings_of
+from rashomon.harness.history.values import visible
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.runs.run import run_quietly
@@ -42,6 +43,7 @@ def shrink_violation(
     if not spec.cluster_kind.has_virtual_time:
         return None
     out.print("\nLooking for the smallest run with this violation. Ctrl-C ends the search.")
+    original_cause = _first_cause(result)
     result = _find_lighter_run(out, spec, result, seconds, results, interrupt) or result
     if interrupt.is_set():
         return None
@@ -62,6 +64,9 @@ def shrink_violation(
         command = shlex.join(["rashomon", "shrink", str(result.directory), "--time-limit", "300"])
         out.print(f"Not shrunk: {error}\nTo search for longer: {command}", markup=False, soft_wrap=True)
         return None
+    if original_cause and original_cause != _first_cause(saved):
+        remark = f"If the program has several bugs, the original run may show another: {original_cause}"
+        out.print(visible(remark), style="dim", markup=False)
     if not shrunk.minimal:
         out.print(
             f"Shrink further:    rashomon shrink {shlex.quote(str(saved.directory))}", markup=False, soft_wrap=True
@@ -75,6 +80,12 @@ def shrink_violation(
         "minimal": shrunk.minimal,
         "steps": [str(line) for line in narrate_shrunk_run(shrunk)],
     }
+
+
+def _first_cause(result: RunResult) -> str:
+    """Return the first cause that the messages of a run show, or an empty string."""
+    summaries = (finding.explanation.summary for finding in result.findings if finding.explanation)
+    return next(filter(None, summaries), "")
 
 
 def _shrinkable_kinds(result: RunResult) -> set[FindingKind]:
@@ -96,6 +107,7 @@ def _find_lighter_run(
         if _shrinkable_kinds(result) & {finding.kind for finding in findings_of(lighter, interrupt=deadline)}:
             outcome, _ = run_quietly(lighter, results, interrupt)
             if isinstance(outcome, RunResult) and outcome.replayable:
+                out.print("  this lighter run has the violation too, so shrinking starts from it", style="dim")
                 return outcome
             if problem := outcome.divergence if isinstance(outcome, RunResult) else outcome:
                 out.print(f"  not replayable: {problem}", markup=False)

@@ -174,6 +174,8 @@ def _describe_stale_read(change: _StoreAccess, read: _StoreAccess, focus: Collec
         f"although it had acknowledged {change.node}'s change to {describe_json(change.value, focus)} at "
         f"{seconds(change.response.time_ns)}. Reads from {service} can be stale."
     )
+    if service == "seq-kv":
+        summary += " To read the latest state, first write a new, unique value to any key."
     return TracedCause(summary, [*change.request.exchange, *read.request.exchange])
 
 
