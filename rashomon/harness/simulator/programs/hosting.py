@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -40,10 +40,6 @@ class Hosting(ABC):
     def start(self, node: str, launch: Launch) -> NodeProcess:
         """Start a program. Raises `OSError`."""
 
-    def call_after_due_events(self, function: Callable[[], None]) -> None:
-        """Call the function after all events that are already due."""
-        self.loop.call_later(0, function)
-
     def stop_all(self) -> None:  # noqa: B027
         """End all programs, if that is faster than killing them one by one."""
 
@@ -73,9 +69,6 @@ class _RealTimeHosting(Hosting):
         process = self._processes[node] = RealTimeProcess(launch, self.loop.now, self.loop.selector)
         self._record.add_process(node, process.pid)
         return process
-
-    def call_after_due_events(self, function: Callable[[], None]) -> None:
-        self.loop.after_due_events.append(function)
 
     def stop_all(self) -> None:
         for process in self._processes.values():

@@ -210,9 +210,9 @@ class Node:
         return True
 
     def _schedule_advance(self) -> None:
-        """Advance the program after the other events that are due, so that their messages share one write."""
+        """Advance the program after the other events of this moment, so that simultaneous messages share one write."""
         self._is_advance_scheduled = True
-        self._hosting.call_after_due_events(self._advance)
+        self._loop.call_later(0, self._advance)
 
     def _advance(self) -> None:
         self._is_advance_scheduled = False

@@ -11,7 +11,6 @@ from __future__ import annotations
 import heapq
 import selectors
 import time
-from collections.abc import Callable
 
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND, EventLoop
@@ -33,8 +32,6 @@ class PacedLoop(EventLoop):
         super().__init__()
         self._batch_ns = batch_ns if batch_ns > _EARLY_NS else 0
         self.selector = selectors.DefaultSelector()
-        self.after_due_events: list[Callable[[], None]] = []
-        """Functions to call once, as soon as the loop has run all events that are already due."""
         self.skipped_ns = 0
         """The real time for which the loop's clock has stopped because the harness was behind."""
         self._overload_ns = 0
@@ -53,9 +50,6 @@ class PacedLoop(EventLoop):
                     self.now = due
                 event(*arguments)
                 self.events += 1
-            deferred, self.after_due_events = self.after_due_events, []
-            for function in deferred:
-                function()
             if self.stopped:
                 return
             if horizon == until_ns:
