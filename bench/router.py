@@ -30,6 +30,7 @@ CASES = {
     "grid, 100 operations/s": ("grid", 100),
     "grid, 400 operations/s": ("grid", 400),
     "total, 50 operations/s": ("total", 50),
+    "total, 100 operations/s": ("total", 100),
 }
 _LINE = '{"src":"n11","dest":"n12","body":{"type":"broadcast","message":1234}}'
 

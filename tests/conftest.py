@@ -10,27 +10,10 @@ from collections.abc import Generator
 
 import pytest
 from hypothesis import HealthCheck, settings
-from xdist.remote import Producer
-
-from tests.support.scheduling import BackgroundScheduling
 
 # A busy machine may take long for one example, and that proves nothing.
 settings.register_profile("rashomon", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("rashomon")
-
-
-def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption(
-        "--background-workers",
-        type=int,
-        default=0,
-        help="with --dist loadgroup: how many of the workers begin with the tests that only compute",
-    )
-
-
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> BackgroundScheduling | None:
-    return BackgroundScheduling(config, log) if config.getoption("background_workers") else None
 
 
 def pytest_configure(config: pytest.Config) -> None:

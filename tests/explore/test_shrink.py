@@ -11,7 +11,9 @@ import random
 import re
 import signal
 import threading
+import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
@@ -385,6 +387,12 @@ def test_a_seeded_bug_shrinks_to_a_few_faults_and_operations(bug: str) -> None:
     assert kind in [finding.kind for finding in again], "the saved run does not have the finding"
     trace_lines = [line.text for line in narrate_shrunk_run(shrunk)]
     assert trace_lines and not any("heartbeat" in text for text in trace_lines)
+
+
+@pytest.fixture(autouse=True)
+def budgets_count_cpu_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make the work that fits into a time limit independent of the machine's load."""
+    monkeypatch.setattr("rashomon.harness.explore.shrink.budget.time", SimpleNamespace(monotonic=time.process_time))
 
 
 @pytest.mark.slow
