@@ -11,7 +11,8 @@ from docs.tools.markdown import from_docstring, options_table, sentence
 from rashomon.harness.checkers.isolation.models import describe_models
 from rashomon.harness.explore.selftest.cases import tolerated_faults
 from rashomon.harness.report.markdown import markdown_table
-from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, load_external_system
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
+from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.node.bugs import all_bugs
 from rashomon.node.registry import Registry
 

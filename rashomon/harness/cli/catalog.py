@@ -85,7 +85,8 @@ def _workloads() -> Iterator[Entry]:
 
 
 def _systems() -> Iterator[Entry]:
-    from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, load_external_system  # slow to import
+    from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
+    from rashomon.harness.systems.external_loader import load_external_system  # slow to import
     from rashomon.harness.systems.maelstrom.system import Maelstrom
 
     yield from _entries(PROTOCOLS, describe_protocol)

@@ -14,7 +14,8 @@ import click
 import yaml
 
 from rashomon.harness.errors import BadInput
-from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, load_external_system
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
+from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.yaml_document import read_document
 
 _BUILTIN_CLIENTS = tuple(

@@ -26,8 +26,9 @@ from rashomon.harness.clusters.records import ClusterRecord
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.builtin_replicas import python_path
 from rashomon.harness.systems.death import last_line
+from rashomon.harness.systems.place import ProgramEnded
 from rashomon.harness.systems.redact import redact
-from rashomon.harness.systems.system import ProgramEnded, System
+from rashomon.harness.systems.system import System
 
 HOST = "127.0.0.1"
 """The address on which processes listen if they have no network namespace."""

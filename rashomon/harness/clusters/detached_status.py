@@ -14,7 +14,7 @@ from rashomon.harness.clusters.records import ClusterRecord
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.errors import BadInput
 from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.systems.external import load_external_system
+from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.systems.system import Place
 
 LEADER_SECONDS = 30.0

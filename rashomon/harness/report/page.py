@@ -44,7 +44,8 @@ from rashomon.harness.report.text import (
 from rashomon.harness.report.trace_file import read_steps
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.sources import is_description_path
-from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, BadDescription, load_external_system
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
+from rashomon.harness.systems.external_loader import BadDescription, load_external_system
 
 _MAX_FINDINGS_IN_LOG = 5
 

@@ -8,7 +8,7 @@ from typing import Any
 from rashomon.harness.database_url import is_database_url
 from rashomon.harness.sources import MAELSTROM, is_description_path
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
-from rashomon.harness.systems.external import load_external_system
+from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.harness.systems.system import System
 from rashomon.node.protocols import PROTOCOLS
 

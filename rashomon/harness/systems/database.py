@@ -24,7 +24,8 @@ from rashomon.harness.history.values import show
 from rashomon.harness.systems.builtin_replicas import python_path
 from rashomon.harness.systems.database_driver import DatabaseEndpoint, DatabaseFailure, load_driver
 from rashomon.harness.systems.description import Description
-from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, SQL_LEVELS, BadDescription, ExternalSystem
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, SQL_LEVELS, ExternalSystem
+from rashomon.harness.systems.external_loader import BadDescription
 from rashomon.harness.systems.software import DRIVERS, Software, require_software
 from rashomon.harness.systems.system import SystemOptions
 from rashomon.harness.systems.table_keeper import TableKeeper

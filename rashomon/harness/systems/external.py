@@ -22,55 +22,38 @@ initial members, `$STATE` is `new`.
 The description of an already running cluster has `addresses` instead of `run`. Its clients still reach the replicas as
 `n1`, `n2`, ... on the usual ports, so the same client class works.
 
-`description.py` defines the schema of the YAML file, and `external_client.py` connects the harness to the client class.
+`description.py` defines the schema of the YAML file, `external_loader.py` reads the file, and `external_client.py`
+connects the harness to the client class.
 """
 
 from __future__ import annotations
 
 import json
-import os
-import re
 import sys
 from collections.abc import Iterable, Mapping, Sequence
-from functools import lru_cache
 from pathlib import Path
 from typing import Any, ClassVar, Literal
 
 from pydantic import (
     BaseModel,
-    ValidationError,
-    create_model,
 )
 
 from rashomon.faults.cluster import CLIENT, ClusterError
 from rashomon.harness.checkers.isolation.settings import level_of_setting
-from rashomon.harness.errors import BadInput
 from rashomon.harness.files import PACKAGE_DIRECTORY
-from rashomon.harness.systems.client_class import ClientClass, read_class
+from rashomon.harness.systems.client_class import ClientClass
+from rashomon.harness.systems.client_interface import ClientInterface
 from rashomon.harness.systems.description import (
     Description,
     files_without_here,
-    program_without_here,
-    reject_common_errors,
 )
 from rashomon.harness.systems.external_client import ExternalClient
-from rashomon.harness.systems.redact import redact
+from rashomon.harness.systems.header_variables import problem_of_headers
+from rashomon.harness.systems.place import Place, ProgramEnded, Programs, RunClients
 from rashomon.harness.systems.software import DOCKER_COMPOSE, PROGRAMS_BY_SYSTEM, Software, describe_missing, drivers_of
-from rashomon.harness.systems.system import (
-    HARNESS,
-    PING_SECONDS,
-    ClientInterface,
-    Place,
-    ProgramEnded,
-    Programs,
-    RunClients,
-    System,
-    SystemOptions,
-)
-from rashomon.harness.yaml_document import explain, read_document
+from rashomon.harness.systems.system import HARNESS, PING_SECONDS, System
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import SPARE, Outcome
-from rashomon.node.registry import UnknownName
 
 _PROGRAMS = Path(__file__).with_name("programs")
 BUILTIN_SYSTEMS_DIRECTORY = PACKAGE_DIRECTORY / "systems"
@@ -82,8 +65,6 @@ _IDLE = "while sleep 60; do :; done"
 """The shell script that a replica runs while it is not a member of the cluster."""
 _EXIT_NOT_FOUND = 127
 """The exit code with which a shell, or `programs/inside.py`, reports that a program does not exist."""
-
-_VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)\})")
 
 
 class ExternalSystem(System):
@@ -185,17 +166,8 @@ class ExternalSystem(System):
     @property
     def problem_of_environment(self) -> str | None:
         """An error message if an HTTP header refers to an environment variable that is unset or unusable, otherwise None."""
-        http = self.description.http
-        for headers in (
-            [] if http is None else [http.headers, *(operation.headers for operation in http.operations.values())]
-        ):
-            for header, text in headers.items():
-                for name in map("".join, _VARIABLE.findall(text)):
-                    if problem := _problem_of_variable(name):
-                        return (
-                            f"{self.path}: the header {header} needs the environment variable {name}, which {problem}"
-                        )
-        return None
+        problem = problem_of_headers(self.description)
+        return problem and f"{self.path}: {problem}"
 
     def required_software(self) -> Sequence[Software]:
         programs = PROGRAMS_BY_SYSTEM.get(self.path.stem, []) if self._is_builtin else []
@@ -405,81 +377,6 @@ class ExternalSystem(System):
             return None
         finally:
             client.close()
-
-
-class BadDescription(UnknownName, BadInput):
-    """A system description is unreadable or invalid.
-
-    Commands report this error as bad input. The campaign loader reports it at the line that names the system.
-    """
-
-
-def load_external_system(name: str) -> type[ExternalSystem]:
-    """Return a `System` subclass for the description file `name`. Raises `BadDescription` if the file is unreadable or
-    invalid.
-    """
-    path = Path(name).resolve()
-    try:
-        return _read(path, path.stat().st_mtime_ns)
-    except OSError as error:
-        raise BadDescription(f"cannot read the system {name} ({error.strerror})") from error
-    except BadInput as error:
-        raise BadDescription(str(error)) from error
-
-
-@lru_cache(maxsize=64)
-def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
-    document = read_document(path, number_keys=("results",))
-    reject_common_errors(document)
-    try:
-        description = Description.model_validate(document.data)
-    except ValidationError as error:
-        raise document.error(*explain(error, Description)) from error
-    client: ClientClass | None = None
-    if description.http is not None:
-        methods: frozenset[str] | None = frozenset(description.http.operations)
-    else:
-        file, _, name = description.client.rpartition(":")
-        client = read_class(path.parent / file, name)
-        methods = client.methods
-        if methods is not None and "connect" not in methods:
-            raise document.error(f"{description.client} has no method `connect(self, host, timeout)`", ("client",))
-        problem = client.problem_of_call("connect", 2, "host, timeout") or client.problem_of_call("role", 0)
-        if problem is not None:
-            raise document.error(problem, ("client",))
-    if description.leader_role and methods is not None and "role" not in methods:
-        kind = "an operation" if client is None else "a method"
-        raise document.error(f"`leader_role` needs {kind} `role` that returns a replica's role", ("leader_role",))
-    if description.compose and not (path.parent / description.compose).is_file():
-        raise document.error(f"there is no compose file {path.parent / description.compose}", ("compose",))
-    if program := program_without_here(description, path.parent):
-        sentence = f"each replica runs in its own directory, which has no {program}. Did you mean $HERE/{program}?"
-        raise document.error(sentence, ("run",))
-    fields: dict[str, Any] = {option: (type(default), default) for option, default in description.options.items()}
-    options = create_model("Options", __base__=SystemOptions, **fields)
-    members: dict[str, Any] = {"path": path, "description": description, "methods": methods, "Options": options}
-    members["client_class"] = client
-    members["replicas"] = len(description.replicas or description.addresses) or None
-    members["changes_members"] = bool(description.run) and {"members", "join", "leave"} <= (methods or frozenset())
-    members["records_syncs"] = members["can_be_watched"] = bool(description.run)
-    members["needs_docker"] = bool(description.compose)
-    if description.addresses:
-        members |= {"is_attached": True, "begin_run_erases": True}
-    return type(path.stem, (ExternalSystem,), {**members, "leader_role": description.leader_role})
-
-
-def _problem_of_variable(name: str) -> str | None:
-    value = os.environ.get(name)
-    if value is None:
-        return "is not set"
-    if not value.isprintable():
-        return "contains a line break or another character that is not allowed in a header"
-    if value in redact(value):
-        return (
-            "would appear in logs and reports. To be redacted, it needs a value of at least six characters and a name that "
-            "marks it as secret, such as API_TOKEN"
-        )
-    return None
 
 
 def _as_text(value: Any) -> str:

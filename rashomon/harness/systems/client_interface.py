@@ -1,0 +1,26 @@
+"""The facts about a system's client that are known before the client runs."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+
+class ClientInterface(Protocol):
+    """Describes a system's client without running it: its name, its methods and its configuration errors. Campaigns are
+    validated against this information.
+    """
+
+    @property
+    def client_name(self) -> str:
+        """The name of the client in error messages."""
+
+    @property
+    def methods(self) -> frozenset[str] | None:
+        """The names of the client's methods, or None if they are unknown."""
+
+    @property
+    def problem_of_environment(self) -> str | None:
+        """Why the client cannot work with the current environment variables, or None."""
+
+    def problem_of_call(self, function: str, arguments: int) -> str | None:
+        """Return why the client's method cannot be called with this many arguments, or None."""

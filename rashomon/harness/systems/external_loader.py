@@ -1,0 +1,85 @@
+"""Reads a description file, checks it against its client class, and creates its subclass of `ExternalSystem`."""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from pathlib import Path
+from typing import Any
+
+from pydantic import (
+    ValidationError,
+    create_model,
+)
+
+from rashomon.harness.errors import BadInput
+from rashomon.harness.systems.client_class import ClientClass, read_class
+from rashomon.harness.systems.description import (
+    Description,
+    program_without_here,
+    reject_common_errors,
+)
+from rashomon.harness.systems.external import ExternalSystem
+from rashomon.harness.systems.system import SystemOptions
+from rashomon.harness.yaml_document import explain, read_document
+from rashomon.node.registry import UnknownName
+
+
+class BadDescription(UnknownName, BadInput):
+    """A system description is unreadable or invalid.
+
+    Commands report this error as bad input. The campaign loader reports it at the line that names the system.
+    """
+
+
+def load_external_system(name: str) -> type[ExternalSystem]:
+    """Return a `System` subclass for the description file `name`. Raises `BadDescription` if the file is unreadable or
+    invalid.
+    """
+    path = Path(name).resolve()
+    try:
+        return _read(path, path.stat().st_mtime_ns)
+    except OSError as error:
+        raise BadDescription(f"cannot read the system {name} ({error.strerror})") from error
+    except BadInput as error:
+        raise BadDescription(str(error)) from error
+
+
+@lru_cache(maxsize=64)
+def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
+    document = read_document(path, number_keys=("results",))
+    reject_common_errors(document)
+    try:
+        description = Description.model_validate(document.data)
+    except ValidationError as error:
+        raise document.error(*explain(error, Description)) from error
+    client: ClientClass | None = None
+    if description.http is not None:
+        methods: frozenset[str] | None = frozenset(description.http.operations)
+    else:
+        file, _, name = description.client.rpartition(":")
+        client = read_class(path.parent / file, name)
+        methods = client.methods
+        if methods is not None and "connect" not in methods:
+            raise document.error(f"{description.client} has no method `connect(self, host, timeout)`", ("client",))
+        problem = client.problem_of_call("connect", 2, "host, timeout") or client.problem_of_call("role", 0)
+        if problem is not None:
+            raise document.error(problem, ("client",))
+    if description.leader_role and methods is not None and "role" not in methods:
+        kind = "an operation" if client is None else "a method"
+        raise document.error(f"`leader_role` needs {kind} `role` that returns a replica's role", ("leader_role",))
+    if description.compose and not (path.parent / description.compose).is_file():
+        raise document.error(f"there is no compose file {path.parent / description.compose}", ("compose",))
+    if program := program_without_here(description, path.parent):
+        sentence = f"each replica runs in its own directory, which has no {program}. Did you mean $HERE/{program}?"
+        raise document.error(sentence, ("run",))
+    fields: dict[str, Any] = {option: (type(default), default) for option, default in description.options.items()}
+    options = create_model("Options", __base__=SystemOptions, **fields)
+    members: dict[str, Any] = {"path": path, "description": description, "methods": methods, "Options": options}
+    members["client_class"] = client
+    members["replicas"] = len(description.replicas or description.addresses) or None
+    members["changes_members"] = bool(description.run) and {"members", "join", "leave"} <= (methods or frozenset())
+    members["records_syncs"] = members["can_be_watched"] = bool(description.run)
+    members["needs_docker"] = bool(description.compose)
+    if description.addresses:
+        members |= {"is_attached": True, "begin_run_erases": True}
+    return type(path.stem, (ExternalSystem,), {**members, "leader_role": description.leader_role})
