@@ -33,8 +33,12 @@ _PLAIN_STEP = re.compile(
     r" *+(r|w|append) (\w++) (?:(\w++)|\[((?:(?:0|[1-9]\d{0,17})\b,? ?)*+)\]) *+(?:;|\Z)", re.ASCII
 )
 """Matches a step whose value is a plain word or a list of integers. Nearly all steps match, and skip the tokenizer."""
-_COMPOUND_WORD = re.compile(r"\w(?:[^\s,;\[\]\"\u201c]|,(?=\w)|\[\w*+\])*+(?=[\s;]|\Z)")
-"""A key or a value that may have commas or brackets inside: `1,5` or `seats[3]`."""
+_COMPOUND_WORD = re.compile(r"\w(?>[^\s,;\[\]\"\u201c]|,(?=\w)|\[\w*+\])*+(?=[\s;]|\Z)")
+"""A key or a value that may have commas or brackets inside: `1,5` or `seats[3]`.
+
+The group is atomic because, before Python 3.11.5, a possessive repeat kept the characters that its last, failed iteration
+had consumed.
+"""
 _NEXT_TERM = re.compile(r"\s++[^;]")
 _PAIR = re.compile(r"(?:=|->|<-|\u2192|\u2190)[^=]")
 """Matches an assignment sign inside a word, as in `x=1`. The trailing `=` padding of Base64 does not match."""
