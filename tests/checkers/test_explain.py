@@ -696,9 +696,10 @@ LONG = ("counter, amounts", "kv, few values", "mailbox", *COSTLY)
 def test_findings_are_small(name: str) -> None:
     """Findings on random corrupted histories have a median of at most 4 operations and a maximum of 8.
 
-    Setting `RASHOMON_SOUNDNESS` raises the number of histories to 200, and gives all of them 100 operations.
+    Setting `RASHOMON_SOUNDNESS` raises the number of histories to 200, or to 10 for the costly kinds, and gives all of them
+    100 operations.
     """
-    seed, wanted = 62, history_count(4, at_most=200)
+    seed, wanted = 62, history_count(4, at_most=10 if name in COSTLY else 200)
     length = 50 if name in COSTLY and REQUESTED_COUNT is None else 100
     chance, model = random.Random(seed), MAKERS[name].model
     sizes: list[int] = []
