@@ -1,5 +1,5 @@
 # Every target sets up what it needs: a virtual environment in .venv, with the project in it.
-PYTHON ?= python3
+# `make PYTHON=/path/to/python3` chooses the interpreter for a new environment.
 VENV := .venv
 BIN := $(VENV)/bin
 FAST_TIER := -q -n auto --maxprocesses 4 --dist worksteal -m "not slow and not long and not docker"
