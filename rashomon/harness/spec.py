@@ -24,6 +24,7 @@ from pydantic import (
 from pydantic_core import PydanticCustomError
 
 from rashomon.faults.cluster_kinds import ClusterKind
+from rashomon.harness.failover_spec import FailoverPlan
 from rashomon.harness.fault_catalog import FAULTS, trigger_problem
 from rashomon.harness.files import write_atomically
 from rashomon.harness.point_spec import PointSpec
@@ -764,6 +765,7 @@ class RunSpec(ExtensibleSpec):
         "tolerated_anomalies",
         "require",
         "interactive",
+        "failover_plan",
     )
 
     campaign: str = Field(description="The name of the campaign that the run belongs to.")
@@ -870,6 +872,11 @@ class RunSpec(ExtensibleSpec):
         description="An explicit list of operations and faults, each with its time, that replaces the randomly generated ones. "
         "The options `--duration` and `--replicas` do not affect a scenario.",
     )
+    failover_plan: FailoverPlan | None = Field(
+        default=None,
+        description="Operations and faults that follow the elections of a program, and replace the randomly timed ones. "
+        "`rashomon explore` sets this. The run ends with the plan, or after `duration_seconds`.",
+    )
     interactive: bool = Field(
         default=False,
         description="Whether a Python program chose the operations and faults through `rashomon.cluster`. Such a run "
@@ -925,6 +932,7 @@ class RunSpec(ExtensibleSpec):
         """
         faults = [choice.fault for stream in self.nemesis.streams for choice in stream.choices]
         faults += [fault.fault for fault in self.scenario.faults] if self.scenario is not None else []
+        faults += self.failover_plan.faults if self.failover_plan is not None else []
         names = self.system.name, *self.system.bugs, self.machine, self.workload.name, *faults, *self.checks.checkers
         yield from (name for name in dict.fromkeys(names) if source_of(name).is_external)
 

@@ -108,7 +108,7 @@ class Nemesis(InjectionListener):
         for number, task in enumerate(triggered, 1):
             self._tasks.start(f"triggered fault {number}", task(self))
 
-    def inject_after(self, planned: PlannedInjection, cause: Cause) -> Task[None]:
+    def inject_after(self, planned: PlannedInjection, cause: Cause | None) -> Task[None]:
         """Return a task that injects a triggered fault immediately and heals it at its planned end. The injection gets
         the next free number.
         """
