@@ -8,6 +8,7 @@ from __future__ import annotations
 import ctypes
 import functools
 import os
+from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -58,6 +59,13 @@ def _call(number: Syscall, *arguments: int) -> int:
 def copy_descriptor(pidfd: int, descriptor: int) -> int:
     """Duplicate another process's descriptor. The copy shares the file's offset and status flags; see pidfd_getfd(2)."""
     return _call(Syscall.PIDFD_GETFD, pidfd, descriptor)
+
+
+def set_timer_file(descriptor: int, flags: int, setting: Sequence[int]) -> list[int]:
+    """Arm a timerfd with the four words of a `struct itimerspec`, and return its previous setting; see timerfd_settime(2)."""
+    new, old = (ctypes.c_long * 4)(*setting), (ctypes.c_long * 4)()
+    _call(Syscall.TIMERFD_SETTIME, descriptor, flags, ctypes.addressof(new), ctypes.addressof(old))
+    return list(old)
 
 
 def queue_signal(pid: int, tid: int | None, number: int, siginfo: bytes) -> None:

@@ -36,7 +36,7 @@ _STOPPED = 0x7F  # the lowest byte of the wait status of a stopped thread
 _WAIT_FOR_THREADS = 0x40000000  # __WALL
 
 _NO_CALL = -1  # in ORIG_RAX, makes the kernel skip the current system call, and never restart it
-_PAGE_SIZE = 4096
+PAGE_SIZE = 4096
 
 Registers = ctypes.c_long * REGISTER_COUNT
 
@@ -86,7 +86,7 @@ class TraceeMemory:
         text = b""
         while len(text) < linux.PATH_MAX and b"\0" not in text:
             position = address + len(text)
-            text += self.read(position, min(256, _PAGE_SIZE - position % _PAGE_SIZE))
+            text += self.read(position, min(256, PAGE_SIZE - position % PAGE_SIZE))
         return text.partition(b"\0")[0]
 
     def close(self) -> None:

@@ -1,4 +1,4 @@
-"""Finds and redirects the functions of the vDSO in a traced process.
+"""Finds and redirects the functions of the vDSO in another process.
 
 The vDSO is a small shared library that the kernel maps into every process, so that reading a clock needs no system call; see
 vdso(7). A seccomp filter therefore never sees these readings. Even statically linked programs, such as those of Go, call the
@@ -15,7 +15,7 @@ import struct
 from collections.abc import Mapping
 from pathlib import Path
 
-from rashomon.harness.virtual_time.tracing import TraceeMemory
+from rashomon.harness.virtual_time.tracing import PAGE_SIZE, TraceeMemory
 from rashomon.harness.virtual_time.x86_64 import SYSCALL_INSTRUCTION, jump_to
 
 # Keys of the auxiliary vector; see getauxval(3).
@@ -36,14 +36,13 @@ def auxiliary_vector(pid: int) -> dict[int, int]:
 
 
 class Vdso:
-    """The vDSO of a stopped process, at the address that AT_SYSINFO_EHDR gives."""
+    """The vDSO of a process, at the address that AT_SYSINFO_EHDR gives."""
 
     def __init__(self, memory: TraceeMemory, address: int) -> None:
         self._memory = memory
         self._address = address
         sections_offset, section_count = memory.unpack(_ELF_HEADER, address)
         self._image = memory.read(address, sections_offset + section_count * _SECTION_HEADER.size)
-        self._offsets_by_name = _function_offsets(self._image)
 
     def syscall_instruction(self) -> int:
         """Return the address of a `syscall` instruction, for `Tracee.inject_call`.
@@ -53,14 +52,23 @@ class Vdso:
         """
         return self._address + self._image.rindex(SYSCALL_INSTRUCTION)
 
+    def spare_address(self, size: int) -> int:
+        """Return the address of up to 512 executable bytes that the process does not use.
+
+        These are the last bytes of the last page. They hold padding, or else section headers, which loaders ignore.
+        """
+        return self._address + len(self._image) + -len(self._image) % PAGE_SIZE - size
+
     def redirect(self, addresses_by_name: Mapping[str, int]) -> None:
         """Make functions such as "clock_gettime" jump to other addresses. Names that this kernel lacks are ignored.
 
-        The jump takes 7 bytes. It fits even into a shorter function, because functions are aligned to 16 bytes.
+        The jump takes at most 7 bytes. It fits even into a shorter function, because functions are aligned to 16 bytes.
+        No thread may be executing the functions meanwhile.
         """
-        for name, offset in self._offsets_by_name.items():
+        for name, offset in _function_offsets(self._image).items():
             if name in addresses_by_name:
-                self._memory.write(self._address + offset, jump_to(addresses_by_name[name]))
+                entry = self._address + offset
+                self._memory.write(entry, jump_to(addresses_by_name[name], entry))
 
 
 @functools.lru_cache(maxsize=1)

@@ -95,6 +95,7 @@ class Syscall(IntEnum):
     SCHED_SETSCHEDULER = 144
     SCHED_GETSCHEDULER = 145
     PRCTL = 157
+    ARCH_PRCTL = 158
     ADJTIMEX = 159
     SETTIMEOFDAY = 164
     GETTID = 186
@@ -199,8 +200,14 @@ RDTSC_INSTRUCTION = bytes.fromhex("0f31")  # reads the time stamp counter into e
 RDTSCP_INSTRUCTION = bytes.fromhex("0f01f9")  # also reads the number of the CPU into ecx
 
 
-def jump_to(address: int) -> bytes:
-    """Return the code `mov eax, address; jmp rax`, for an address below 4 GiB. A function may overwrite rax on entry."""
+def jump_to(address: int, origin: int) -> bytes:
+    """Return the code that jumps from `origin` to an address that is nearby, or else below 4 GiB.
+
+    The far jump is `mov eax, address; jmp rax`. A function may overwrite rax on entry.
+    """
+    distance = address - (origin + 5)  # from the end of the near jump
+    if abs(distance) < 2**31:
+        return b"\xe9" + struct.pack("<i", distance)
     return b"\xb8" + struct.pack("<I", address) + b"\xff\xe0"
 
 

@@ -1,0 +1,62 @@
+"""Receives the system calls that a seccomp filter has suspended, and completes them; see seccomp_unotify(2)."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import struct
+from contextlib import suppress
+from typing import NamedTuple
+
+_RECEIVE, _SEND = 0xC0502100, 0xC0182101  # SECCOMP_IOCTL_NOTIF_RECV and _SEND
+_IS_VALID = 0x80082102  # the original number of SECCOMP_IOCTL_NOTIF_ID_VALID, which all kernels accept
+_NOTIFICATION = struct.Struct("QI4xi12x6Q")  # struct seccomp_notif: id, pid, data.nr, data.args
+_RESPONSE = struct.Struct("QqiI")  # struct seccomp_notif_resp: id, val, error, flags
+_FLAG_CONTINUE = 1
+
+
+class FilterListener:
+    """The descriptor on which the calls of one start of a replica arrive."""
+
+    def __init__(self, descriptor: int) -> None:
+        self._descriptor = descriptor
+
+    def receive(self) -> SuspendedCall | None:
+        """Return the next call once the descriptor is readable, or None if a signal has interrupted that call."""
+        buffer = bytearray(_NOTIFICATION.size)
+        if not self.request(_RECEIVE, buffer):
+            return None
+        cookie, tid, number, *arguments = _NOTIFICATION.unpack(buffer)
+        return SuspendedCall(self, cookie, tid, number, arguments)
+
+    def request(self, code: int, argument: bytes | bytearray) -> bool:
+        """Make a request about a call, and return whether that call still exists."""
+        if self._descriptor >= 0:
+            with suppress(FileNotFoundError):
+                fcntl.ioctl(self._descriptor, code, argument)
+                return True
+        return False
+
+    def close(self) -> None:
+        os.close(self._descriptor)
+        self._descriptor = -1
+
+
+class SuspendedCall(NamedTuple):
+    """A system call that waits for the server. A signal can withdraw the call at any time, and the response is then ignored."""
+
+    listener: FilterListener
+    cookie: int
+    tid: int
+    number: int
+    arguments: list[int]
+
+    def is_pending(self) -> bool:
+        return self.listener.request(_IS_VALID, struct.pack("Q", self.cookie))
+
+    def pass_to_kernel(self) -> None:
+        self.listener.request(_SEND, _RESPONSE.pack(self.cookie, 0, 0, _FLAG_CONTINUE))
+
+    def finish(self, result: int) -> None:
+        """Make the call return `result`, or a negated error number, without executing it."""
+        self.listener.request(_SEND, _RESPONSE.pack(self.cookie, max(result, 0), min(result, 0), 0))

@@ -1,0 +1,116 @@
+"""The main program of the clock server. Its argument is the descriptor of a socket, on which each packet is a JSON request.
+
+| request | keys | response |
+|---|---|---|
+| `filter`  | | the seccomp filter for replicas, in hexadecimal |
+| `started` | `replica`, `pid`, and the filter's listener as an attached descriptor | none |
+| `set`     | `replica`, `clock` (`wall` or `monotonic`), `offset_ns` | null |
+| `observe` | `replica`, `clock` | see `ReplicaOffsets.observe` |
+"""
+
+from __future__ import annotations
+
+import json
+import resource
+import select
+import socket
+import sys
+import time
+from collections import defaultdict
+from typing import Any
+
+from rashomon.harness.clock_server import calls
+from rashomon.harness.clock_server.machine_code import ClockKind
+from rashomon.harness.clock_server.notifications import FilterListener
+from rashomon.harness.clock_server.replica import ReplicaOffsets
+from rashomon.harness.clock_server.waits import POLL_SECONDS, HeldSleep, finish_due
+
+_MAX_REQUEST_BYTES = 4096
+_RECHECK_SECONDS = (0.05, 0.5)
+"""When to check a replica's processes again after a jump. A child whose fork was in progress has copied the old offset."""
+
+
+class ClockServer:
+    """Serves the harness and all replicas of a cluster, in one thread."""
+
+    def __init__(self, requests: socket.socket) -> None:
+        self._requests = requests
+        self._has_harness = True
+        self._poller = select.poll()
+        self._poller.register(requests, select.POLLIN)
+        self._replicas: defaultdict[str, ReplicaOffsets] = defaultdict(ReplicaOffsets)
+        self._starts_by_descriptor: dict[int, tuple[FilterListener, ReplicaOffsets, int]] = {}
+        self._waits: list[HeldSleep] = []
+        self._rechecks: list[tuple[float, str]] = []
+
+    def run(self) -> None:
+        """Serve until the harness and all replicas have ended. The replicas of a detached cluster can outlive the harness."""
+        next_tick = 0.0
+        while self._has_harness or self._starts_by_descriptor:
+            for descriptor, events in self._poller.poll(POLL_SECONDS * 1000 if self._waits or self._rechecks else None):
+                if descriptor == self._requests.fileno():
+                    self._serve_request()
+                elif events & select.POLLIN:
+                    self._serve_call(descriptor)
+                elif events & select.POLLHUP:
+                    self._forget_start(descriptor)
+            if (now := time.monotonic()) >= next_tick:
+                next_tick = now + POLL_SECONDS
+                self._waits = finish_due(self._waits)
+                while self._rechecks and self._rechecks[0][0] <= now:
+                    self._replicas[self._rechecks.pop(0)[1]].synchronize()
+
+    def _serve_call(self, descriptor: int) -> None:
+        listener, replica, _ = self._starts_by_descriptor[descriptor]
+        if (call := listener.receive()) is None:
+            return
+        outcome = calls.handle(call, replica)
+        if outcome is None:
+            call.pass_to_kernel()
+        elif isinstance(outcome, int):
+            call.finish(outcome)
+        else:
+            self._waits += finish_due([outcome])
+
+    def _forget_start(self, descriptor: int) -> None:
+        listener, replica, supervisor = self._starts_by_descriptor.pop(descriptor)
+        self._poller.unregister(descriptor)
+        listener.close()
+        if replica.supervisor == supervisor:
+            replica.supervisor = None
+
+    def _serve_request(self) -> None:
+        packet, descriptors, _, _ = socket.recv_fds(self._requests, _MAX_REQUEST_BYTES, 1)
+        if not packet:
+            self._poller.unregister(self._requests)
+            self._has_harness = False
+            return
+        match json.loads(packet):
+            case {"request": "filter"}:
+                self._respond(calls.FILTER.hex())
+            case {"request": "started", "replica": name, "pid": pid}:
+                (descriptor,) = descriptors
+                self._replicas[name].supervisor = pid
+                self._starts_by_descriptor[descriptor] = FilterListener(descriptor), self._replicas[name], pid
+                self._poller.register(descriptor, select.POLLIN)
+            case {"request": "set", "replica": name, "clock": clock, "offset_ns": offset_ns}:
+                self._replicas[name].set(ClockKind[clock.upper()], offset_ns)
+                self._rechecks += [(time.monotonic() + seconds, name) for seconds in _RECHECK_SECONDS]
+                self._rechecks.sort()
+                self._respond(None)
+            case {"request": "observe", "replica": name, "clock": clock}:
+                self._respond(self._replicas[name].observe(ClockKind[clock.upper()]))
+
+    def _respond(self, response: Any) -> None:
+        self._requests.send(json.dumps(response).encode())
+
+
+def main() -> None:
+    _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))  # each held futex wait needs a descriptor
+    with socket.socket(fileno=int(sys.argv[1])) as requests:
+        ClockServer(requests).run()
+
+
+if __name__ == "__main__":
+    main()

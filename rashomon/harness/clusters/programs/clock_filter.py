@@ -1,0 +1,49 @@
+"""Installs the seccomp filter of the clock server, sends the filter's listener to the server, and executes a command.
+
+    python clock_filter.py SOCKET_DESCRIPTOR REPLICA FILTER_IN_HEX COMMAND...
+
+This file runs as a script on x86-64, and imports only the standard library.
+"""
+
+from __future__ import annotations
+
+import array
+import ctypes
+import json
+import os
+import socket
+import struct
+import sys
+
+_SYS_SECCOMP, _SET_MODE_FILTER, _FLAG_NEW_LISTENER = 317, 1, 8
+_PR_SET_NO_NEW_PRIVS = 38
+_INSTRUCTION_SIZE = 8
+
+
+def install(program: bytes) -> int:
+    """Install a filter, and return its listener."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    instructions = ctypes.create_string_buffer(program)
+    sock_fprog = struct.pack("HP", len(program) // _INSTRUCTION_SIZE, ctypes.addressof(instructions))
+    arguments = (_SYS_SECCOMP, _SET_MODE_FILTER, _FLAG_NEW_LISTENER, sock_fprog)
+    listener: int = libc.syscall(*arguments)
+    if listener < 0:  # an ordinary user has to give up setuid programs first
+        libc.prctl(_PR_SET_NO_NEW_PRIVS, *map(ctypes.c_ulong, (1, 0, 0, 0)))
+        listener = libc.syscall(*arguments)
+    if listener < 0:
+        sys.exit(f"cannot install a seccomp filter: {os.strerror(ctypes.get_errno())}")
+    return listener
+
+
+def main() -> None:
+    descriptor, replica, program, *command = sys.argv[1:]
+    request = json.dumps({"request": "started", "replica": replica, "pid": os.getpid()}).encode()
+    with socket.socket(fileno=int(descriptor)) as server:
+        # Until the server has the listener, any call that the filter selects would block forever.
+        listener = array.array("i", [install(bytes.fromhex(program))])
+        server.sendmsg([request], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, listener)])
+    os.execvp(command[0], command)
+
+
+if __name__ == "__main__":
+    main()
