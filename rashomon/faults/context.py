@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Generic, Self, TypeVar
 
 from rashomon.faults.claims import (
@@ -61,6 +61,8 @@ class FaultContext:
     """Applies the clock claims, and predicts the time that each skewed clock should show."""
     membership: Reservations
     """The replicas that membership faults have reserved for joining or leaving."""
+    rolling: threading.Lock = field(default_factory=threading.Lock)
+    """Held during a rolling restart, so that overlapping rolling restarts take turns."""
 
     @classmethod
     def for_cluster(cls, cluster: Cluster) -> Self:

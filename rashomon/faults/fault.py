@@ -21,7 +21,7 @@ from __future__ import annotations
 
 import random
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
@@ -79,6 +79,10 @@ class RunContext:
     """Whether the cluster has already started, so that error messages must not suggest other settings for it."""
     capabilities: ClusterKind | None = None
     """The capabilities of the cluster, if the system makes them differ from the usual ones of its kind."""
+    has_containers: bool = False
+    """Whether the replicas are containers even in a local cluster, like the services of a compose file."""
+    problem_of_upgrade: Callable[[Mapping[str, Any]], str | None] | None = field(default=None, compare=False)
+    """A function that returns why replicas cannot be restarted with these changes to the system's options."""
 
     @property
     def cluster_kind(self) -> ClusterKind:
@@ -146,6 +150,11 @@ class Fault(ABC):
 
     def __init__(self, options: FaultOptions) -> None:
         self.options = options
+
+    @property
+    def changed_system_options(self) -> Mapping[str, Any]:
+        """The options of the system that this fault changes. The software that they need is checked before the run."""
+        return {}
 
     def unsupported_reason(self, run: RunContext) -> str | None:
         """Return None if the run supports this fault. Otherwise return a sentence that says why not, and what to use

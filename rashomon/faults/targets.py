@@ -4,6 +4,7 @@
     minority               a keyword from `TARGETS`
     cache, group 2         a part of the cluster, as named in the campaign: one random replica of that part
     owner                  a role in the system: one random replica that currently has the role
+    all of broker          every replica of a part
     leader of group 2      a keyword or role, restricted to one part
 
 For roles such as `leader`, the replicas are asked for their status when the fault is injected. If the membership can
@@ -42,12 +43,15 @@ TARGETS = {
 TARGET_DESCRIPTION = (
     "the replicas that the fault affects: `one` (chosen at random), `minority`, `majority`, `all`, `leader` or "
     "`primary`, `follower`, a replica's name such as `n2`, a role that the system reports, or the name of a "
-    "group in the campaign's `replicas`, such as `spare`"
+    "group or kind in the campaign's `replicas`, such as `spare`"
 )
 
 _KEYWORDS_WITHOUT_ROLE = ("one", "minority", "majority", "all")
 
 Status = dict[str, Any]
+
+AUXILIARY = "auxiliary"
+"""The key that marks the status of a replica that serves no clients. Such a replica is neither leader nor follower."""
 
 
 class TargetOptions(FaultOptions):
@@ -237,6 +241,7 @@ def _choose_by_role(target: str, cluster: Cluster, members: Sequence[str], rng: 
     roles = _roles(statuses)
     # Always shuffle exactly once, so that later random choices do not depend on the replicas' responses.
     order = [replica for replica in rng.sample(cluster.replicas, len(cluster.replicas)) if replica in members]
+    order = [replica for replica in order if AUXILIARY not in statuses.get(replica, ())] or order
     others = [replica for replica in order if roles.get(replica) != cluster.leader_role]
     candidates = [replica for replica in order if _has_role(roles.get(replica), target, cluster)]
     if not candidates and target == "follower" and others:

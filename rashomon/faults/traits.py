@@ -19,7 +19,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
-Category = Literal["link", "message", "packet", "crash", "pause", "clock", "disk", "membership"]
+Category = Literal["link", "message", "packet", "crash", "restart", "pause", "clock", "disk", "membership"]
 NETWORK_CATEGORIES: tuple[Category, ...] = ("link", "message", "packet")
 
 MinorityState = Literal["isolated", "deaf", "mute"]
@@ -94,6 +94,7 @@ class FaultTraits:
       fault.
     - `packet`: loses, delays or duplicates individual packets, below TCP.
     - `crash`: ends a replica's process, so even the shortest injection has an effect.
+    - `restart`: shuts a replica down cleanly, and starts it again.
     - `pause`: suspends a replica's process.
     - `clock`: skews a replica's clock.
     - `disk`: degrades a disk while its replica keeps running.
@@ -101,6 +102,10 @@ class FaultTraits:
     """
     target_state: Literal["down", "paused"] | None = None
     """The state of the targets while the fault is active. Reports show it on each replica's timeline."""
+    is_gradual: bool = False
+    """Whether clients can be affected at any time during the injection, as in a rolling restart. The fault then counts
+    as active from the start of its injection, and its failover time is the longest wait in that period.
+    """
     loses_data: bool = False
     """Whether the targets lose data that they had synced."""
     outage_phrase: str | None = None

@@ -21,6 +21,8 @@ FAULTS = Registry(
         "kill": "rashomon.faults.processes:Kill",
         "pause": "rashomon.faults.processes:Pause",
         "wipe": "rashomon.faults.processes:Wipe",
+        "restart": "rashomon.faults.restarts:Restart",
+        "upgrade": "rashomon.faults.restarts:Upgrade",
         "clock": "rashomon.faults.clocks:Clock",
         "message-loss": "rashomon.faults.messages:MessageLoss",
         "duplicate": "rashomon.faults.messages:Duplicate",

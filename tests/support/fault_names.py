@@ -5,4 +5,5 @@ from __future__ import annotations
 from rashomon.harness.fault_catalog import builtin_faults
 
 MEMBERSHIP_FAULTS = builtin_faults("membership")
+RESTART_FAULTS = builtin_faults("restart")
 PACKET_FAULTS = builtin_faults("packet")

@@ -736,6 +736,8 @@ def _count_replicas(entry: _CampaignEntry, named: SystemSpec, system: System, *k
         return len(entry.names)
     if 0 < len(entry.names) < entry.replicas:
         raise validation_error(f"`names` lists {len(entry.names)} of {entry.replicas} replicas: name them all", "names")
+    if system.default_parts and "replicas" not in entry.model_fields_set:
+        return sum(system.default_parts.values())
     number = system.replicas
     if number is None or entry.replicas == 1:
         return entry.replicas

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from rashomon.harness.errors import MissingAbility
+from rashomon.harness.fault_catalog import make_fault
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
@@ -21,8 +23,20 @@ def check_requirements(cases: Sequence[RunSpec]) -> None:
     """
     systems = _systems_of(cases)
     require_software(_needs(systems))
+    for case in cases:
+        _check_upgrades(case)
     for system in {case.system.name: system for case, system in systems}.values():
         system.check_access()
+
+
+def _check_upgrades(case: RunSpec) -> None:
+    """Raise `MissingAbility` if a fault would restart replicas with software that is not installed."""
+    faults = [(choice.fault, choice.options) for stream in case.nemesis.streams for choice in stream.choices]
+    faults += [(fault.fault, fault.options) for fault in (case.scenario.faults if case.scenario else ())]
+    for name, options in faults:
+        changes = make_fault(name, options).changed_system_options
+        if changes and (missing := make_system(case.system.name, case.system.options).missing_for_upgrade(changes)):
+            raise MissingAbility(f"{name}: {missing}")
 
 
 def _systems_of(cases: Sequence[RunSpec]) -> list[tuple[RunSpec, System]]:

@@ -43,13 +43,10 @@ from rashomon.node.protocol_checks import class_problem
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import UnknownName, unknown_name
 
-_UPGRADE_HINT = (
-    "use `kill`, and let the system's `run` script choose the version from `$START`, which counts the replica's starts"
-)
 _HINT_BY_MISSING_FAULT = {
-    "upgrade": _UPGRADE_HINT,
-    "downgrade": _UPGRADE_HINT,
-    "restart": "use `kill`, which restarts the replica when it is healed",
+    "downgrade": "use `upgrade`, with the older version in `to`",
+    "rolling-restart": "use `restart: {rolling: true}`",
+    "rolling-upgrade": "use `upgrade`, which is rolling by default",
 }
 _STEPS = ("r", "w", "append")
 _NON_OPERATION_METHODS = {"connect", "close", "role", "members", "join", "leave"}
@@ -213,11 +210,9 @@ def check_fault_options(name: str, options: Mapping[str, Any]) -> None:
 
 
 def _find_fault(name: str, *key_path: str | int) -> Any:
-    """Return the class of a fault. For names such as `upgrade` and `restart`, raise an error that suggests an alternative."""
-    if name not in FAULTS.paths and name.removeprefix("rolling-") in _HINT_BY_MISSING_FAULT:
-        raise validation_error(
-            f"there is no fault {name!r}: {_HINT_BY_MISSING_FAULT[name.removeprefix('rolling-')]}", *key_path
-        )
+    """Return the class of a fault. For names such as `downgrade`, raise an error that suggests an alternative."""
+    if name in _HINT_BY_MISSING_FAULT:
+        raise validation_error(f"there is no fault {name!r}: {_HINT_BY_MISSING_FAULT[name]}", *key_path)
     return find_class(FAULTS, Fault, name, *key_path)
 
 

@@ -81,8 +81,20 @@ class CallIndex:
         return [call for call in self._overlapping(period) if self._is_selected(call) and not self._is_neutral(call)]
 
     def failover(self, fault: RecordedInjection) -> Downtime | None:
-        """Return the time from a fault to the first success that was called after it. None if no client tried."""
-        begin, last = fault.began, None
+        """Return the time from a fault to the first success that was called after it. None if no client tried.
+
+        A gradual fault can interrupt the service at any time until it is complete, so its longest such wait counts.
+        """
+        waits = []
+        wait = self._wait_from(fault.began, fault)
+        while wait is not None:
+            waits.append(wait)
+            may_follow = wait.success is not None and wait.success.called < (fault.completed_at or 0)
+            wait = self._wait_from(wait.end, fault) if may_follow else None
+        return max(waits, key=lambda wait: wait.length, default=None)
+
+    def _wait_from(self, begin: int, fault: RecordedInjection) -> Downtime | None:
+        last = None
         for call in self._ending_after(begin):
             if call.called > begin and self._ends_wait(call):
                 return Downtime(begin, call.ended, call, fault)
@@ -156,7 +168,8 @@ def calls_around_faults(
     def is_wanted(called: int, ended: int) -> bool:
         nonlocal latest_effect, horizon
         while upcoming and upcoming[-1].begun_at <= ended:
-            latest_effect, horizon = max(latest_effect, upcoming.pop().began), math.inf
+            fault = upcoming.pop()
+            latest_effect, horizon = max(latest_effect, fault.completed_at or fault.began), math.inf
         return called <= horizon
 
     for call in read_calls(history, options, is_wanted=is_wanted):

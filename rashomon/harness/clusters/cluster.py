@@ -31,6 +31,7 @@ import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from signal import Signals
 from types import TracebackType
 from typing import Any, Literal, Self, final
 
@@ -51,6 +52,7 @@ from rashomon.faults.cluster import (
     WipeResult,
 )
 from rashomon.faults.parallel import in_parallel
+from rashomon.faults.restarts import Shutdown
 from rashomon.faults.targets import reported_members
 from rashomon.harness.clusters import failed_starts, health
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
@@ -199,7 +201,8 @@ class RealCluster:
         failed_starts.forget()
 
     def _begin_run(self, run: str, seed: int) -> None:
-        deadline = time.monotonic() + self._replicas.ready_seconds
+        deadline = time.monotonic() + self.ready_seconds
+        self._replicas.forget_changed_options()
         self._repair()
         self._replicas.forget_deaths()  # they belong to an earlier run
         self._membership.reset()
@@ -238,6 +241,15 @@ class RealCluster:
     @property
     def replicas(self) -> tuple[str, ...]:
         return self._replicas.names
+
+    @property
+    def serving_replicas(self) -> tuple[str, ...]:
+        """The replicas to which clients can send operations."""
+        return tuple(filter(self.system.serves_clients, self.replicas))
+
+    @property
+    def ready_seconds(self) -> float:
+        return self._replicas.ready_seconds
 
     @property
     def restriction(self) -> str | None:
@@ -298,6 +310,18 @@ class RealCluster:
 
     def restart(self, replica: str) -> None:
         self._replicas.restart(replica)
+
+    def stop(self, replica: str, signal: str, timeout_seconds: float) -> Shutdown | None:
+        return self._replicas.stop(replica, Signals[signal], timeout_seconds)
+
+    def change_options(self, replica: str, changes: Mapping[str, Any]) -> None:
+        self._replicas.change_options(replica, changes)
+
+    def runs_with(self, replica: str, options: Mapping[str, Any]) -> bool:
+        return self._replicas.runs_with(replica, options)
+
+    def command_lines(self, replica: str) -> list[str]:
+        return self.host.command_lines(replica)
 
     def pause(self, replica: str) -> None:
         self._replicas.pause(replica)

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import signal
 import threading
+import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any
 
 from rashomon.faults.cluster import ClockReading, ClusterError, ReplicaState, WipeResult
+from rashomon.faults.restarts import Shutdown
+from rashomon.faults.targets import AUXILIARY
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.death import Death, describe_death
@@ -20,6 +24,10 @@ _RESTART_SECONDS = 5.0
 """How long to wait for a restarted replica to become ready if it may need other replicas to respond
 (`System.needs_others`). The wait is short because those replicas could be down or partitioned.
 """
+_UNTESTED_OPTIONS = (
+    "no replica has responded with the options of the upgrade, so check that the new version is installed and supports "
+    "this upgrade"
+)
 
 
 class ReplicaSet:
@@ -42,6 +50,12 @@ class ReplicaSet:
         """The replicas that are currently joining or leaving. A program may exit when it is removed, which does not
         count as a crash.
         """
+        self._changed_options: dict[str, dict[str, Any]] = {}
+        """For each upgraded replica, the options of the system that upgrades have changed."""
+        self._options_at_start: dict[str, dict[str, Any]] = {}
+        """The changed options with which each replica was last started."""
+        self._working_options: list[dict[str, Any]] = [{}]
+        """The changed options with which some replica has responded."""
         self._locks = {replica: threading.RLock() for replica in names}
         """Held while a replica is killed, restarted, paused or resumed."""
 
@@ -82,7 +96,14 @@ class ReplicaSet:
         return self.host.state(replica)
 
     def status(self, replica: str) -> dict[str, Any] | None:
-        status = self._last_statuses[replica] = self.system.status(self.places[replica])
+        options = self._options_at_start.get(replica, {})
+        if self.system.serves_clients(replica):
+            status = self.system.status(self.places[replica])
+            if status is not None and options not in self._working_options:
+                self._working_options.append(options)
+        else:
+            status = {"role": self.system.parts[replica], AUXILIARY: True} if self.state(replica) == "up" else None
+        self._last_statuses[replica] = status
         return status
 
     def last_status(self, replica: str) -> dict[str, Any] | None:
@@ -98,6 +119,35 @@ class ReplicaSet:
             self.host.kill(replica)
             self._last_statuses.pop(replica, None)
 
+    def stop(self, replica: str, number: signal.Signals, timeout_seconds: float) -> Shutdown | None:
+        with self._locks[replica]:
+            if self.state(replica) != "up" or replica in self._down_on_purpose:
+                return None
+            self._down_on_purpose.add(replica)
+        began, was_sent = time.monotonic(), False
+
+        def has_exited() -> bool:
+            nonlocal was_sent
+            was_sent = was_sent or self.host.request_shutdown(replica, number)
+            return self.state(replica) == "down"
+
+        # The lock is not held, so that other faults can kill or pause the replica during its shutdown.
+        in_time = wait_until(has_exited, timeout_seconds)
+        seconds = round(time.monotonic() - began, 3)
+        self.kill(replica)
+        return Shutdown(seconds, self.host.exit_code(replica), was_killed=not in_time)
+
+    def change_options(self, replica: str, changes: Mapping[str, Any]) -> None:
+        self._changed_options[replica] = {**self._changed_options.get(replica, {}), **changes}
+
+    def forget_changed_options(self) -> None:
+        self._changed_options.clear()
+
+    def runs_with(self, replica: str, options: Mapping[str, Any]) -> bool:
+        wanted = self.system.with_options(options).environment(self.places[replica])
+        measured = self.host.environment_of(replica)
+        return all(measured.get(name) == wanted[name] for name in options)
+
     def restart(self, replica: str) -> None:
         with self._locks[replica]:
             if self.state(replica) != "down":
@@ -105,7 +155,8 @@ class ReplicaSet:
             self._notice_death(replica)
             place = self.places[replica]
             place = self.places[replica] = replace(place, start=place.start + 1 if self.has_run else 1)
-            self.host.start(place, self.system)
+            options = self._options_at_start[replica] = self._changed_options.get(replica, {})
+            self.host.start(place, self.system.with_options(options) if options else self.system)
             self._down_on_purpose.discard(replica)
             self._dead.discard(replica)
             self.wait_until_ready(replica)
@@ -239,5 +290,7 @@ class ReplicaSet:
             return None
         code, log, system = self.host.exit_code(replica), self.host.end_of_log(replica), self.system
         death = describe_death(replica, code, log, system.harmless_exit_codes, system.quoted_lines)
+        if self._options_at_start.get(replica, {}) not in self._working_options:
+            death = death._replace(doubt=death.doubt or _UNTESTED_OPTIONS)
         hint = system.hint_for_death(self.places[replica], code, death.reason)
         return death._replace(reason=death.reason + hint)

@@ -93,6 +93,7 @@ class Injector:
         trigger: dict[str, Any] = {} if cause is None else {"trigger": cause.event}
         context = self._faults if cause is None else replace(self._faults, cluster=cause.cluster)
         self.record("invoke", "inject", planned, **trigger)
+        began = self._history.now()
         try:
             injection = attempt.injection = fault.inject(context, planned.number, random.Random(planned.seed))
         except Exception as error:
@@ -104,6 +105,8 @@ class Injector:
         problem = yield from self._run_steps(fault.finish_injecting(self._faults, injection), Wait)
         # A killed replica is down at once, however long it then takes to discard its unsynced writes.
         applied = injected if recorded_fault_traits(planned.fault).kills_target else self._history.now()
+        is_gradual = recorded_fault_traits(planned.fault).is_gradual
+        times = {"applied": began, "completed": applied} if is_gradual else {"applied": applied}
         if problem:
             evidence = Evidence(None, f"not fully injected: {problem}")
         else:
@@ -122,7 +125,7 @@ class Injector:
             description=injection.description,
             links=[str(link) for link in injection.links],
             evidence=vars(evidence),
-            applied=applied,
+            **times,
             **trigger,
         )
         return StepResult(evidence, problem)

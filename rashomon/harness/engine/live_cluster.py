@@ -103,6 +103,9 @@ class LiveCluster:
             leader_role=cluster.leader_role,
             lacks_sync_tracing=system.lacks_sync_tracing,
             is_running=True,
+            problem_of_upgrade=lambda changes: (
+                system.problem_of_upgrade(changes) or system.missing_for_upgrade(changes)
+            ),
             can_restore_members=system.can_restore_members,
         )
         return cls(cluster, context, history, seed)

@@ -59,6 +59,8 @@ class RecordedInjection:
     healing: Proof = "unfinished"
     healing_detail: str = ""
     healing_measurements: list[dict[str, Any]] = field(default_factory=list)
+    completed_at: int | None = None
+    """The time at which a gradual fault, such as a rolling restart, had its last effect. None for other faults."""
 
     @property
     def began(self) -> int:
@@ -151,6 +153,7 @@ def _complete_injection(injection: RecordedInjection, event: Event, time: int) -
     injection.lost_unsynced_data = _UNSYNCED in injection.detail
     if injection.proof != "failed":
         injection.applied_at = _applied_at(event, time)
+        injection.completed_at = completed if _is_time(completed := event.get("completed")) else None
 
 
 def _add_packets(injection: RecordedInjection, packets: Any) -> None:

@@ -163,7 +163,7 @@ def _needs_check(system: str) -> bool:
 
 def supports_single_replica(system: str) -> bool:
     """Return whether the system can run with a single replica, which the client check needs to rule out replication bugs."""
-    return make_system(system).replicas in (None, 1)
+    return make_system(system).supports_single_replica
 
 
 def describe_unusable_operation(result: RunResult) -> str | None:

@@ -11,6 +11,8 @@ from typing import Annotated, Any
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, ValidationError, field_validator, model_validator
 
 from rashomon.harness.checkers.isolation.models import MODEL_OF
+from rashomon.harness.systems.replica_kinds import ReplicaKind as ReplicaKind
+from rashomon.harness.systems.replica_kinds import ReplicaKinds, Scripts
 from rashomon.harness.yaml_document import Document, validation_error
 from rashomon.node.registry import unknown_name
 
@@ -23,7 +25,7 @@ _REQUIRED_ARGUMENTS = {
 }
 """The placeholders that the HTTP request of each operation must contain, in addition to `{key}`."""
 _NEED_RESULT = ("read", "cas", "contains", "dequeue", "list", "look", "echo", "generate")
-_PROGRAM_SUFFIXES = (".py", ".js", ".mjs", ".cjs", ".ts", ".jar", ".sh", ".rb", ".pl", ".php", ".lua", ".exs", ".dll")
+PROGRAM_SUFFIXES = (".py", ".js", ".mjs", ".cjs", ".ts", ".jar", ".sh", ".rb", ".pl", ".php", ".lua", ".exs", ".dll")
 _PLACEHOLDER = re.compile(r"(?<!\$)\{(\w+)\}")
 
 
@@ -178,7 +180,7 @@ class Description(BaseModel):
     """A system description is a YAML file that says how to run the replicas of an external system and how clients talk
     to them.
 
-    A description needs exactly one of `run`, `compose` and `addresses`, and exactly one of `client` and `http`.
+    A description needs exactly one of `run`, `kinds`, `compose` and `addresses`, and exactly one of `client` and `http`.
 
     The scripts `run` and `prepare` are executed with `sh -euc`, so a failing command ends the script. Their working
     directory is the replica's own directory, which survives a kill. Scripts have these environment variables, in
@@ -210,12 +212,17 @@ class Description(BaseModel):
         default=None,
         description="The operations as HTTP requests, for a system with an HTTP or REST API. Use this key instead of `client`.",
     )
-    run: str | dict[str, str] = Field(
+    run: Scripts = Field(
         default="",
         description="The shell script that runs one replica in the foreground. Start its last command with `exec`, so that "
         "the program receives signals. If a replica consists of several programs, give a mapping of names to scripts, such "
         "as `{redis: ..., sentinel: ...}`. These programs are killed and paused together. Each replica has its own network "
         "namespace, in which all ports are free, and its own `/tmp`.",
+    )
+    kinds: ReplicaKinds = Field(
+        default={},
+        description="The kinds of replica by name, such as `broker` and `controller`, each with its own `run`. Use this key "
+        "instead of `run`. A campaign can set their numbers, as in `replicas: {broker: 3, controller: 1}`.",
     )
     addresses: list[str] = Field(
         default=[],
@@ -285,23 +292,10 @@ class Description(BaseModel):
         "long in runs with a simulated power loss, because the replicas then run under `strace`.",
     )
 
-    @field_validator("run", mode="before")
-    @classmethod
-    def _has_scripts(cls, run: Any) -> Any:
-        # Pydantic would report the error once for each type in the union, and would name the type instead of the key.
-        example = "write the shell script that runs a replica, as in `run: exec my-server --name $ME`"
-        if run is None:
-            raise validation_error(f"`run` is empty: {example}")
-        if not isinstance(run, str | dict):
-            raise validation_error(
-                f"`run` must be a shell script or a mapping of names to scripts, not {run!r:.60}: {example}"
-            )
-        for name, script in run.items() if isinstance(run, dict) else ():
-            if not isinstance(name, str) or not isinstance(script, str):
-                raise validation_error(
-                    f"the name and the script of the program {name!r} in `run` must be strings", name
-                )
-        return run
+    @property
+    def starts_replicas(self) -> bool:
+        """Whether the replicas are local processes that the description's scripts start."""
+        return bool(self.run or self.kinds)
 
     @model_validator(mode="after")
     def _has_one_client(self) -> Description:
@@ -331,10 +325,14 @@ class Description(BaseModel):
             "a system needs exactly one of `run` (a script that runs a replica), `compose` (a compose file) and "
             "`addresses` (replicas that are already running)"
         )
-        if not (self.run or self.compose or self.addresses):
+        if self.run and self.kinds:
+            raise validation_error("with `kinds`, each kind has its own `run`: move this script into a kind", "run")
+        if self.leader_role in self.kinds and not self.kinds[self.leader_role].clients:
+            raise validation_error("replicas with `clients: false` can't be the leader: remove this key", "leader_role")
+        if not (self.starts_replicas or self.compose or self.addresses):
             problem = "empty" if "run" in self.model_fields_set else "missing"
             raise ValueError(f"`run` is {problem}: {choices}")
-        if [bool(self.run), bool(self.compose), bool(self.addresses)].count(True) != 1:
+        if [self.starts_replicas, bool(self.compose), bool(self.addresses)].count(True) != 1:
             raise ValueError(choices)
         if bool(self.compose) != bool(self.replicas):
             raise ValueError("`compose` and `replicas` (the services that are replicas) must be used together")
@@ -384,7 +382,7 @@ def program_without_here(description: Description, directory: Path) -> str | Non
     run = description.run
     if not isinstance(run, str) or description.prepare or re.search(r"[$]\{?HERE|dir\b|-C\b|[;&|\n]", run.strip()):
         return None
-    return next((name for name in files_without_here(run, directory) if name.endswith(_PROGRAM_SUFFIXES)), None)
+    return next((name for name in files_without_here(run, directory) if name.endswith(PROGRAM_SUFFIXES)), None)
 
 
 def _placeholders_of(headers: Mapping[str, str]) -> set[str]:

@@ -40,7 +40,9 @@ from pydantic import (
 
 from rashomon.faults.cluster import CLIENT, ClusterError
 from rashomon.harness.checkers.isolation.settings import level_of_setting
+from rashomon.harness.errors import BadInput
 from rashomon.harness.files import PACKAGE_DIRECTORY
+from rashomon.harness.spec import RunSpec, assign_parts
 from rashomon.harness.systems.client_class import ClientClass
 from rashomon.harness.systems.client_interface import ClientInterface
 from rashomon.harness.systems.description import (
@@ -50,8 +52,10 @@ from rashomon.harness.systems.description import (
 from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.harness.systems.header_variables import problem_of_headers
 from rashomon.harness.systems.place import Place, ProgramEnded, Programs, RunClients
+from rashomon.harness.systems.replica_kinds import ReplicaKind, kind_variables, problem_of_kinds
 from rashomon.harness.systems.software import DOCKER_COMPOSE, PROGRAMS_BY_SYSTEM, Software, describe_missing, drivers_of
 from rashomon.harness.systems.system import HARNESS, PING_SECONDS, System
+from rashomon.harness.systems.upgrades import missing_program, problem_of_changes
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import SPARE, Outcome
 
@@ -105,6 +109,7 @@ class ExternalSystem(System):
         list if the replica has left.
         """
         self.ready_seconds = self.description.ready_seconds
+        self.parts = assign_parts(sum(self.default_parts.values()), self.default_parts)
         self.assemble_command = ["sh", "-euc", self.description.assemble] if self.description.assemble else []
 
     def enable_sync_tracing(self) -> bool:
@@ -118,7 +123,32 @@ class ExternalSystem(System):
         return not self._is_traced
 
     def detached_cluster(self, kind: str | None, replicas: int | None) -> tuple[str, int]:
-        return "local", replicas or self.replicas or 3
+        if self.default_parts and replicas not in (None, len(self.parts)):
+            raise BadInput(f"{self.path.name} has replicas of different kinds: set their numbers there, under `kinds`")
+        return "local", replicas or self.replicas or len(self.parts) or 3
+
+    def with_defaults(self, case: RunSpec) -> RunSpec:
+        if case.parts or case.replicas != sum(self.default_parts.values()):
+            return case
+        return case.model_copy(update={"parts": dict(self.default_parts)})
+
+    def problem_of_case(self, case: RunSpec) -> str | None:
+        return problem_of_kinds(self.description.kinds, case, self.path.name) if self.description.kinds else None
+
+    def problem_of_upgrade(self, changes: Mapping[str, Any]) -> str | None:
+        if not self.description.starts_replicas:
+            return super().problem_of_upgrade(changes)
+        return problem_of_changes(self.Options, changes, self.path.name)
+
+    def missing_for_upgrade(self, changes: Mapping[str, Any]) -> str | None:
+        upgraded = self.with_options(changes)
+        if advice := upgraded.how_to_install:
+            return advice.removeprefix("; ")
+        old, new = ({**system.option_variables, "HERE": str(self.path.parent)} for system in (self, upgraded))
+        for kind in map(self._kind_of, self.parts or ["n1"]):
+            if program := missing_program("\n".join(kind.programs.values()), kind.prepare, old, new):
+                return f"not installed: {program} (for {self.path.name}). Install that version, or change `to`"
+        return None
 
     @property
     def client_interface(self) -> ClientInterface:
@@ -149,11 +179,14 @@ class ExternalSystem(System):
         configured = self.options.model_dump().get("isolation")
         return [] if configured is None else list(dict.fromkeys([*SQL_LEVELS, configured]))
 
-    @property
-    def programs(self) -> dict[str, str]:
-        """The scripts that make up one replica, by name."""
-        run = self.description.run
-        return run if isinstance(run, dict) else {"run": run}
+    def _kind_of(self, replica: str) -> ReplicaKind:
+        """Return the scripts and settings of a replica. In a description without `kinds`, all replicas are alike."""
+        description = self.description
+        kind = description.kinds[self.parts[replica]] if description.kinds else ReplicaKind(run=description.run)
+        return kind.model_copy(update={"prepare": kind.prepare or description.prepare})
+
+    def serves_clients(self, replica: str) -> bool:
+        return self._kind_of(replica).clients
 
     @property
     def client_name(self) -> str:
@@ -206,7 +239,7 @@ class ExternalSystem(System):
         return self.client_class is not None and not self._is_builtin
 
     def command(self, place: Place) -> Sequence[str]:
-        return ["sh", "-euc", next(iter(self.programs.values()))]
+        return ["sh", "-euc", next(iter(self._kind_of(place.replica).programs.values()))]
 
     def environment(self, place: Place) -> Mapping[str, str]:
         replicas = sorted([place.replica, *place.peers], key=lambda name: int(name[1:]))
@@ -214,6 +247,7 @@ class ExternalSystem(System):
             "START": str(place.start),
             **self.option_variables,  # an option may also be called `START`
             "ME": place.replica,
+            **(kind_variables(self.parts, place.replica) if self.description.kinds else {}),
             "REPLICAS": " ".join(replicas),
             "COUNT": str(len(replicas)),
             "MEMBERS": " ".join(
@@ -247,13 +281,14 @@ class ExternalSystem(System):
 
     def programs_at(self, place: Place) -> Programs:
         description, is_idle = self.description, self._is_idle(place.replica)
-        scripts = dict.fromkeys(self.programs, _IDLE) if is_idle else self.programs
+        kind = self._kind_of(place.replica)
+        scripts = dict.fromkeys(kind.programs, _IDLE) if is_idle else kind.programs
         return Programs(
             {name: ["sh", "-euc", script] for name, script in scripts.items()},
             self.environment(place),
             place.folder,
             description.user,
-            "" if is_idle else description.prepare,
+            "" if is_idle else kind.prepare,
             place.temporary,
             place.folder.with_name(f"{place.replica}.record") if self._is_traced else None,
         )
@@ -307,7 +342,7 @@ class ExternalSystem(System):
                 f"; the user {user} is not allowed to run $PYTHON ({Path(self._python).resolve()}). Use an interpreter that "
                 "every user can run, such as /usr/bin/python3, either in the script or with the `python:` key"
             )
-        for script in self.programs.values():
+        for script in self._kind_of(place.replica).programs.values():
             for name in files_without_here(script, self.path.parent):
                 if Path(name).name in reason and not (place.folder / name).exists():
                     return f"; did you mean $HERE/{name}?"
@@ -363,7 +398,7 @@ class ExternalSystem(System):
     def status(self, place: Place) -> dict[str, Any] | None:
         if self.status_socket_path is None:
             return None
-        if self._is_idle(place.replica):
+        if self._is_idle(place.replica) or not self.serves_clients(place.replica):
             return {"role": None, "leader": None}
         client = ExternalClient(self.status_socket_path, options=self.client_options)
         try:

@@ -78,8 +78,12 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     members["client_class"] = client
     members["replicas"] = len(description.replicas or description.addresses) or None
     members["changes_members"] = bool(description.run) and {"members", "join", "leave"} <= (methods or frozenset())
-    members["records_syncs"] = members["can_be_watched"] = bool(description.run)
+    members["records_syncs"] = members["can_be_watched"] = description.starts_replicas
     members["needs_docker"] = bool(description.compose)
+    if description.kinds:
+        members["default_parts"] = {name: kind.replicas for name, kind in description.kinds.items()}
+        members["known_parts"] = tuple(description.kinds)
+        members["membership_requirements"] = "a description without `kinds`"
     if description.addresses:
         members |= {"is_attached": True, "begin_run_erases": True}
     return type(path.stem, (ExternalSystem,), {**members, "leader_role": description.leader_role})

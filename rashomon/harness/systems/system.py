@@ -16,12 +16,13 @@ name.
 
 from __future__ import annotations
 
+import copy
 import http.client
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing
 from pathlib import Path
-from typing import Any, ClassVar, Literal
+from typing import Any, ClassVar, Literal, Self
 
 from pydantic import BaseModel, ConfigDict
 
@@ -98,6 +99,8 @@ class System(ABC):
     """
     replicas: ClassVar[int | None] = None
     """The number of replicas, if the system supports only one cluster size. None if the campaign chooses the size."""
+    default_parts: ClassVar[Mapping[str, int]] = {}
+    """The default number of replicas of each kind, if the system needs replicas of different kinds."""
     max_replicas: ClassVar[int] = MAX_REPLICAS
     """The largest number of replicas that a campaign may choose."""
     accepts_replica_names: ClassVar[bool] = False
@@ -241,6 +244,32 @@ class System(ABC):
     def required_software(self) -> Sequence[Software]:
         """Return the programs and Python packages that the system is known to need with its options."""
         return ()
+
+    def problem_of_upgrade(self, changes: Mapping[str, Any]) -> str | None:
+        """Return why single replicas cannot be restarted with these changes to the options, or None."""
+        return (
+            f"the replicas of {self.title_for_people} can't run with different options, which needs a system description "
+            "with `run`: use `kill` to restart replicas unchanged"
+        )
+
+    def missing_for_upgrade(self, changes: Mapping[str, Any]) -> str | None:
+        """Return a message that names the software which these changed options need and this machine lacks, or None."""
+        return None
+
+    def with_options(self, changes: Mapping[str, Any]) -> Self:
+        """Return a shallow copy of the system with changed options, from which an upgraded replica is started."""
+        changed = copy.copy(self)
+        changed.options = self.Options.model_validate({**self.options.model_dump(), **changes})
+        return changed
+
+    def serves_clients(self, replica: str) -> bool:
+        """Return whether the replica accepts operations and status requests."""
+        return True
+
+    @property
+    def supports_single_replica(self) -> bool:
+        """Whether the system can run with only one replica."""
+        return self.replicas in (None, 1) and not self.default_parts
 
     def check_access(self) -> None:  # noqa: B027
         """Raise `BadInput` or `RunFailed` if an already running system is unreachable, or rejects the login."""

@@ -103,7 +103,9 @@ def _can_force_failover(fault: RecordedInjection, leader_role: str | None) -> bo
     The targets of a partition are the replicas that it cuts off. A leader on the other side keeps its majority.
     """
     traits = recorded_fault_traits(fault.fault)
-    is_disruptive = traits.target_state or traits.outage_phrase or traits.category in (None, "membership")
+    is_disruptive = (
+        traits.target_state or traits.outage_phrase or traits.is_gradual or traits.category in (None, "membership")
+    )
     roles = {fault.roles.get(target) for target in fault.targets} or {None}
     return bool(is_disruptive) and (leader_role is None or not roles.isdisjoint((leader_role, None)))
 

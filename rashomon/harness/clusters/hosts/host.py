@@ -16,6 +16,7 @@ replica, but actions on different replicas may be concurrent.
 
 from __future__ import annotations
 
+import signal
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -86,6 +87,18 @@ class Host(ABC):
     @abstractmethod
     def state(self, replica: str) -> ReplicaState:
         """Measure and return the current state of the replica."""
+
+    def request_shutdown(self, replica: str, number: signal.Signals) -> bool:
+        """Send a signal to the replica's programs, without waiting. Returns False if they have not started yet."""
+        raise ClusterError(f"this cluster cannot send a signal to {replica}")
+
+    def command_lines(self, replica: str) -> list[str]:
+        """Return the command lines of the replica's running programs. Empty if the host cannot determine them."""
+        return []
+
+    def environment_of(self, replica: str) -> Mapping[str, str]:
+        """Return the environment with which a running replica was started. Empty if the host cannot determine it."""
+        return {}
 
     def pause(self, replica: str) -> None:
         """Pause a running replica, and wait until it is paused."""

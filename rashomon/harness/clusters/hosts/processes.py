@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 import shutil
+import signal
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -12,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
-from rashomon.harness.clusters import failed_starts, power
+from rashomon.harness.clusters import failed_starts, power, replica_programs
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.programs.wire import ECHO_PORT
@@ -81,6 +82,25 @@ class Processes(Host):
 
     def state(self, replica: str) -> ReplicaState:
         return self._children.state(replica)
+
+    def request_shutdown(self, replica: str, number: signal.Signals) -> bool:
+        if (child := self._running(replica)) is None:
+            return False
+        if self._enter is not None:
+            return replica_programs.request_shutdown(child.pid, number)
+        child.send_signal(number)
+        return True
+
+    def command_lines(self, replica: str) -> list[str]:
+        child = self._running(replica)
+        return [redact(line) for line in replica_programs.command_lines(child.pid)] if child and self._enter else []
+
+    def environment_of(self, replica: str) -> Mapping[str, str]:
+        child = self._running(replica)
+        return replica_programs.environment_of(child.pid) if child else {}
+
+    def _running(self, replica: str) -> subprocess.Popen[bytes] | None:
+        return None if self.state(replica) == "down" else self._children.get(replica)
 
     def pause(self, replica: str) -> None:
         self._children.pause(replica)

@@ -9,6 +9,7 @@ therefore killed, paused and resumed as a unit, and leaves no process behind.
     SIGTERM     kill all programs, and exit once they have exited
     SIGTSTP     pause all programs, and then this process
     SIGCONT     resume the programs
+    SIGUSR1     (to PID 1) the programs are shutting down, so wait for all of them to exit
 
 This file runs as a script and imports only the standard library. Its argument is a JSON object with these keys:
 
@@ -55,7 +56,7 @@ _CLONE_NEWPID, _CLONE_NEWNET = 0x20000000, 0x40000000
 _MS_BIND, _MS_REC, _MS_PRIVATE = 0x1000, 0x4000, 0x40000
 _PR_SET_PDEATHSIG = 1
 _SIOCGIFADDR = 0x8915
-_SIGNALS = {signal.SIGTERM, signal.SIGTSTP, signal.SIGCONT, signal.SIGCHLD}
+_SIGNALS = {signal.SIGTERM, signal.SIGTSTP, signal.SIGCONT, signal.SIGCHLD, signal.SIGUSR1}
 PREPARE_FAILED = 70
 """The exit code if the script `prepare` fails."""
 CANNOT_START = 127
@@ -302,8 +303,11 @@ def run_programs(config: dict[str, Any], lifeline: int) -> NoReturn:
         else:
             pid = start(command)
         names[pid] = name
+    stopping: set[int] = set()
     while True:
         match signal.sigwait(_SIGNALS):
+            case signal.SIGUSR1:
+                stopping = stopping or set(names)
             case signal.SIGTSTP:
                 _signal_all(signal.SIGSTOP)
                 os.write(lifeline, b".")
@@ -323,7 +327,8 @@ def run_programs(config: dict[str, Any], lifeline: int) -> NoReturn:
                             _mention_disabled_call(traces[pid])
                         if len(names) > 1:
                             print(f"{names[pid]} ended: exit code {code}", file=sys.stderr, flush=True)
-                        os._exit(code)
+                        if not (stopping := stopping - {pid}):
+                            os._exit(code)
 
 
 def _mention_disabled_call(trace: int) -> None:

@@ -1,0 +1,311 @@
+"""Faults that act like an operator: `restart` stops replicas cleanly, and `upgrade` also changes their options."""
+
+from __future__ import annotations
+
+import random
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
+from typing import Any, Literal, Protocol, cast
+
+from pydantic import Field, model_validator
+
+from rashomon.faults.claims import ReplicaClaim
+from rashomon.faults.cluster import Cluster, ClusterError
+from rashomon.faults.context import FaultContext
+from rashomon.faults.fault import Evidence, Injection, RunContext
+from rashomon.faults.parallel import in_parallel
+from rashomon.faults.probing import Measurements
+from rashomon.faults.processes import ProcessFault
+from rashomon.faults.targets import TARGET_DESCRIPTION, TargetOptions, candidates_of, choose_targets
+from rashomon.faults.traits import FaultTraits
+
+_POLL_SECONDS = 0.1
+_MAX_STOP_SECONDS = 25.0
+"""A shutdown is never cut short, so it has to fit into the time that the end of a run allows for healing."""
+_ROLLING = "whether to restart the targets one at a time in random order, and wait until each is ready"
+
+
+@dataclass(frozen=True)
+class Shutdown:
+    """How a replica reacted to the signal that asked it to stop."""
+
+    shutdown_seconds: float
+    exit_code: int | None
+    was_killed: bool
+    """Whether the replica did not exit in time, and was killed."""
+
+
+class RestartableCluster(Cluster, Protocol):
+    """A cluster that can stop its replicas cleanly, and start them with other options."""
+
+    @property
+    def ready_seconds(self) -> float:
+        """How long a replica may take to become ready."""
+
+    def stop(self, replica: str, signal: str, timeout_seconds: float) -> Shutdown | None:
+        """Send a signal such as `SIGTERM`, wait until the replica has exited, and kill it after the timeout.
+
+        Returns None, without any effect, if the replica is down, paused or already stopping.
+        """
+
+    def change_options(self, replica: str, changes: Mapping[str, Any]) -> None:
+        """Change the system's options for all later starts of one replica in this run."""
+
+    def runs_with(self, replica: str, options: Mapping[str, Any]) -> bool:
+        """Measure whether the replica is running, and was started with these options."""
+
+    def command_lines(self, replica: str) -> list[str]:
+        """Return the command lines of the replica's running programs."""
+
+
+class RestartOptions(TargetOptions):
+    target: str = Field(default="one", description=f"{TARGET_DESCRIPTION}; with `rolling`, the default is `all`")
+    rolling: bool = Field(default=False, description=_ROLLING)
+    signal: Literal["TERM", "INT", "QUIT", "HUP", "USR1", "USR2"] = Field(
+        default="TERM", description="the signal that makes the system shut down cleanly"
+    )
+    stop_seconds: float = Field(
+        default=10.0,
+        gt=0,
+        le=_MAX_STOP_SECONDS,
+        description="how long a replica may take to exit after the signal, before it is killed",
+    )
+    between_seconds: float = Field(
+        default=1.0,
+        ge=0,
+        le=3600,
+        description="with `rolling`, how long to wait after a replica is ready, before the next replica is stopped",
+    )
+
+    @model_validator(mode="before")
+    @classmethod
+    def _rolls_over_all_replicas(cls, options: Any) -> Any:
+        return {"target": "all", **options} if isinstance(options, dict) and options.get("rolling") else options
+
+
+class Restart(ProcessFault):
+    """Stops a replica cleanly with a signal, and starts it again when the fault is healed. Needs local processes.
+
+    With `rolling: true`, the targets are restarted one at a time. The next replica is stopped when the previous replica
+    responds, the cluster has a leader, and the description's `ready` script succeeds. A rolling restart takes as long
+    as it needs, regardless of `for_seconds`.
+
+    The fault is verified by checking that each target exited after the signal. A replica that is still running after
+    `stop_seconds` is killed, which does not count as a clean restart.
+    """
+
+    name = "restart"
+    summary = "stops a replica cleanly (SIGTERM) and starts it again; `rolling` restarts all replicas, one at a time"
+    Options = RestartOptions
+    options: RestartOptions
+    traits = FaultTraits(category="restart", is_gradual=True)
+
+    def unsupported_reason(self, run: RunContext) -> str | None:
+        if run.is_attached or (run.cluster_kind.runs_on_this_machine and not run.has_containers):
+            return super().unsupported_reason(run)
+        if run.has_containers:
+            advice = ", or describe the system with `run` instead of `compose`"
+        else:
+            advice = "" if run.cluster_kind.runs_programs or run.is_running else ", or `cluster: local`"
+        replicas = "simulated replicas" if run.cluster_kind.is_simulated else "containers"
+        return f"{self.name}: {replicas} can't be stopped with a signal: use `kill`{advice}"
+
+    def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
+        chosen = choose_targets(self.options.target, context.cluster, random)
+        if self.options.rolling:
+            chosen = replace(chosen, replicas=tuple(random.sample(chosen.replicas, len(chosen.replicas))))
+        description = self._describe(chosen.description) + ", rolling" * self.options.rolling
+        # `steps` has the measurements of each stopped replica, and `skipped` the reason why a replica has none.
+        details: dict[str, Any] = {"steps": {}, "skipped": {}, "rolled": 0}
+        injection = Injection(self.name, number, chosen.replicas, description, roles=chosen.roles, details=details)
+        if not self.options.rolling:
+            in_parallel(lambda replica: self._stop(context, injection, replica), chosen.replicas)
+        return injection
+
+    def finish_injecting(self, context: FaultContext, injection: Injection) -> Iterator[float]:
+        if not self.options.rolling:
+            return
+        while not context.rolling.acquire(blocking=False):
+            yield _POLL_SECONDS
+        try:
+            for replica in injection.targets:
+                yield self.options.between_seconds if injection.details["steps"] else 0.0
+                yield from self._restart(context, injection, replica)
+                injection.details["rolled"] += 1
+        finally:
+            context.rolling.release()
+
+    def _restart(self, context: FaultContext, injection: Injection, replica: str) -> Iterator[float]:
+        """Perform one step of a rolling restart. Raises `ClusterError` if an operator could not continue after it."""
+        cluster = _cluster_of(context)
+        yield from _wait(cluster, lambda: _why_not_up(context, replica))
+        self._stop(context, injection, replica)
+        started_at = time.monotonic()
+        context.replicas.release(injection.number)
+        yield from _wait(cluster, lambda: _why_not_ready(context, replica))
+        if step := injection.details["steps"].get(replica):
+            step["startup_seconds"] = round(time.monotonic() - started_at, 3)
+            self._measure_start(cluster, step)
+
+    def _stop(self, context: FaultContext, injection: Injection, replica: str) -> None:
+        """Stop a replica, keep it down until the injection's claims are released, and record what happened."""
+        context.replicas.claim(injection.number, {replica: ReplicaClaim.MAY_CRASH})
+        activity = context.replicas.activity(replica)
+        shutdown = _cluster_of(context).stop(replica, f"SIG{self.options.signal}", self.options.stop_seconds)
+        if shutdown is None:
+            injection.details["skipped"][replica] = f"{replica} was not running"
+            return
+        injection.details["steps"][replica] = {
+            "replica": replica,
+            **asdict(shutdown),
+            "disturbed": context.replicas.activity(replica) != activity,
+        }
+        context.replicas.claim(injection.number, {replica: ReplicaClaim.DOWN})
+
+    def verify(self, context: FaultContext, injection: Injection) -> Evidence:
+        steps, rolled = list(injection.details["steps"].values()), injection.details["rolled"]
+        if self.options.rolling and rolled < len(injection.targets):
+            detail = f"the run ended after {rolled} of {len(injection.targets)} replicas: raise `duration_seconds`"
+            return Evidence(None, detail + self._remarks(steps), steps)
+        measurements = Measurements(skipped=list(injection.details["skipped"].values()))
+        for step in steps:
+            if (as_expected := self._is_as_expected(step)) is None:
+                measurements.skipped.append(f"another fault affected {step['replica']} during its restart")
+            else:
+                measurements.add(step, as_expected)
+        evidence = measurements.evidence(self._effect)
+        return replace(evidence, detail=evidence.detail + self._remarks(steps))
+
+    def _describe(self, targets: str) -> str:
+        return targets
+
+    def _measure_start(self, cluster: RestartableCluster, step: dict[str, Any]) -> None:
+        """Add measurements to the step of a replica that is ready again."""
+
+    def _is_as_expected(self, step: Mapping[str, Any]) -> bool | None:
+        """Return whether a step had its intended effect, or None if another fault prevented the measurement."""
+        return None if step["disturbed"] else not step["was_killed"]
+
+    @property
+    def _effect(self) -> str:
+        return f"{{}} replicas exited after SIG{self.options.signal}" + " and became ready again" * self.options.rolling
+
+    def _remarks(self, steps: Sequence[Mapping[str, Any]]) -> str:
+        killed = sorted(step["replica"] for step in steps if step["was_killed"] and not step["disturbed"])
+        if not killed:
+            return ""
+        return (
+            f"; {', '.join(killed)} did not exit within {self.options.stop_seconds:g} s and had to be killed: "
+            "raise `stop_seconds`, or choose another `signal`"
+        )
+
+
+class UpgradeOptions(RestartOptions):
+    target: str = Field(default="all", description=TARGET_DESCRIPTION)
+    rolling: bool = Field(default=True, description=_ROLLING)
+    to: dict[str, Any] = Field(
+        default={}, description="the options of the system that change, such as `{version: 0.3.17}`; required"
+    )
+
+
+class Upgrade(Restart):
+    """Restarts replicas with other options of the system, such as its `version`. Needs a description with `run`.
+
+    By default, all replicas are upgraded one at a time, as in a rolling `restart`, so that old and new versions run
+    side by side. Healing does not undo an upgrade. To test a rollback, add a second `upgrade` with the old options.
+
+    The fault is verified by reading the options from the environment of each restarted replica.
+    """
+
+    name = "upgrade"
+    summary = "restarts the replicas one at a time with other options, so that two versions run side by side"
+    Options = UpgradeOptions
+    options: UpgradeOptions
+    traits = replace(Restart.traits, hits_triggering_replica=False)
+
+    @property
+    def changed_system_options(self) -> Mapping[str, Any]:
+        return self.options.to
+
+    def unsupported_reason(self, run: RunContext) -> str | None:
+        if not run.is_attached and run.problem_of_upgrade and (problem := run.problem_of_upgrade(self.options.to)):
+            return f"{self.name}: {problem}"
+        return super().unsupported_reason(run)
+
+    def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
+        evidence = super().verify_healed(context, injection)
+        if self.options.rolling or not evidence.effective:
+            return evidence
+        count = sum(_cluster_of(context).runs_with(replica, self.options.to) for replica in injection.targets)
+        return replace(evidence, detail=f"{evidence.detail}, {count} with {self._changes}")
+
+    def _stop(self, context: FaultContext, injection: Injection, replica: str) -> None:
+        cluster = _cluster_of(context)
+        if cluster.runs_with(replica, self.options.to):
+            injection.details["skipped"][replica] = f"{replica} already runs with {self._changes}"
+            return
+        command = "; ".join(cluster.command_lines(replica))
+        super()._stop(context, injection, replica)
+        cluster.change_options(replica, self.options.to)
+        if step := injection.details["steps"].get(replica):
+            step["old_command"] = command
+
+    @property
+    def _changes(self) -> str:
+        return ", ".join(f"{name}={value}" for name, value in self.options.to.items())
+
+    def _describe(self, targets: str) -> str:
+        return f"{targets} to {self._changes}"
+
+    def _measure_start(self, cluster: RestartableCluster, step: dict[str, Any]) -> None:
+        replica = step["replica"]
+        command, has_options = "; ".join(cluster.command_lines(replica)), cluster.runs_with(replica, self.options.to)
+        if cluster.state(replica) != "down":
+            step.update(new_command=command, has_new_options=has_options)
+
+    def _is_as_expected(self, step: Mapping[str, Any]) -> bool | None:
+        return step.get("has_new_options") if self.options.rolling else step["exit_code"] is not None
+
+    @property
+    def _effect(self) -> str:
+        return "{} replicas " + ("were restarted and run with the new options" if self.options.rolling else "are down")
+
+    def _remarks(self, steps: Sequence[Mapping[str, Any]]) -> str:
+        is_same = bool(steps) and all(step["old_command"] == step.get("new_command") for step in steps)
+        return "; their command lines did not change" * is_same + super()._remarks(steps)
+
+
+def _cluster_of(context: FaultContext) -> RestartableCluster:
+    return cast(RestartableCluster, context.cluster)  # `unsupported_reason` rejects all other clusters
+
+
+def _wait(cluster: RestartableCluster, obstacle: Callable[[], str | None]) -> Iterator[float]:
+    """Wait until `obstacle` returns None. Raises `ClusterError` with its last result after the startup timeout."""
+    deadline = time.monotonic() + cluster.ready_seconds
+    while problem := obstacle():
+        if time.monotonic() > deadline:
+            raise ClusterError(f"gave up after {cluster.ready_seconds:g} s (`ready_seconds`), because {problem}")
+        yield _POLL_SECONDS
+
+
+def _why_not_up(context: FaultContext, replica: str) -> str | None:
+    """Return why a replica is not running, or None. Raises `ClusterError` if no fault's healing will start it again."""
+    activity = context.replicas.activity(replica)
+    state = context.cluster.state(replica)
+    if activity.changing or context.replicas.activity(replica) != activity:
+        return f"another fault affects {replica}"
+    if state == "down" and not activity.claimants:
+        raise ClusterError(f"{replica} has exited: see its log", replica=replica)
+    return None if state == "up" else f"another fault keeps {replica} {state}"
+
+
+def _why_not_ready(context: FaultContext, replica: str) -> str | None:
+    cluster = context.cluster
+    if problem := _why_not_up(context, replica):
+        return problem
+    if cluster.status(replica) is None:
+        return f"{replica} does not respond after its restart"
+    if cluster.leader_role is not None and not candidates_of("leader", cluster, cluster.replicas):
+        return f"there is no {cluster.leader_role} after the restart of {replica}"
+    return None

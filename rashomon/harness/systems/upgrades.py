@@ -1,0 +1,58 @@
+"""Checks, before a run, that the replicas of an external system can be started with other options."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+from collections.abc import Mapping
+from pathlib import Path
+from string import Template
+from typing import Any
+
+from pydantic import BaseModel, ValidationError
+
+from rashomon.harness.systems.description import PROGRAM_SUFFIXES
+from rashomon.node.registry import unknown_name
+
+_COMMENT = re.compile(r"(?:^|\s)#.*")
+_WORD = re.compile(r"[\w./${}+-]+")
+
+
+def problem_of_changes(options: type[BaseModel], changes: Mapping[str, Any], system: str) -> str | None:
+    """Return why `changes` are not valid new values of the system's options, or None."""
+    known = list(options.model_fields)
+    if not known:
+        return f"{system} has no options: add `options: {{version: ...}}` to it, and use `$version` in `run`"
+    if not changes:
+        return f"say which options change, as in `to: {{NAME: VALUE}}`; {system} has {', '.join(known)}"
+    if unknown := [name for name in changes if name not in known]:
+        return str(unknown_name(f"option of {system}:", unknown[0], known))
+    try:
+        options.model_validate(changes)
+    except ValidationError as error:
+        first = error.errors()[0]
+        advice = ": write it in quotes" * (first["type"] == "string_type")
+        return f"option {first['loc'][0]!r} in `to`: {first['msg']}, and not {first['input']!r}{advice}"
+    return None
+
+
+def missing_program(run: str, preparation: str, old: Mapping[str, str], new: Mapping[str, str]) -> str | None:
+    """Return a program of the script `run` that exists with the variables `old`, but not with the variables `new`.
+
+    A program is ignored if the scripts in `preparation` mention it, because they may install it.
+    """
+    for word in _WORD.findall(_COMMENT.sub("", run).replace('"', "")):
+        before, after = (Template(word).safe_substitute(variables) for variables in (old, new))
+        stem = word.removeprefix("$HERE/").partition("$")[0] or word
+        is_value = re.fullmatch(r"\$\{?\w+\}?", word) and "/" not in before  # `true` and `sync` are programs too
+        if not is_value and stem not in preparation and _is_program(before) and not _is_program(after):
+            return after
+    return None
+
+
+def _is_program(name: str) -> bool:
+    if "/" not in name:
+        return shutil.which(name) is not None
+    is_code = name.endswith((*PROGRAM_SUFFIXES, "/bin")) and os.access(name, os.F_OK)
+    return Path(name).is_absolute() and (is_code or shutil.which(name) is not None)
