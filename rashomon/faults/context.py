@@ -29,6 +29,7 @@ from rashomon.faults.cluster import (
     NetworkError,
     PacketFaults,
 )
+from rashomon.faults.lock_holders import LockHolders
 from rashomon.faults.parallel import in_parallel
 
 Target = TypeVar("Target", bound=Hashable)
@@ -61,11 +62,13 @@ class FaultContext:
     """Applies the clock claims, and predicts the time that each skewed clock should show."""
     membership: Reservations
     """The replicas that membership faults have reserved for joining or leaving."""
+    lock_holders: LockHolders | None = None
+    """The clients that hold a lock with a lease, or None if the workload has no such clients."""
     rolling: threading.Lock = field(default_factory=threading.Lock)
     """Held during a rolling restart, so that overlapping rolling restarts take turns."""
 
     @classmethod
-    def for_cluster(cls, cluster: Cluster) -> Self:
+    def for_cluster(cls, cluster: Cluster, lock_holders: LockHolders | None = None) -> Self:
         """Create a context for the cluster, in which no fault is active yet."""
         clock_setter = ClockSetter(cluster)
         clocks = Claims(combine_skews, clock_setter.apply)
@@ -92,6 +95,7 @@ class FaultContext:
             clocks=clocks,
             clock_setter=clock_setter,
             membership=Reservations(),
+            lock_holders=lock_holders,
         )
 
     def close(self) -> list[str]:

@@ -79,6 +79,8 @@ class RunContext:
     """Whether the cluster has already started, so that error messages must not suggest other settings for it."""
     capabilities: ClusterKind | None = None
     """The capabilities of the cluster, if the system makes them differ from the usual ones of its kind."""
+    has_lock_holders: bool = False
+    """Whether the clients hold locks with leases, and can be paused while they do."""
     has_containers: bool = False
     """Whether the replicas are containers even in a local cluster, like the services of a compose file."""
     problem_of_upgrade: Callable[[Mapping[str, Any]], str | None] | None = field(default=None, compare=False)

@@ -19,7 +19,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
-Category = Literal["link", "message", "packet", "crash", "restart", "pause", "clock", "disk", "membership"]
+Category = Literal["link", "message", "packet", "crash", "restart", "pause", "clock", "disk", "membership", "client"]
 NETWORK_CATEGORIES: tuple[Category, ...] = ("link", "message", "packet")
 
 MinorityState = Literal["isolated", "deaf", "mute"]
@@ -99,6 +99,7 @@ class FaultTraits:
     - `clock`: skews a replica's clock.
     - `disk`: degrades a disk while its replica keeps running.
     - `membership`: makes replicas join or leave the cluster.
+    - `client`: affects a client, and no replica.
     """
     target_state: Literal["down", "paused"] | None = None
     """The state of the targets while the fault is active. Reports show it on each replica's timeline."""

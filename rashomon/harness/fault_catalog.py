@@ -36,6 +36,7 @@ FAULTS = Registry(
         "packet-loss": "rashomon.faults.packets:PacketLoss",
         "packet-duplicate": "rashomon.faults.packets:PacketDuplicate",
         "packet-reorder": "rashomon.faults.packets:PacketReorder",
+        "pause-client": "rashomon.faults.client_pause:PauseClient",
     },
     groups=("rashomon.faults",),
 )

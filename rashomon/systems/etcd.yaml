@@ -3,7 +3,7 @@ description: >-
   etcd, a key-value store based on Raft. With `serializable: true`, reads use a replica's local copy and may be stale.
 client: etcd_client.py:Etcd
 leader_role: leader
-options: {serializable: false}
+options: {serializable: false, lease_seconds: 2.0}
 run: |
   CLUSTER=$(for n in $MEMBERS; do printf "$n=http://$n:2380,"; done)
   exec etcd --name $ME --data-dir data --log-level warn \

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import math
 from http.client import HTTPConnection
 from typing import Any
 from urllib.parse import urlsplit
@@ -29,6 +30,21 @@ class Etcd:
             condition = {"key": text(key), "target": "CREATE", "create_revision": 0}
         put = {"request_put": {"key": text(key), "value": text(json.dumps(new))}}
         return bool(self.call("kv/txn", compare=[condition], success=[put]).get("succeeded"))
+
+    def acquire(self, key: str, owner: str) -> int | bool:
+        """Create the key with a lease, unless it exists. The revision of that change is the fencing token."""
+        if self.call("kv/range", key=text(key)).get("kvs"):
+            return False  # without creating a lease
+        lease = self.call("lease/grant", TTL=math.ceil(self.options["lease_seconds"]))["ID"]
+        is_free = {"key": text(key), "target": "CREATE", "create_revision": 0}
+        put = {"request_put": {"key": text(key), "value": text(owner), "lease": lease}}
+        response = self.call("kv/txn", compare=[is_free], success=[put])
+        return int(response["header"]["revision"]) if response.get("succeeded") else False
+
+    def release(self, key: str, owner: str) -> bool:
+        is_owner = {"key": text(key), "target": "VALUE", "value": text(owner)}
+        delete = {"request_delete_range": {"key": text(key)}}
+        return bool(self.call("kv/txn", compare=[is_owner], success=[delete]).get("succeeded"))
 
     def role(self) -> str:
         status = self.call("maintenance/status")

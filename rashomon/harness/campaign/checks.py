@@ -25,7 +25,7 @@ from rashomon.node.protocols import PROTOCOLS
 def default_checkers(spec: RunSpec) -> tuple[str, ...]:
     """Return the names of the default checkers of a run: the workload's checkers and those for this kind of cluster."""
     cluster_checkers = SIMULATION_CHECKERS if spec.cluster_kind.simulates_protocol else (Liveness.name,)
-    return (*WORKLOADS[spec.workload.name].checkers, *cluster_checkers)
+    return (*WORKLOADS[spec.workload.name].checkers_for(spec.workload.options), *cluster_checkers)
 
 
 def checker_names(spec: RunSpec) -> tuple[str, ...]:
@@ -64,7 +64,7 @@ def check_options(spec: RunSpec, limits: Limits | None = None) -> CheckOptions:
     Raises `rashomon.node.registry.UnknownName` if the workload names an unknown model.
     """
     workload = WORKLOADS[spec.workload.name]
-    model = workload.model
+    model = workload.model_for(spec.workload.options)
     tests_liveness = spec.cluster_kind.simulates_protocol and spec.simulation.liveness_seconds > 0
     return CheckOptions(
         limits=limits or Limits(spec.checks.time_limit_seconds, spec.checks.memory_limit_mb),

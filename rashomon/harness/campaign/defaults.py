@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 from pydantic import BaseModel, ValidationError
 
 from rashomon.harness.campaign.checks import checker_names, default_checkers
+from rashomon.harness.campaign.promises import with_system_promises
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.history.operations import TRANSACTION
@@ -35,11 +36,10 @@ def complete_case(case: RunSpec, system: System) -> RunSpec:
         )
         for stream in case.nemesis.streams
     ]
+    options = workload_options(system, with_system_promises(case, system))
     return case.model_copy(
         update={
-            "workload": case.workload.model_copy(
-                update={"options": workload_options(system, case.workload), "stated": sorted(case.workload.options)}
-            ),
+            "workload": case.workload.model_copy(update={"options": options, "stated": sorted(case.workload.options)}),
             "nemesis": case.nemesis.model_copy(update={"streams": streams}),
             "clients": _complete_clients(case, system),
             "checks": _complete_checks(case, system),

@@ -32,7 +32,7 @@ from rashomon.harness.spec import ChecksSpec, FaultChoice, Named, RunSpec, Scena
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.maelstrom.clients import CLIENTS
 from rashomon.harness.systems.system import System
-from rashomon.harness.workloads import WORKLOADS, default_candidates
+from rashomon.harness.workloads import WORKLOADS, default_candidates, has_lock_holders
 from rashomon.harness.workloads.workload import Workload
 from rashomon.harness.yaml_document import explain, validation_error
 from rashomon.node.bugs import with_bugs
@@ -390,6 +390,7 @@ def _check_fault(case: RunSpec, system: System, choice: FaultChoice | ScenarioFa
     context = run_context(case.cluster, case.replica_names, system, short_name(case.system.name), parts, hits_packets)
     if case.cluster_kind.runs_programs:
         context = replace(context, capabilities=case.cluster_kind, can_be_simulated=False)
+    context = replace(context, has_lock_holders=has_lock_holders(case))
     fault_class = FAULTS[choice.fault]
     if reason := fault_class(fault_class.Options.model_validate(choice.options)).unsupported_reason(context):
         raise validation_error(reason, *key_path)

@@ -58,6 +58,7 @@ Anomaly = Literal[
     "released without holding",
     "fencing token went back",
     "fencing token given twice",
+    "stale write",
     # Stores with revision numbers
     "revision missing",
     "revision given twice",

@@ -35,7 +35,7 @@ from typing import Any, NamedTuple
 from rashomon.harness.checkers.checker import Checker, CheckOptions
 from rashomon.harness.checkers.downtime import PAUSE_NS, CallIndex, calls_around_faults, describe_fault
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, Event
+from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, RESOURCE, Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 
 
@@ -123,6 +123,8 @@ def _scan_history(history: Iterable[Event]) -> tuple[int, list[int], list[_Windo
         process = event.get("process")
         if process in (NEMESIS, HARNESS):
             is_final = is_final or (event.get("value") == FINAL_READS and bool(windows))
+            continue
+        if event.get("replica") == RESOURCE:
             continue
         time = int(event["time"])
         if event["type"] == "invoke":

@@ -11,7 +11,7 @@ from typing import Any
 from msgspec import Struct
 
 from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, Event
+from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, RESOURCE, WORK_OVER, Event
 from rashomon.harness.history.operation_errors import OperationError
 from rashomon.harness.history.operations import HistoryOperation, pair_events
 from rashomon.node.machine import Operation
@@ -68,7 +68,7 @@ def read_calls(
         if process == HARNESS and not with_final_reads and event.get("value") in (WORK_OVER, FINAL_READS):
             break
         time = int(event["time"])
-        if process in (NEMESIS, HARNESS):
+        if process in (NEMESIS, HARNESS) or event.get("replica") == RESOURCE:
             continue
         if event["type"] == "invoke":
             pending[process] = position, event

@@ -34,7 +34,7 @@ from rashomon.harness.checkers.isolation import STRONGEST, check_file, check_lis
 from rashomon.harness.checkers.limits import SECONDS_PER_REPORT
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.maelstrom_remarks import add_maelstrom_remarks
-from rashomon.harness.checkers.model_choice import Locate, detect_model, suggest_eventual_model
+from rashomon.harness.checkers.model_choice import Locate, detect_model, suggest_eventual_model, variant_of
 from rashomon.harness.checkers.models import MODELS, traits_by_name
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.rule_model import RuleModel, describe_missing_specification
@@ -141,6 +141,7 @@ def check(
             promises_convergence = is_from_maelstrom or (not record.is_from_run and has_final_marks(record))
             named = detect_model(record, locate, prefers_eventual=promises_convergence and not wants_order)
         chosen = _make_model(named, initial, reader and reader.initial_value)
+        chosen = variant_of(chosen, record) or chosen
         if isinstance(chosen, RuleModel) and wants_order:
             option = "--linearization" if consistency is None else "--consistency"
             raise BadInput(f"{describe_missing_specification(chosen)}: remove {option}")

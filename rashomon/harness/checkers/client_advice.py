@@ -28,6 +28,7 @@ _RETURNS_FALSE = (
 _NEWEST = "does a read request the latest value, or does the system's documentation allow it to be stale?"
 _NOT_DONE = "does each error in `not_done` guarantee that the operation had no effect?"
 _REMOVED = " Does `connect` or an expiry time remove values, or does each connection use different keys?"
+_FENCING_QUESTION = "if the system has fencing tokens, does `acquire` return the token?"
 _CAS_QUESTION = (
     "does `cas` return True when the system rejected the operation, or does the client compare the values itself?"
 )
@@ -81,7 +82,7 @@ _QUESTIONS = (
     _ClientQuestion("out of order", "does `dequeue` take the oldest value?", _REJECTION),
     _ClientQuestion(
         "two holders, acquired twice, release refused wrongly, fencing token went back",
-        "does `acquire` return a token when the lock was denied, or can the lock expire?",
+        "does `acquire` return a token when the lock was denied, or can the lock expire (option `lease_seconds`)?",
         _REJECTION,
     ),
     _ClientQuestion(
@@ -93,7 +94,14 @@ _QUESTIONS = (
         _RETURNS_FALSE,
     ),
     _ClientQuestion(
-        "write refused wrongly, acquire refused wrongly",
+        "acquire refused wrongly",
+        "does `acquire` return False when the outcome is uncertain? If competing clients can all be refused, give the "
+        "system the option `refuses_under_contention: true`.",
+        _RETRY,
+    ),
+    _ClientQuestion("stale write", _FENCING_QUESTION, _FENCING_QUESTION),
+    _ClientQuestion(
+        "write refused wrongly",
         "does a method return False when the outcome is uncertain, for example after a retry?",
         _RETRY,
     ),

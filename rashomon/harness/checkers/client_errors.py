@@ -59,7 +59,7 @@ from rashomon.harness.checkers.models import traits_by_name
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.history.events import HARNESS, NEMESIS, WORK_OVER, Event
+from rashomon.harness.history.events import HARNESS, NEMESIS, RESOURCE, WORK_OVER, Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operation_errors import OperationError, is_connect_failure
 
@@ -257,7 +257,7 @@ def _successes_while_unreachable(history: Sequence[Event]) -> tuple[int, Counter
     called: dict[Any, int] = {}
     for event in history:
         process, kind, time = event.get("process"), event.get("type"), event.get("time", 0)
-        if process in (NEMESIS, HARNESS):
+        if process in (NEMESIS, HARNESS) or event.get("replica") == RESOURCE:
             continue
         if kind == "invoke":
             called[process] = time
@@ -284,7 +284,7 @@ def _rejected_operations(history: Iterable[Event], model: Model | None) -> Count
     functions = _NEVER_REJECTED - {"write"} if write_may_be_rejected else _NEVER_REJECTED
     rejected, done = Counter[str](), set[str]()
     for event in history:
-        if event.get("type") == "ok" and (f := event.get("f")) in functions:
+        if event.get("type") == "ok" and (f := event.get("f")) in functions and event.get("replica") != RESOURCE:
             if event.get("result") is False:
                 rejected[f] += 1
             else:

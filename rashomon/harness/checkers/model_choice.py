@@ -10,7 +10,7 @@ from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.rule_model import RuleModel
 from rashomon.harness.checkers.models.shared.convergence import HAS_FINAL_PHASE
-from rashomon.harness.checkers.models.traits import traits_of
+from rashomon.harness.checkers.models.traits import load_part, traits_of
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.rule_checker import check_by_rules
 from rashomon.harness.errors import BadInput
@@ -28,6 +28,9 @@ def detect_model(record: PairedOperations, locate: Locate, prefers_eventual: boo
     models: dict[str, type[Model]] = {name: MODELS[name] for name in MODELS.paths}
     functions = {operation.f for operation in (*record.operations, *record.failed)}
     names = [name for name, kind in models.items() if functions <= kind.functions.keys()]
+    if not names:
+        variants = {name: variant_of(kind, record) for name, kind in models.items()}
+        names = [name for name, variant in variants.items() if variant and functions <= variant.functions.keys()]
     for name in names:
         if traits_of(models[name]).is_preferred_guess:
             return name
@@ -51,6 +54,12 @@ def detect_model(record: PairedOperations, locate: Locate, prefers_eventual: boo
         first = min(foreign, key=lambda operation: operation.began)
         raise BadInput(f"{locate(first)}: no built-in model supports the operation {first.f} {hint}")
     raise BadInput(f"no built-in model supports all of the operations {listed} {hint}")
+
+
+def variant_of(model: Model | type[Model], record: PairedOperations) -> Model | None:
+    """Return the variant of the model that the history asks for (see `ModelTraits.variant`), or None."""
+    path = traits_of(model).variant
+    return None if path is None else load_part(path)(record)
 
 
 def eventual_variants() -> dict[str, str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 
+from rashomon.faults.lock_holders import LockHolders
 from rashomon.harness.engine.ordering import StepOrder
 from rashomon.harness.engine.runtime import TaskRuntime
 from rashomon.harness.engine.scenario import scenario_clients
@@ -11,6 +12,7 @@ from rashomon.harness.history.events import Event
 from rashomon.harness.spec import ClientsSpec, ScenarioSpec
 from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, OutcomeCounts, WorkloadClient
 from rashomon.harness.workloads.final_readers import FinalReadRound, ReplicaReader, used_keys
+from rashomon.harness.workloads.lease_clients import LeaseClient, SharedLocks
 from rashomon.harness.workloads.pacing import Pace, first_unused_process
 from rashomon.harness.workloads.replica_activity import ReplicaActivity
 from rashomon.harness.workloads.workload import FinalOperation, Workload
@@ -65,6 +67,7 @@ class Clients:
             delays_retries,
         )
         self.activity = self._context.activity
+        self.lock_holders: LockHolders | None = None
         self._clients = self._initial_clients(scenario, order)
 
     def _initial_clients(self, scenario: ScenarioSpec | None, order: StepOrder | None) -> list[ClientProcess]:
@@ -75,6 +78,11 @@ class Clients:
         if spec.idle:
             return []
         pace = Pace(self._context.seed, spec.concurrency, spec.rate_per_second, spec.bursts_at)
+        workload = self._context.workload
+        if workload.holds_leases(workload.options.model_dump()):
+            locks = SharedLocks(self._context)
+            self.lock_holders = locks.holders
+            return [LeaseClient(self._context, process, pace, locks) for process in range(spec.concurrency)]
         return [WorkloadClient(self._context, process, pace) for process in range(spec.concurrency)]
 
     def start(self) -> None:

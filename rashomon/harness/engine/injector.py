@@ -14,6 +14,7 @@ from typing import Any
 from rashomon.faults.cluster import Cluster, ClusterError, Link, NetworkError, PacketsHit
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection
+from rashomon.faults.lock_holders import LockHolders
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.fault_catalog import recorded_fault_traits
@@ -76,11 +77,17 @@ class InjectionListener:
 class Injector:
     """Injects and heals the faults of one cluster, which may overlap. Thread-safe."""
 
-    def __init__(self, cluster: Cluster, history: History, listener: InjectionListener | None = None) -> None:
+    def __init__(
+        self,
+        cluster: Cluster,
+        history: History,
+        listener: InjectionListener | None = None,
+        lock_holders: LockHolders | None = None,
+    ) -> None:
         self._cluster = cluster
         self._history = history
         self._listener = listener or InjectionListener()
-        self._faults = FaultContext.for_cluster(cluster)
+        self._faults = FaultContext.for_cluster(cluster, lock_holders)
         self._healed: set[int] = set()
         """The numbers of the injections whose healing is in the history, whether it succeeded or not."""
 
@@ -173,7 +180,7 @@ class Injector:
     def reset(self) -> list[str]:
         """Restore the cluster as `close` does, but allow later injections. No other call may be in progress."""
         problems = self.close()
-        self._faults = FaultContext.for_cluster(self._cluster)
+        self._faults = FaultContext.for_cluster(self._cluster, self._faults.lock_holders)
         return problems
 
     def now(self) -> float:

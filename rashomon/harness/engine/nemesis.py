@@ -25,6 +25,7 @@ from dataclasses import replace
 
 from rashomon.faults.cluster import Cluster
 from rashomon.faults.fault import Fault, Injection, RunContext
+from rashomon.faults.lock_holders import LockHolders
 from rashomon.faults.schedule import PlannedInjection, max_concurrent
 from rashomon.harness.engine.injector import Cause, FaultAttempt, InjectionListener, Injector
 from rashomon.harness.engine.ordering import StepOrder
@@ -49,6 +50,7 @@ class Nemesis(InjectionListener):
         planned: Sequence[PlannedInjection],
         tasks: Tasks,
         order: StepOrder | None = None,
+        lock_holders: LockHolders | None = None,
     ) -> None:
         """Prepare the nemesis. If `order` is given, injections follow that order of events instead of their scheduled
         times.
@@ -60,7 +62,7 @@ class Nemesis(InjectionListener):
         self._tasks = tasks
         self._order = order
         self._max_active = MAX_ACTIVE_FAULTS if spec.streams else MAX_ACTIVE_IN_SCENARIO
-        self._injector = Injector(cluster, history, self)
+        self._injector = Injector(cluster, history, self, lock_holders)
         self._cleared = False
         self._lock = threading.Lock()
         """Guards the fields below."""

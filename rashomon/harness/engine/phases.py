@@ -147,9 +147,17 @@ class Phases:
             changes_members=cluster.changes_members,
             roles=cluster.roles,
             capabilities=spec.cluster_kind,
+            has_lock_holders=self.clients.lock_holders is not None,
         )
         self.nemesis = Nemesis(
-            spec.nemesis, context, cluster, history, planned_injections(spec), runtime.tasks(), order
+            spec.nemesis,
+            context,
+            cluster,
+            history,
+            planned_injections(spec),
+            runtime.tasks(),
+            order,
+            self.clients.lock_holders,
         )
         if problems := self.nemesis.check():
             raise BadInput("; ".join(problems))

@@ -94,6 +94,7 @@ PROGRAMS_BY_SYSTEM = {
     "postgresql-plain": [_POSTGRESQL],
     "pysyncobj": [_environment("pysyncobj", "$version", "flask waitress", "python")],
     "redis": [debian_program("redis-server", "redis-server"), debian_program("redis-sentinel", "redis-sentinel")],
+    "redlock": [debian_program("redis-server", "redis-server")],
     "tarantool": [debian_program("tarantool", "tarantool")],
     "vault": [_conda_program("vault", "vault")],
     "zookeeper": [Software("ZooKeeper", "apt", "zookeeper", ("/usr/share/java/zookeeper.jar",))],

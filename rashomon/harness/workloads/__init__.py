@@ -43,6 +43,12 @@ def default_candidates() -> list[str]:
     return [name for name in WORKLOADS.paths if not WORKLOADS[name].only_if_named]
 
 
+def has_lock_holders(spec: RunSpec) -> bool:
+    """Return whether the clients of a run hold locks with leases, so that a fault can pause a holder."""
+    runs_workload = spec.scenario is None and not spec.interactive and not spec.clients.idle
+    return runs_workload and WORKLOADS[spec.workload.name].holds_leases(spec.workload.options)
+
+
 def make_workload(spec: RunSpec) -> Workload:
     """Create the workload of a run. Raises `UnknownName`, or pydantic's `ValidationError` for bad options.
 

@@ -406,7 +406,7 @@ class ClientProcess(ABC):
         context, selector = self.context, selector or self.selector
         selector.delays_retries = context.delays_retries
         selector.follow_leader()
-        event = {"process": self.process, **operation}
+        event = {"process": self.process, **context.workload.as_recorded(operation)}
         invoked = context.append({"type": "invoke", **event, "replica": selector.replica})
         if "time" not in invoked:
             return None  # do not send an operation that cannot be recorded

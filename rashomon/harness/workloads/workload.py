@@ -137,6 +137,10 @@ class Workload(ABC):
     """The options that have an effect only with `clients: {mode: leader}`. A campaign that enables such an option in
     another mode gets a warning.
     """
+    options_from_system: ClassVar[tuple[str, ...]] = ()
+    """The options that say what an external system promises. Each takes the value of the system's option with the same
+    name, if there is one.
+    """
     only_if_named: ClassVar[bool] = False
     """Whether the workload runs only if a campaign names it, and is never chosen because it fits a client's methods."""
     every_function_must_succeed: ClassVar[bool] = False
@@ -183,6 +187,25 @@ class Workload(ABC):
 
     def observe(self, operation: Operation, result: Any, memory: Memory) -> None:  # noqa: B027 (most have no memory)
         """Store in `memory` anything that the process needs to remember from the result of a successful operation."""
+
+    def as_recorded(self, operation: Operation) -> Operation:
+        """Return the operation as the history records it. The value may include facts that only the checker needs."""
+        return operation
+
+    @classmethod
+    def model_for(cls, options: Mapping[str, Any]) -> str:
+        """Return the model of a run with these options, by default `model`."""
+        return cls.model
+
+    @classmethod
+    def checkers_for(cls, options: Mapping[str, Any]) -> tuple[str, ...]:
+        """Return the default checkers of a run with these options, by default `checkers`."""
+        return cls.checkers
+
+    @classmethod
+    def holds_leases(cls, options: Mapping[str, Any]) -> bool:
+        """Return whether clients hold locks with leases. Only the workload `lock` and its subclasses support that."""
+        return False
 
     @classmethod
     def has_transactions(cls) -> bool:

@@ -56,6 +56,10 @@ class ModelTraits(NamedTuple):
     """Whether the model is faster to check if each value is written only once. If true, a check that hits a limit
     advises the user to write unique values.
     """
+    variant: str | None = None
+    """The import path of a function `(record)` that returns the variant of the model that a history asks for, such as a
+    lock with leases, or None.
+    """
 
 
 DEFAULT_TRAITS = ModelTraits()

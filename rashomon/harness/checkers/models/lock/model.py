@@ -31,6 +31,10 @@ class Lock(Model):
 
     An `acquire` with an unknown outcome may hold the lock forever, with an unknown token.
 
+    For a lock that expires, the value of an `acquire` is `{"owner": "a", "lease_seconds": 2}`. Add
+    `"refuses_under_contention": true` if competing clients may all be refused. Such a history may also have a `write`
+    to the protected resource, whose value names the owner, and which returns false if the resource rejected it.
+
     For a lock that its holder may acquire again, use `ReentrantLock`. That model has no short name, and requires every
     operation to name the owner:
 
@@ -46,6 +50,7 @@ class Lock(Model):
         algorithms="rashomon.harness.checkers.models.lock.algorithms:LockAlgorithms",
         explainer="rashomon.harness.checkers.models.lock.explain:LockExplainer",
         doubt_guess="rashomon.harness.checkers.models.lock.reentrancy:suspect_reentrant_lock",
+        variant="rashomon.harness.checkers.models.lock.leases:variant_for",
     )
 
     def initial(self) -> State:

@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple
+from collections.abc import Sequence
+from typing import NamedTuple
 
 from rashomon.harness.checkers.anomalies import Anomaly
+from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.describe import REENTRANT_LOCK, called, returned, via, who
+from rashomon.harness.checkers.models.lock.leases import LeasedLock
 from rashomon.harness.checkers.models.lock.model import holder_of
+from rashomon.harness.checkers.models.lock.terms import is_number
 from rashomon.harness.checkers.models.shared.wording import action, format_finding
+from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.rule_checker import check_run_by_rules
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
+from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical
 
@@ -45,6 +52,11 @@ class LockChecker(SinglePassChecker):
     then accept a client that has lost the lock.
 
     The statistics are `acquired`, `refused`, `two_holders`, `acquired_twice`, `tokens_back` and `longest_held_seconds`.
+
+    If the lock has leases or may be refused under contention, this checker replaces `linearizable`. A client then
+    certainly holds the lock only within its lease. The checker also reports wrong refusals, wrong releases, and a
+    **stale write**: a former holder's write that the resource accepted after its successor's. The statistics are then
+    `acquired`, `refused`, `writes`, `writes_after_lease` and `writes_rejected`.
     """
 
     name = "lock"
@@ -60,6 +72,11 @@ class LockChecker(SinglePassChecker):
             "tokens_back": 0,
             "longest_held_seconds": 0.0,
         }
+
+    def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
+        if isinstance(options.model, LeasedLock):
+            return check_run_by_rules(history, options.model, options.limits)
+        return super().check(history, options)
 
     def summary(self) -> str:
         problems = []
@@ -115,7 +132,7 @@ class LockChecker(SinglePassChecker):
         self.add_finding("acquired twice" if is_same else "two holders", sentence, history, proof)
 
     def _check_tokens(self, history: KeyHistory, acquires: list[HistoryOperation]) -> None:
-        with_token = [acquire for acquire in acquires if _is_number(acquire.result)]
+        with_token = [acquire for acquire in acquires if is_number(acquire.result)]
         by_return = sorted(with_token, key=lambda acquire: acquire.ended or 0)
         greatest: HistoryOperation | None = None
         """The acquire with the greatest token among the acquires that returned before the current `acquire` was invoked."""
@@ -155,7 +172,3 @@ def _first_release(acquire: HistoryOperation, releases: list[HistoryOperation]) 
         if can_free and was_pending and release.began < (acquire.ended or 0):
             return release
     return None
-
-
-def _is_number(value: Any) -> bool:
-    return isinstance(value, int | float) and not isinstance(value, bool)
