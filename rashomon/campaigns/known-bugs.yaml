@@ -14,6 +14,10 @@ cases:
   - systems: etcd
     faults: partition
     duration_seconds: 15
+  # A rolling restart loses nothing. The summary reports its longest outage.
+  - systems: etcd
+    faults: {rolling restart: [restart: {rolling: true, at_seconds: [2]}]}
+    duration_seconds: 20
 
   # Consul: in the `stale` mode, a replica serves reads from its own copy.
   - systems: {consul: {reads: stale}}

@@ -6,6 +6,7 @@ import random
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
+from signal import Signals
 from typing import Any, Literal, Protocol, cast
 
 from pydantic import Field, model_validator
@@ -15,7 +16,7 @@ from rashomon.faults.cluster import Cluster, ClusterError
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Injection, RunContext
 from rashomon.faults.parallel import in_parallel
-from rashomon.faults.probing import Measurements
+from rashomon.faults.probing import Measurements, measure_replicas, other_fault
 from rashomon.faults.processes import ProcessFault
 from rashomon.faults.targets import TARGET_DESCRIPTION, TargetOptions, candidates_of, choose_targets
 from rashomon.faults.traits import FaultTraits
@@ -166,7 +167,7 @@ class Restart(ProcessFault):
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
         steps, rolled = list(injection.details["steps"].values()), injection.details["rolled"]
         if self.options.rolling and rolled < len(injection.targets):
-            detail = f"the run ended after {rolled} of {len(injection.targets)} replicas: raise `duration_seconds`"
+            detail = f"the run ended after {rolled} of {len(injection.targets)} replicas: make the run longer"
             return Evidence(None, detail + self._remarks(steps), steps)
         measurements = Measurements(skipped=list(injection.details["skipped"].values()))
         for step in steps:
@@ -192,13 +193,20 @@ class Restart(ProcessFault):
         return f"{{}} replicas exited after SIG{self.options.signal}" + " and became ready again" * self.options.rolling
 
     def _remarks(self, steps: Sequence[Mapping[str, Any]]) -> str:
-        killed = sorted(step["replica"] for step in steps if step["was_killed"] and not step["disturbed"])
-        if not killed:
-            return ""
-        return (
-            f"; {', '.join(killed)} did not exit within {self.options.stop_seconds:g} s and had to be killed: "
-            "raise `stop_seconds`, or choose another `signal`"
+        """Describe the shutdowns that were unusual, to append to the evidence."""
+        number = Signals[f"SIG{self.options.signal}"]
+        undisturbed = [step for step in steps if not step["disturbed"]]
+        remarks = "".join(
+            f"; {step['replica']} ended with exit code {step['exit_code']}"
+            for step in undisturbed
+            if not step["was_killed"] and step["exit_code"] not in (0, -number, 128 + number)
         )
+        if killed := sorted(step["replica"] for step in undisturbed if step["was_killed"]):
+            remarks += (
+                f"; {', '.join(killed)} did not exit within {self.options.stop_seconds:g} s and had to be killed: "
+                "raise `stop_seconds`, or choose another `signal`"
+            )
+        return remarks
 
 
 class UpgradeOptions(RestartOptions):
@@ -237,8 +245,14 @@ class Upgrade(Restart):
         evidence = super().verify_healed(context, injection)
         if self.options.rolling or not evidence.effective:
             return evidence
-        count = sum(_cluster_of(context).runs_with(replica, self.options.to) for replica in injection.targets)
-        return replace(evidence, detail=f"{evidence.detail}, {count} with {self._changes}")
+
+        def measure(replica: str) -> tuple[dict[str, Any], bool]:
+            has_options = _cluster_of(context).runs_with(replica, self.options.to)
+            return {"has_new_options": has_options}, has_options
+
+        stopped = list(injection.details["steps"])
+        measurements = measure_replicas(context, stopped, lambda replica: other_fault(context, replica), measure)
+        return measurements.evidence("{} replicas respond and run with the new options") if stopped else evidence
 
     def _stop(self, context: FaultContext, injection: Injection, replica: str) -> None:
         cluster = _cluster_of(context)

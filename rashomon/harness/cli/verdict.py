@@ -169,7 +169,9 @@ def _print_faults(out: Console, result: RunResult) -> None:
     with_packets = [fault for fault in result.injections if fault.packets is not None]
     with_packets.sort(key=lambda fault: fault.proof != "ineffective")  # faults that hit no packet come first
     with_figures = [
-        fault for fault in result.injections if fault.trigger_delay_ms is not None or fault.lost_unsynced_data
+        fault
+        for fault in result.injections
+        if fault.trigger_delay_ms is not None or fault.completed_at is not None or fault.lost_unsynced_data
     ]
     lines = [(fault, fault.packets_sentence) for fault in with_packets[:3]]
     lines += [(fault, fault.detail) for fault in with_figures[:3]]

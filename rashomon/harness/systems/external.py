@@ -133,7 +133,8 @@ class ExternalSystem(System):
         return case.model_copy(update={"parts": dict(self.default_parts)})
 
     def problem_of_case(self, case: RunSpec) -> str | None:
-        return problem_of_kinds(self.description.kinds, case, self.path.name) if self.description.kinds else None
+        description = self.description
+        return problem_of_kinds(description.kinds, case, self.path.name) if description.starts_replicas else None
 
     def problem_of_upgrade(self, changes: Mapping[str, Any]) -> str | None:
         if not self.description.starts_replicas:

@@ -15,6 +15,7 @@ from rashomon.faults.cluster import CLIENT, SPARE
 from rashomon.faults.targets import part_problem
 from rashomon.harness.spec import MAX_REPLICAS, RunSpec
 from rashomon.harness.yaml_document import validation_error
+from rashomon.node.protocol import SERVER
 from rashomon.node.registry import unknown_name
 
 
@@ -94,6 +95,9 @@ def kind_variables(kind_by_replica: Mapping[str, str], replica: str) -> dict[str
 
 def problem_of_kinds(kinds: Mapping[str, ReplicaKind], case: RunSpec, system: str) -> str | None:
     """Return why the replicas or clients of a case do not fit the system's kinds, or None."""
+    if not kinds:
+        part = next((part for part in case.parts if part not in (SERVER, SPARE)), None)
+        return part and f"{system} has no kind of replica {part!r}: add `kinds` to it, or set `replicas` to a number"
     if unknown := [part for part in case.parts if part not in kinds]:
         return str(unknown_name(f"kind of replica in {system}:", unknown[0], kinds))
     if case.parts.keys() != kinds.keys():
