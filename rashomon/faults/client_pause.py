@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from collections.abc import Iterator
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.context import FaultContext
@@ -11,6 +12,7 @@ from rashomon.faults.lock_holders import LockHolders
 from rashomon.faults.traits import FaultTraits
 
 _HOLDER_WAIT_SECONDS = 2.0
+_POLL_SECONDS = 0.02
 
 
 class PauseClient(Fault):
@@ -40,6 +42,10 @@ class PauseClient(Fault):
         if holder is None:
             raise ClusterError(f"no running client held a lock within {_HOLDER_WAIT_SECONDS:g} s")
         return Injection(self.name, number, (), f"{holder.client}, which holds {holder.key}")
+
+    def finish_injecting(self, context: FaultContext, injection: Injection) -> Iterator[float]:
+        while _holders(context).chosen_by_injection[injection.number].paused_at is None:
+            yield _POLL_SECONDS
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
         holder = _holders(context).chosen_by_injection[injection.number]

@@ -50,7 +50,7 @@ Event = dict[str, Any]
 
 NEMESIS = "nemesis"
 HARNESS = "harness"
-RESOURCE = "(resource)"
+RESOURCE = "the resource"
 """The `replica` of a lock holder's write to the harness's own resource. Such a write does not show that the system works."""
 WORK_OVER = "the clients' work is over"
 """The text of the note that marks the end of the workload. Stored runs are searched for it, so it must not be reworded."""

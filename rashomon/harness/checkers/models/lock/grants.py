@@ -44,9 +44,11 @@ class SuffixMinimum(Generic[Item]):
 
 @dataclass(eq=False)
 class Grant:
-    """A successful `acquire`."""
+    """An `acquire` that got the lock."""
 
     acquire: HistoryOperation
+    witness: HistoryOperation
+    """The operation whose result proves the grant: the acquire, or a release if the outcome of the acquire is unknown."""
     held_until: float
     """The earliest position at which the lock can have become free again."""
     first_release: HistoryOperation | None
@@ -58,7 +60,7 @@ class Grant:
 
     @property
     def held_from(self) -> float:
-        return end_of(self.acquire)
+        return end_of(self.witness)
 
     def overlaps(self, other: Grant) -> bool:
         """Return whether neither grant can have been over before the other took effect."""
@@ -69,7 +71,7 @@ class Grant:
         """The first operation whose completion proves that the grant is over."""
         proofs = [self.confirmed_release]
         if self.successor is not None and not self.overlaps(self.successor):
-            proofs.append(self.successor.acquire)
+            proofs.append(self.successor.witness)
         return min(filter(None, proofs), key=end_of, default=None)
 
 
@@ -78,7 +80,11 @@ def owner_of(operation: HistoryOperation) -> Hashable:
 
 
 def is_granted(operation: HistoryOperation) -> bool:
-    return operation.f == "acquire" and operation.type == "ok" and operation.result is not False
+    return may_be_granted(operation) and operation.type == "ok"
+
+
+def may_be_granted(operation: HistoryOperation) -> bool:
+    return operation.f == "acquire" and operation.type != "fail" and operation.result is not False
 
 
 def expiry_ns(acquire: HistoryOperation) -> int | None:
@@ -97,7 +103,7 @@ def split_by_owner(operations: Iterable[HistoryOperation]) -> list[list[HistoryO
 
 
 def find_grants(operations: Sequence[HistoryOperation]) -> dict[HistoryOperation, Grant]:
-    """Map each successful `acquire` among the operations on one key to its grant."""
+    """Map each `acquire` on one key that certainly got the lock to its grant."""
     completions = sorted((done.return_ns, end_of(done)) for done in operations if done.return_ns is not None)
 
     def expiry_position(acquire: HistoryOperation) -> float:
@@ -108,17 +114,21 @@ def find_grants(operations: Sequence[HistoryOperation]) -> dict[HistoryOperation
 
     grants = {}
     for owned in split_by_owner(operations):
-        if not (acquires := list(filter(is_granted, owned))):
+        if not (acquires := list(filter(may_be_granted, owned))):
             continue
         releases = [operation for operation in owned if operation.f == "release"]
         possible = SuffixMinimum([release for release in releases if release.result is not False], end_of, begin_of)
         confirmed = SuffixMinimum([release for release in releases if release.result is not None], begin_of, end_of)
-        for acquire in acquires:
+        if len(acquires) == 1 and (unknown := acquires[0]).type == "info":
+            freed = next((done for done in releases if done.result is True and done.began > unknown.began), None)
+            if freed is not None:
+                grants[unknown] = Grant(unknown, freed, freed.began, freed, freed)
+        for acquire in filter(is_granted, acquires):
             release, expiry = possible.after(acquire.began), expiry_ns(acquire)
             if release is not None and expiry is not None and expiry <= release.call_ns:
                 release = None
             until = max(acquire.began, expiry_position(acquire) if release is None else release.began)
-            grants[acquire] = Grant(acquire, until, release, confirmed.after(end_of(acquire)))
+            grants[acquire] = Grant(acquire, acquire, until, release, confirmed.after(end_of(acquire)))
     successors = SuffixMinimum(grants.values(), lambda grant: grant.held_until, lambda grant: grant.held_from)
     for grant in grants.values():
         grant.successor = successors.after(grant.held_from, other_than=grant)

@@ -14,6 +14,8 @@ from rashomon.harness.checkers.models.lock.grants import (
     begin_of,
     expiry_ns,
     find_grants,
+    is_granted,
+    may_be_granted,
     owner_of,
     split_by_owner,
 )
@@ -68,14 +70,16 @@ class LeaseRules:
             yield from self._wrong_releases(owned)
 
     def _attribute_writes(self) -> Iterator[tuple[HistoryOperation, Grant]]:
-        """Pair each completed write with its owner's latest acquire, if that acquire is known to have succeeded."""
+        """Pair each completed write with its owner's latest grant, unless the owner may have got the lock again."""
         for owned in self._by_owner:
-            grant = None
+            acquires, grant = SuffixMinimum(filter(may_be_granted, owned), end_of, begin_of), None
             for operation in owned:
-                if operation.f == "acquire" and operation.result is not False:
-                    grant = self._grants.get(operation)
+                if is_granted(operation):
+                    grant = self._grants[operation]
                 elif operation.f == "write" and operation.type == "ok" and grant and grant.held_from < operation.began:
-                    yield operation, grant
+                    again = acquires.after(grant.acquire.began, other_than=grant.acquire)
+                    if again is None or again.began > end_of(operation):
+                        yield operation, grant
 
     def _two_holders(self) -> Iterator[Violation]:
         for second in self._grants.values():
@@ -86,7 +90,7 @@ class LeaseRules:
                 continue  # the later grant reports the overlap
             lines = _describe_order(first, second)
             proof = [first.acquire, second.acquire, first.first_release]
-            if second.acquire.began < first.held_from:
+            if second.acquire.began < first.held_from or second.acquire.type == "info":
                 lines.append(_describe_end(second))
                 proof.append(second.first_release)
             if owner_of(first.acquire) == owner_of(second.acquire):
@@ -149,7 +153,7 @@ class LeaseRules:
 
     def _end_of_contention(self, acquire: HistoryOperation) -> HistoryOperation | None:
         """Return the operation after which `acquire` occupies no server. A successor proves that only for a majority."""
-        if acquire in self._grants:
+        if is_granted(acquire):
             return self._grants[acquire].confirmed_release
         return acquire if acquire.type == "ok" else None
 
@@ -158,7 +162,7 @@ class LeaseRules:
             {
                 operation: self._grants[operation].ended_by if operation in self._grants else None
                 for operation in operations
-                if operation.f == "acquire" and operation.type != "fail" and operation.result is not False
+                if may_be_granted(operation)
             }
         )
 
@@ -198,6 +202,8 @@ def _describe_lease(grant: Grant) -> str:
 
 def _describe_end(grant: Grant) -> str:
     """Say why a grant lasted at least until `held_until`."""
+    if grant.acquire.type == "info":
+        return f"That request succeeded, because {fact(grant.witness)}"
     lease, release = _describe_lease(grant), grant.first_release
     if release is None:
         return lease or f"{who(grant.acquire)} never released the lock."
