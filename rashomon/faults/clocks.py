@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from dataclasses import replace
 from typing import Any
 
 from pydantic import Field, model_validator
@@ -10,7 +11,9 @@ from pydantic import Field, model_validator
 from rashomon.faults.claims import Skew
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
+from rashomon.faults.parallel import in_parallel
 from rashomon.faults.probing import Measurements, measure_replicas, other_fault
+from rashomon.faults.program_clocks import ClockObservation, ProgramClocks, ShiftedClock, program_clocks_of
 from rashomon.faults.targets import TargetOptions, choose_targets, target_problem
 from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
 
@@ -23,15 +26,20 @@ class ClockOptions(TargetOptions):
         default=5.0,
         ge=-3_600,
         le=3_600,
-        description="the clock skew in seconds: the clock jumps ahead by this much, or stalls for this long if the "
-        "value is negative",
+        description="the clock skew in seconds: the clock jumps ahead by this much. If the value is negative, the "
+        "wall clock of an external system jumps back, and any other clock stalls for this long",
     )
     rate: float = Field(
         default=1.0,
         ge=0.05,
         le=20,
         description="the clock drift, as the clock's speed relative to true time: 2 is twice as fast, 0.5 is half "
-        "as fast, and 1 means no drift",
+        "as fast, and 1 means no drift. The clocks of an external system cannot drift",
+    )
+    monotonic: bool = Field(
+        default=False,
+        description="whether the monotonic clock of an external system jumps ahead too, so that its timeouts expire "
+        "early. That clock stays ahead after healing. The timers of other systems always follow the fault",
     )
 
     @model_validator(mode="after")
@@ -40,19 +48,27 @@ class ClockOptions(TargetOptions):
             raise ValueError(
                 "`offset_seconds: 0` with `rate: 1` leaves the clock unchanged: set either to another value"
             )
+        if self.monotonic and self.offset_seconds <= 0:
+            raise ValueError(
+                "a monotonic clock can only jump ahead: use a positive `offset_seconds`, or leave out `monotonic`"
+            )
         return self
 
 
 class Clock(Fault):
     """Injects clock skew or clock drift: a replica's clock jumps, or runs too fast or too slow.
 
-    A replica's timers follow its clock. If the clock jumps ahead, they fire early. If it runs twice as fast, every
+    A built-in replica's timers follow its clock. If the clock jumps ahead, they fire early. If it runs twice as fast, every
     timeout is halved. A clock never runs backward. If the fault sets it back by 5 seconds, the clock and its timers
     are frozen for 5 seconds instead. Likewise, when the fault is healed, a clock that was ahead is frozen until the
     true time has caught up.
 
     The fault is verified by reading the replica's clock. This works only if the expected skew is large enough to
     measure. If the fault changes only the clock's rate, the skew needs some time to grow that large.
+
+    In an external system whose description has `run`, the wall clock of all the replica's processes jumps forward or
+    backward, and jumps back to true time when the fault is healed. The skew survives a restart. The evidence is the
+    time that the processes themselves read. This needs Linux on x86-64.
     """
 
     name = "clock"
@@ -73,24 +89,37 @@ class Clock(Fault):
     )
 
     def unsupported_reason(self, run: RunContext) -> str | None:
-        if not run.has_clocks:
-            return f"{self.name}: the clocks of {run.system} can't be set"
+        if run.has_program_clocks and self.options.rate != 1:
+            return (
+                f"{self.name}: the clocks of {run.system} can jump, but not drift: leave out `rate`, and use "
+                "`offset_seconds`"
+            )
+        if reason := _why_no_clocks(run):
+            return f"{self.name}: the clocks of {run.system} can't be set, because {reason}"
         return target_problem(self.options.target, run)
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
         chosen = choose_targets(self.options.target, context.cluster, random)
         skew = Skew(self.options.offset_seconds, self.options.rate)
         context.clocks.claim(number, dict.fromkeys(chosen.replicas, skew))
+        if self.options.monotonic and (program_clocks := program_clocks_of(context.cluster)):
+            for replica in chosen.replicas:  # not a claim, because healing must not set this clock back
+                program_clocks.advance_monotonic(replica, skew.offset_seconds)
         description = f"{self._severity()} on {chosen.description}"
         return Injection(self.name, number, chosen.replicas, description, roles=chosen.roles)
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
+        if program_clocks := program_clocks_of(context.cluster):
+            clocks: list[ShiftedClock] = ["wall", "monotonic"] if self.options.monotonic else ["wall"]
+            return _observe(context, injection, program_clocks, clocks, "{} clocks are skewed as requested")
         return self._measure(context, injection).evidence("{} clocks are skewed as requested")
 
     def heal(self, context: FaultContext, injection: Injection) -> None:
         context.clocks.release(injection.number)
 
     def verify_healed(self, context: FaultContext, injection: Injection) -> Evidence:
+        if program_clocks := program_clocks_of(context.cluster):
+            return _observe(context, injection, program_clocks, ["wall"], "{} wall clocks are correct again")
         return self._measure(context, injection).evidence(
             "{} clocks are correct again, or are stalled until true time catches up"
         )
@@ -101,6 +130,8 @@ class Clock(Fault):
             parts.append(f"{self.options.offset_seconds:+g} s")
         if self.options.rate != 1:
             parts.append(f"{self.options.rate:g} times as fast")
+        if self.options.monotonic:
+            parts.append("monotonic too")
         return ", ".join(parts)
 
     def _measure(self, context: FaultContext, injection: Injection) -> Measurements:
@@ -110,13 +141,74 @@ class Clock(Fault):
         errors = {replica: _ClockError(context, replica) for replica in injection.targets}
 
         def obstacle(replica: str) -> str | None:
-            if reason := other_fault(context, replica):
-                return reason
-            if context.clocks.activity(replica).claimants - {injection.number}:
-                return f"another fault skews the clock of {replica} too"
-            return errors[replica].unknown_reason
+            return (
+                other_fault(context, replica)
+                or _other_skew(context, injection, replica)
+                or errors[replica].unknown_reason
+            )
 
         return measure_replicas(context, injection.targets, obstacle, lambda replica: errors[replica].measurement())
+
+
+def _why_no_clocks(run: RunContext) -> str | None:
+    """Return why the run's clocks cannot be set and what to do, as a clause that can follow "because", or None."""
+    if run.has_program_clocks:
+        return run.why_no_clock_shifts()
+    if run.has_clocks:
+        return None
+    if run.is_attached:
+        return "Rashomon did not start its replicas: use a system description with `run`"
+    if run.is_described:
+        return "its replicas are containers: start them with `run` instead of `compose`, or test leases with `pause`"
+    return "its class has no `has_clocks`: implement `set_clock` and `clock`, or use a system description with `run`"
+
+
+def _other_skew(context: FaultContext, injection: Injection, replica: str) -> str | None:
+    if context.clocks.activity(replica).claimants - {injection.number}:
+        return f"another fault skews the clock of {replica} too"
+    return None
+
+
+def _observe(
+    context: FaultContext,
+    injection: Injection,
+    program_clocks: ProgramClocks,
+    clocks: list[ShiftedClock],
+    sentence: str,
+) -> Evidence:
+    """Check that every process of the targets has the expected offsets, and report what the programs have read."""
+    before = {replica: context.clocks.activity(replica) for replica in injection.targets}
+    subjects = [(replica, clock) for replica in injection.targets for clock in clocks]
+    observations = in_parallel(lambda subject: program_clocks.observe(*subject), subjects)
+    measurements, remarks = Measurements(), []
+    for (replica, clock), seen in zip(subjects, observations, strict=True):
+        # The monotonic offset is the sum of all earlier jumps, which no claim records.
+        expected = context.clocks.state(replica).offset_seconds if clock == "wall" else seen.offset_seconds
+        if reason := _other_skew(context, injection, replica):
+            measurements.skipped.append(reason)
+        elif before[replica].changing or context.clocks.activity(replica) != before[replica]:
+            measurements.skipped.append(f"the clock of {replica} was changed during the measurement")
+        elif not (seen.processes or seen.readings):
+            measurements.skipped.append(f"{replica} is down")
+        else:
+            ahead = max(seen.readings.values(), key=lambda read: abs(read - expected), default=seen.offset_seconds)
+            measurement = {"replica": replica, "clock": clock, "ahead_seconds": ahead, "expected_seconds": expected}
+            measurement |= {"processes": seen.processes, "read_by": sorted(seen.readings)}
+            measurements.add(measurement, not seen.unreached and abs(ahead - expected) <= TOLERANCE_SECONDS)
+            remarks.append(_describe(replica, clock, seen, ahead))
+    evidence = measurements.evidence(sentence)
+    return replace(evidence, detail=f"{evidence.detail}: {'; '.join(remarks)}") if remarks else evidence
+
+
+def _describe(replica: str, clock: ShiftedClock, seen: ClockObservation, ahead_seconds: float) -> str:
+    if seen.unreached:
+        return (
+            f"the {clock} clock of {', '.join(seen.unreached)} on {replica} could not be set (it must be a 64-bit "
+            "program whose memory this user may access)"
+        )
+    if not seen.readings:
+        return f"the {clock} clock is set in every process of {replica}, but none has read it yet"
+    return f"{', '.join(sorted(seen.readings))} on {replica} read the {clock} clock at {ahead_seconds:+g} s"
 
 
 class _ClockError:

@@ -31,6 +31,7 @@ from rashomon.faults.cluster import (
 )
 from rashomon.faults.lock_holders import LockHolders
 from rashomon.faults.parallel import in_parallel
+from rashomon.faults.program_clocks import program_clocks_of
 
 Target = TypeVar("Target", bound=Hashable)
 State = TypeVar("State")
@@ -253,7 +254,7 @@ class ClockSetter:
     """Skews the clocks of replicas, and predicts the time that each clock should show.
 
     The clock of a replica that is down or paused cannot be set, and a restart removes the skew. So a clock must be set
-    again whenever its replica is restarted or resumed.
+    again whenever its replica is restarted or resumed. `ProgramClocks` have neither limit, and need no prediction.
     """
 
     def __init__(self, cluster: Cluster) -> None:
@@ -286,6 +287,9 @@ class ClockSetter:
             raise ClusterError("; ".join(problems))
 
     def _set(self, replica: str, skew: Skew) -> None:
+        if program_clocks := program_clocks_of(self._cluster):
+            program_clocks.set_wall_offset(replica, skew.offset_seconds)
+            return
         before = self._predictions.pop(replica, None)
         if self._cluster.state(replica) != "up":
             return

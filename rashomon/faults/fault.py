@@ -79,6 +79,10 @@ class RunContext:
     """Whether the cluster has already started, so that error messages must not suggest other settings for it."""
     capabilities: ClusterKind | None = None
     """The capabilities of the cluster, if the system makes them differ from the usual ones of its kind."""
+    has_program_clocks: bool = False
+    """Whether the replicas are unmodified programs whose clocks the cluster shifts. Such clocks jump, but do not drift."""
+    why_no_clock_shifts: Callable[[], str | None] = field(default=lambda: None, compare=False)
+    """A function that tests this machine, and returns why it cannot shift the clocks of programs, or None."""
     has_lock_holders: bool = False
     """Whether the clients hold locks with leases, and can be paused while they do."""
     has_containers: bool = False

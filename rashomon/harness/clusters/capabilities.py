@@ -12,6 +12,7 @@ from contextvars import ContextVar
 
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.faults.fault import RunContext
+from rashomon.harness.clusters.shifted_clocks import why_no_clock_shifts
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.system import System
 
@@ -66,4 +67,6 @@ def run_context(
         has_containers=system.needs_docker,
         problem_of_upgrade=system.problem_of_upgrade,
         membership_requirements=system.membership_requirements,
+        has_program_clocks=system.has_program_clocks,
+        why_no_clock_shifts=why_no_clock_shifts,
     )

@@ -52,6 +52,7 @@ from rashomon.faults.cluster import (
     WipeResult,
 )
 from rashomon.faults.parallel import in_parallel
+from rashomon.faults.program_clocks import ProgramClocks
 from rashomon.faults.restarts import Shutdown
 from rashomon.faults.targets import reported_members
 from rashomon.harness.clusters import failed_starts, health
@@ -334,6 +335,10 @@ class RealCluster:
 
     def clock(self, replica: str) -> ClockReading | None:
         return self._replicas.clock(replica)
+
+    @property
+    def program_clocks(self) -> ProgramClocks | None:
+        return self.host.program_clocks
 
     def wipe(self, replica: str, unnoticed: bool = False) -> WipeResult:
         return self._replicas.wipe(replica, unnoticed)

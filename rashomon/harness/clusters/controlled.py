@@ -46,6 +46,7 @@ def start_controlled(kind: str, replicas: int, system: System) -> Iterator[Contr
     If this process is killed inside the block, the replicas keep running until `rashomon down`.
     """
     controller = identify(os.getpid())
+    system.expects_clock_faults = True  # faults by hand are not known in advance
     with make_cluster(kind, replicas, system, detached=True) as cluster:
         cluster.begin_run(RUN, seed=0)
         cluster.leave_running({CONTROLLER: controller})

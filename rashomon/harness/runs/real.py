@@ -94,6 +94,9 @@ class RealRun:
         if checks_invariants or (spec.cluster_kind.runs_on_this_machine and spec.scenario is not None):
             system.enable_action_log()
         self._is_traced = spec.loses_power and system.enable_sync_tracing()
+        is_interactive = self._make_phases is not Phases  # its faults are not known in advance
+        categories = {fault_traits(fault).category for fault in spec.allowed_faults}
+        system.expects_clock_faults = is_interactive or "clock" in categories
         allow_open_files(_max_open_files(spec.replicas, spec.clients.concurrency))
         with self._create(spec.cluster, spec.replicas, system) as cluster:
             self._record.proxy = cluster.network.proxy_server
@@ -103,6 +106,7 @@ class RealRun:
                 return
             try:
                 self._run_phases(cluster, system, workload, history)
+                cluster.host.check_helpers()
                 if shared := system.shared_by_clients():
                     history.append(shared_state(shared))
                 if system.roles_come_from_client:

@@ -78,7 +78,7 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     members["client_class"] = client
     members["replicas"] = len(description.replicas or description.addresses) or None
     members["changes_members"] = bool(description.run) and {"members", "join", "leave"} <= (methods or frozenset())
-    members["records_syncs"] = members["can_be_watched"] = description.starts_replicas
+    members["has_program_clocks"] = members["records_syncs"] = members["can_be_watched"] = description.starts_replicas
     members["needs_docker"] = bool(description.compose)
     if description.kinds:
         members["default_parts"] = {name: kind.replicas for name, kind in description.kinds.items()}

@@ -111,6 +111,10 @@ class System(ABC):
     """The faults that `rashomon explore` tries if the campaign names none. None allows all faults."""
     has_clocks: ClassVar[bool] = False
     """Whether the system implements `set_clock` and `clock`, which clock skew faults need."""
+    has_program_clocks: ClassVar[bool] = False
+    """Whether the cluster can instead shift the clocks of the replicas' programs, which must run in network namespaces."""
+    expects_clock_faults: bool = False
+    """Whether clock faults may be injected. The harness sets this before the replicas start."""
     records_syncs: ClassVar[bool] = False
     """Whether Rashomon can find out which writes a local replica has synced, which `kill` with `power: true` requires.
 

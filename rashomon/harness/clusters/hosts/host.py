@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
+from rashomon.faults.program_clocks import ProgramClocks
 from rashomon.harness.systems.system import Place, System
 
 LogTimes = Mapping[str, Sequence[tuple[int, int]]]
@@ -111,6 +112,14 @@ class Host(ABC):
     def execute(self, place: Place, command: Sequence[str], variables: Mapping[str, str], seconds: float) -> str:
         """Run a command in the environment of a running replica. Returns an error message, or an empty string on success."""
         raise ClusterError(f"this cluster cannot run commands in the environment of {place.replica}")
+
+    @property
+    def program_clocks(self) -> ProgramClocks | None:
+        """The clocks of the replicas' programs, or None if the replicas were not started with clocks that can be shifted."""
+        return None
+
+    def check_helpers(self) -> None:  # noqa: B027
+        """Raise `ClusterError` if a process that the replicas depend on has failed, so that the system is not blamed."""
 
     # Data
 

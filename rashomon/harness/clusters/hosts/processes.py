@@ -17,12 +17,14 @@ from rashomon.harness.clusters import failed_starts, power, replica_programs
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.programs.wire import ECHO_PORT
+from rashomon.harness.clusters.shifted_clocks import ShiftedClocks, why_no_clock_shifts
 from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.redact import copy_redacted, redact
 from rashomon.harness.systems.system import Place, Programs, System
 from rashomon.node.synced import lose_unsynced
 
 _ASSEMBLE = "assemble"
+_CLOCK_SERVER = "clocks"
 _REPLICA = re.compile(r"n\d+")
 
 Enter = Callable[[str, Programs], list[str]]
@@ -35,6 +37,7 @@ class Processes(Host):
     def __init__(self, children: Children, enter: Enter | None = None) -> None:
         self._children = children
         self._enter = enter
+        self._clocks: ShiftedClocks | None = None
         self._records: dict[str, Path] = {}
         """The trace directory of each replica whose system calls are traced."""
         self._kept: dict[str, str] = {}
@@ -46,7 +49,12 @@ class Processes(Host):
         self._children.open()
 
     def close(self) -> None:
-        self._children.close()
+        try:
+            self._children.close()
+        finally:
+            if self._clocks:
+                self._clocks.close()
+                self._clocks = None
 
     def leave_running(self, facts: Mapping[str, Any]) -> None:
         self._children.leave_running(facts)
@@ -68,12 +76,21 @@ class Processes(Host):
                 raise ClusterError(f"`power: true` needs strace for this system, but {problem}")
             shutil.rmtree(programs.record, ignore_errors=True)
             self._records[place.replica] = programs.record
+        if system.has_program_clocks and system.expects_clock_faults and not (self._clocks or why_no_clock_shifts()):
+            self._clocks = ShiftedClocks(self._spawn_clock_server)
         self._spawn(place.replica, place.replica, programs)
+
+    def _spawn_clock_server(
+        self, command: Sequence[str], variables: Mapping[str, str], descriptor: int
+    ) -> subprocess.Popen[bytes]:
+        return self._children.spawn(_CLOCK_SERVER, command, variables, files=[descriptor])
 
     def _spawn(self, name: str, replica: str, programs: Programs) -> subprocess.Popen[bytes]:
         if self._enter is not None:
-            command = self._enter(replica, programs)
-            return self._children.spawn(name, command, programs.environment, is_supervised=True)
+            command, files = self._enter(replica, programs), []
+            if self._clocks and name == replica:  # scripts keep the true clock
+                command, files = self._clocks.wrap(replica, command), [self._clocks.descriptor]
+            return self._children.spawn(name, command, programs.environment, files=files, is_supervised=True)
         (only,) = programs.commands.values()
         return self._children.spawn(name, only, programs.environment)
 
@@ -116,6 +133,14 @@ class Processes(Host):
         if process.returncode == 0:
             return ""
         return last_output_of(self._children.end_of_log(_ASSEMBLE), 3) or "it printed no error message"
+
+    @property
+    def program_clocks(self) -> ShiftedClocks | None:
+        return self._clocks
+
+    def check_helpers(self) -> None:
+        if self._clocks and (failure := self._clocks.failure):
+            raise ClusterError(failure)
 
     def empty(self, replica: str) -> WipeResult:
         directory = self._children.directory / replica
