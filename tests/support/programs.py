@@ -79,7 +79,7 @@ def _build_c(gcc: str, source: Path, executable: Path) -> None:
 
 
 def _build_go(go: str, source: Path, executable: Path) -> None:
-    _run(go, "build", "-buildvcs=false", "-o", executable, directory=source, GOWORK="off", GOFLAGS="")
+    _run(go, "build", "-buildvcs=false", "-o", executable, directory=source, GOWORK="off", GOFLAGS="", CGO_ENABLED="0")
 
 
 def _build_rust(cargo: str, source: Path, executable: Path) -> None:

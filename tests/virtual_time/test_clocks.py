@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from rashomon.harness.clock_server import machine_code
 from rashomon.harness.virtual_time import x86_64
 from rashomon.harness.virtual_time.linux import MILLISECOND, SECOND
 from tests.support.programs import program
@@ -135,10 +136,11 @@ def test_nodes_read_different_times_at_their_start_and_at_the_same_event(start: 
 
 
 @pytest.mark.slow
-def test_the_machine_code_of_the_clocks_matches_its_source(tmp_path: Path) -> None:
+@pytest.mark.parametrize("listing", [x86_64.VDSO_LISTING, machine_code.LISTING], ids=["virtual", "shifted"])
+def test_the_machine_code_of_the_clocks_matches_its_source(tmp_path: Path, listing: str) -> None:
     program("c/probe")  # skips the test without a C toolchain
-    lines = [line.partition("|")[2] for line in x86_64.VDSO_LISTING.splitlines()]
+    lines = [line.partition("|")[2] for line in listing.splitlines()]
     (tmp_path / "code.s").write_text("\n".join([".intel_syntax noprefix", *lines, ""]))
     subprocess.run(["as", "-o", "code.o", "code.s"], cwd=tmp_path, check=True)
     subprocess.run(["objcopy", "-O", "binary", "-j", ".text", "code.o", "code"], cwd=tmp_path, check=True)
-    assert (tmp_path / "code").read_bytes() == x86_64.parse_listing(x86_64.VDSO_LISTING)[0]
+    assert (tmp_path / "code").read_bytes() == x86_64.parse_listing(listing)[0]
