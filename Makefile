@@ -40,7 +40,7 @@ test-soundness: $(VENV)/.dev  ## the checkers against brute force, at length
 	@RASHOMON_SOUNDNESS=$${RASHOMON_SOUNDNESS:-20000} $(BIN)/pytest -q -s --timeout 7200 tests/history/test_jsonl_readers.py \
 		$(patsubst %,tests/checkers/test_%.py,linearizable_soundness linearizable_fast linearizable_linearization \
 		linearizable_hypothesis linearizable_duplicates explain models single_pass every_order isolation_soundness isolation_scale \
-		kafka_soundness rule_models_soundness)
+		kafka_soundness lease_soundness rule_models_soundness)
 
 test-fuzz: $(VENV)/.dev  ## damaged campaigns, histories, directories and command lines: thousands of each
 	@RASHOMON_FUZZ=$${RASHOMON_FUZZ:-2000} $(BIN)/pytest -q -s tests/test_fuzz.py

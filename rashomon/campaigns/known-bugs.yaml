@@ -60,6 +60,31 @@ cases:
     faults: {a backup is isolated: [partition: {shape: isolate, target: follower, at_seconds: [3], for_seconds: 6}]}
     duration_seconds: 25
 
+  # Redlock: Redis expires keys by the wall clock, so a jump frees the lock while its holder's lease is still valid.
+  - systems: redlock
+    faults: {clocks jump: [clock: {target: majority, offset_seconds: 30, at_seconds: [2, 5], for_seconds: 1}]}
+    clients: &rivals {concurrency: 9, rate_per_second: 90}
+    duration_seconds: 8
+    expect: {violation: two holders, tolerate: [release refused wrongly]}
+    until_violation: true
+  # Redlock has no fencing tokens, so a client that is paused beyond its lease overwrites its successor's write. With
+  # etcd's revisions as tokens, the resource rejects that write.
+  - systems: redlock
+    faults: &holder {a holder is paused: [pause-client: {at_seconds: [1, 2], for_seconds: 4}]}
+    clients: *rivals
+    duration_seconds: 8
+    expect: {violation: stale write}
+    until_violation: true
+  - systems: redlock
+    faults: none
+    clients: *rivals
+    duration_seconds: 8
+  - systems: etcd
+    workloads: lock
+    faults: *holder
+    clients: *rivals
+    duration_seconds: 8
+
   # Galera: with the default `sync_wait: 0`, a replica serves reads before it has applied writes that other replicas
   # acknowledged. No fault is needed.
   - systems: {galera: {sync_wait: 0}}

@@ -732,6 +732,7 @@ TOLERATED = {  # the faults that each system must survive without a wrong result
     "postgresql-plain": ANY,
     "pysyncobj": ANY,
     "redis": FOLLOWERS,
+    "redlock": ANY,
     "tarantool": ANY,
     # Vault's manual says that an isolated active server may briefly continue to serve reads.
     "vault": "faults: {tolerated: [partition: {shape: isolate, target: follower}, kill]}",
@@ -800,6 +801,24 @@ def test_known_bugs_are_found(trial: Trial, system: str) -> None:
     only = {"etcd": "serializable", "redis": "redis, register, the primary"}[system]
     output = run_builtin_system(trial, find_campaign(Path("known-bugs")).read_text("utf-8"), "--only", only)
     assert snapshot("the proof was complete after") in wording(output)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("system", "fate"), [("redlock", "accepted"), ("etcd", "rejected")])
+def test_only_fencing_tokens_stop_a_paused_holder(trial: Trial, system: str, fate: str) -> None:
+    skip_client_check(trial, str(BUILTIN_SYSTEMS_DIRECTORY / f"{system}.yaml"))
+    campaign = f"""
+        systems: {system}
+        workloads: lock
+        replicas: 3
+        duration_seconds: 8
+        minimum_operations: 1
+        clients: {{concurrency: 6, rate_per_second: 30}}
+        faults: {{paused: [pause-client: {{at_seconds: [0.5, 1.5], for_seconds: 6}}]}}
+        expect: {"{violation: stale write}" if fate == "accepted" else "valid"}
+    """
+    run_builtin_system(trial, campaign)
+    assert trial.has_happened(f"its write was {fate}")
 
 
 WRITE_AND_SHOW_SNAPSHOT = """

@@ -22,7 +22,7 @@ from rashomon.harness.history.faults import find_injections
 from rashomon.node.clock import SkewableClock
 from rashomon.node.registry import UnknownName
 from tests.support.fake_cluster import FakeCluster
-from tests.support.fault_names import MEMBERSHIP_FAULTS, PACKET_FAULTS, RESTART_FAULTS
+from tests.support.fault_names import CLIENT_FAULTS, MEMBERSHIP_FAULTS, PACKET_FAULTS, RESTART_FAULTS
 from tests.support.snapshots import wording
 
 SETTING = RunContext("local", ("n1", "n2", "n3", "n4", "n5"), "multi-paxos", "leader")
@@ -149,7 +149,9 @@ def test_the_same_seed_makes_the_same_injection(name: str, options: dict[str, An
     assert first.cluster.network.actual == again.cluster.network.actual
 
 
-@pytest.mark.parametrize("name", [name for name in FAULTS if name not in (*MEMBERSHIP_FAULTS, *RESTART_FAULTS)])
+@pytest.mark.parametrize(
+    "name", [name for name in FAULTS if name not in (*MEMBERSHIP_FAULTS, *RESTART_FAULTS, *CLIENT_FAULTS)]
+)
 def test_a_partly_failed_injection_can_be_healed(name: str) -> None:
     trial = Trial(name, target="all") if name != "partition" else Trial(name)
     trial.cluster.network.broken = True
@@ -713,11 +715,22 @@ def test_a_replica_that_may_crash_verifies_neither_kill_nor_pause() -> None:
 
 def test_names_and_summaries() -> None:
     processes = ("kill", "pause", "wipe", *RESTART_FAULTS)
-    assert tuple(FAULTS) == (*LINK_FAULTS, *processes, "clock", *SIMULATED_ONLY, *MEMBERSHIP_FAULTS, *PACKET_FAULTS)
+    assert tuple(FAULTS) == (
+        *LINK_FAULTS,
+        *processes,
+        "clock",
+        *SIMULATED_ONLY,
+        *MEMBERSHIP_FAULTS,
+        *PACKET_FAULTS,
+        *CLIENT_FAULTS,
+    )
     for name, fault in FAULTS.items():
         assert fault.name == name
         assert fault.summary
         where = SETTING if name in (*PACKET_FAULTS, *RESTART_FAULTS) else SIMULATED
+        if name in CLIENT_FAULTS:
+            assert snapshot("needs clients that hold a lock") in wording(str(fault_problem(name, {}, where)))
+            continue
         if name in MEMBERSHIP_FAULTS:
             assert snapshot("the members of multi-paxos can't change") in wording(str(fault_problem(name, {}, where)))
             continue

@@ -20,10 +20,12 @@ from rashomon.harness.spec import (
     SimulationSpec,
     SystemSpec,
 )
-from tests.support.fault_names import MEMBERSHIP_FAULTS, PACKET_FAULTS, RESTART_FAULTS
+from tests.support.fault_names import CLIENT_FAULTS, MEMBERSHIP_FAULTS, PACKET_FAULTS, RESTART_FAULTS
 from tests.support.tiers import first_is_fast
 
-SIMULATED = [fault for fault in FAULTS if fault not in (*PACKET_FAULTS, *RESTART_FAULTS, *MEMBERSHIP_FAULTS)]
+SIMULATED = [
+    fault for fault in FAULTS if fault not in (*PACKET_FAULTS, *RESTART_FAULTS, *CLIENT_FAULTS, *MEMBERSHIP_FAULTS)
+]
 
 ROUGH = {
     "lost": 0.02,

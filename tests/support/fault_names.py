@@ -7,3 +7,4 @@ from rashomon.harness.fault_catalog import builtin_faults
 MEMBERSHIP_FAULTS = builtin_faults("membership")
 RESTART_FAULTS = builtin_faults("restart")
 PACKET_FAULTS = builtin_faults("packet")
+CLIENT_FAULTS = builtin_faults("client")
