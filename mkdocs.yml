@@ -89,6 +89,7 @@ nav:
       - concepts/fault-evidence.md
       - concepts/clusters.md
       - concepts/simulation.md
+      - concepts/clock-jumps.md
       - concepts/virtual-time.md
       - concepts/linearizability-checker.md
       - concepts/isolation-checker.md

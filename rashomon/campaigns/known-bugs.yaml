@@ -18,6 +18,15 @@ cases:
   - systems: etcd
     faults: {rolling restart: [restart: {rolling: true, at_seconds: [2]}]}
     duration_seconds: 20
+  # etcd confirms each read with a majority instead of relying on a lease, so clock jumps do not affect its register.
+  - systems: etcd
+    workloads: register
+    faults:
+      clocks jump:
+        - clock: {target: leader, offset_seconds: -30, at_seconds: [1], for_seconds: 6}
+        - partition: {shape: isolate, target: leader, at_seconds: [2], for_seconds: 4}
+        - clock: {target: leader, offset_seconds: 30, monotonic: true, at_seconds: [9], for_seconds: 3}
+    duration_seconds: 15
 
   # Consul: in the `stale` mode, a replica serves reads from its own copy.
   - systems: {consul: {reads: stale}}
