@@ -38,7 +38,7 @@ ROUTES = {  # whom a client sends an operation to that is meant for `host`
 class OneCopy:
     """A cluster whose replicas share all data, unless `key_of` makes other keys of them."""
 
-    replicas = REPLICAS
+    replicas = serving_replicas = REPLICAS
 
     def __init__(
         self,

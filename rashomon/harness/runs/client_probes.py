@@ -66,7 +66,7 @@ class _ClientProbe:
         self._connections = connections
         self._write, self._read = write, read
         self._numbers = itertools.count(1)
-        self._replicas = [replica for replica in cluster.replicas if self._send(read, replica).type == "ok"]
+        self._replicas = [replica for replica in cluster.serving_replicas if self._send(read, replica).type == "ok"]
         """The replicas that respond. Probing an unresponsive replica would cost a full timeout for every operation."""
 
     def _send(self, f: str, replica: str, key: str = PROBE_KEY) -> Outcome:
