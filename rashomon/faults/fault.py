@@ -89,6 +89,8 @@ class RunContext:
     """Whether the replicas are containers even in a local cluster, like the services of a compose file."""
     problem_of_upgrade: Callable[[Mapping[str, Any]], str | None] | None = field(default=None, compare=False)
     """A function that returns why replicas cannot be restarted with these changes to the system's options."""
+    runs_scripts: bool = True
+    """Whether a campaign's own scripts can run on the replicas."""
 
     @property
     def cluster_kind(self) -> ClusterKind:

@@ -18,6 +18,7 @@ from rashomon.faults.fault import Evidence, Injection, RunContext
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.probing import Measurements, measure_replicas, other_fault
 from rashomon.faults.processes import ProcessFault
+from rashomon.faults.scripts import wait_until_whole
 from rashomon.faults.targets import TARGET_DESCRIPTION, TargetOptions, candidates_of, choose_targets
 from rashomon.faults.traits import FaultTraits
 
@@ -144,6 +145,8 @@ class Restart(ProcessFault):
         self._stop(context, injection, replica)
         started_at = time.monotonic()
         context.replicas.release(injection.number)
+        if problem := (yield from wait_until_whole(cluster)):  # the replica may need `recover` before it responds
+            raise ClusterError(problem)
         yield from _wait(cluster, lambda: _why_not_ready(context, replica))
         if step := injection.details["steps"].get(replica):
             step["startup_seconds"] = round(time.monotonic() - started_at, 3)

@@ -136,6 +136,8 @@ class FaultTraits:
     """If set, the shrinker tries to replace other faults with this fault, lowest rank first. The fault must have a
     `target` option.
     """
+    script_options: tuple[str, ...] = ()
+    """The names of the options that hold shell scripts. `rashomon replay` needs `--trust` for unknown scripts."""
 
     @property
     def kills_target(self) -> bool:

@@ -37,6 +37,7 @@ FAULTS = Registry(
         "packet-duplicate": "rashomon.faults.packets:PacketDuplicate",
         "packet-reorder": "rashomon.faults.packets:PacketReorder",
         "pause-client": "rashomon.faults.client_pause:PauseClient",
+        "script": "rashomon.faults.scripts:ScriptFault",
     },
     groups=("rashomon.faults",),
 )

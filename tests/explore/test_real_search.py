@@ -15,7 +15,7 @@ from rashomon.harness.cli.explore import explore_command
 from rashomon.harness.cli.explore_real import _exit_code
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real import subject as subject_module
-from rashomon.harness.explore.real.plan import SHAPES
+from rashomon.harness.explore.real.playbook import SHAPES
 from rashomon.harness.explore.real.reduce import smaller_versions
 from rashomon.harness.explore.real.resume import find_resumption, new_state
 from rashomon.harness.explore.real.saved import campaign_path, save_state
@@ -61,6 +61,12 @@ def search_of(path: Path, seed=1, **campaign):
     return Search(subjects, new_state(subjects, seed))
 
 
+def after_first_pass(path: Path):
+    search = search_of(path)
+    search.state.runs_by_shape = Counter(trial.shape_key for trial in search.first_pass())
+    return search
+
+
 def play(search, system, runs):
     """Run the search with `system` providing the outcome of each run. Return the trials with their cases."""
     done = []
@@ -77,7 +83,7 @@ def faults_of(case):
 
 def test_every_shape_comes_at_both_paces_and_the_seed_repeats_the_plan(tmp_path):
     path = describe(tmp_path)
-    done = play(search_of(path), lambda case: VALID, 30)
+    done = play(after_first_pass(path), lambda case: VALID, 30)
     paces = {(trial.words, case.clients.concurrency) for trial, case in done}
     need_a_simulated_network = {"messages are lost", "messages are reordered", "messages are duplicated"}
     possible = set(SHAPES) - {"the leader is replaced"} - need_a_simulated_network
@@ -148,7 +154,7 @@ def test_own_faults_keep_their_times_and_replicas_and_each_variant_is_run(tmp_pa
 
 
 def test_a_run_that_failed_is_no_repetition_and_leaves_no_workload_out(tmp_path):
-    search = search_of(describe(tmp_path, "read write enqueue dequeue role"))
+    search = after_first_pass(describe(tmp_path, "read write enqueue dequeue role"))
     failed = RunOutcome("failed", "no space", "folder")
     outcomes = iter([failed, VALID, LOST, failed, *[LOST] * REPETITIONS])
     play(search, lambda case: next(outcomes), 4 + REPETITIONS)
@@ -168,7 +174,7 @@ def test_a_single_replica_waits_only_once_for_files_that_it_never_changes(tmp_pa
             "valid", "fine", "folder", moments=dict.fromkeys([JOURNAL, *of_several * (case.replicas > 1)], 5)
         )
 
-    alone = [case for _, case in play(search_of(describe(tmp_path)), system, 12) if case.replicas == 1]
+    alone = [case for _, case in play(after_first_pass(describe(tmp_path)), system, 12) if case.replicas == 1]
     assert [case.nemesis.streams[0].trigger.file for case in alone] == ["vote", "journal"]
 
 
@@ -223,7 +229,7 @@ def test_a_finding_is_repeated_and_reduced_to_a_campaign(tmp_path):
         cuts = [choice.for_seconds for _, choice in faults_of(case) if choice.fault == "partition"]
         return LOST if cuts and max(cuts) >= 5 and case.clients.concurrency >= 10 else VALID
 
-    search = search_of(describe(tmp_path))
+    search = after_first_pass(describe(tmp_path))
     done = play(search, system, 50)
     assert [trial.purpose for trial, _ in done[:6]] == ["shape", *["repetition"] * REPETITIONS, "reduction"]
     assert len({case.seed for _, case in done[:5]}) == 5
@@ -238,7 +244,7 @@ def test_a_finding_is_repeated_and_reduced_to_a_campaign(tmp_path):
 
 
 def test_a_finding_that_does_not_come_again_is_kept_and_not_reduced(tmp_path):
-    search, outcomes = search_of(describe(tmp_path)), iter([LOST])
+    search, outcomes = after_first_pass(describe(tmp_path)), iter([LOST])
     done = play(search, lambda case: next(outcomes, VALID), 8)
     assert [trial.purpose for trial, _ in done[REPETITIONS + 1 :]] == ["shape"] * 3
     save_state(tmp_path, search.state)
@@ -248,7 +254,7 @@ def test_a_finding_that_does_not_come_again_is_kept_and_not_reduced(tmp_path):
 
 def test_another_anomaly_does_not_count_as_the_same_finding(tmp_path):
     stale = RunOutcome("violation", "old", "folder", ["stale read"])
-    search = search_of(describe(tmp_path))
+    search = after_first_pass(describe(tmp_path))
     play(search, lambda case: LOST if faults_of(case) else stale, 6)
     assert search.state.findings[0].refused == ["without partition"]
 
@@ -256,7 +262,7 @@ def test_another_anomaly_does_not_count_as_the_same_finding(tmp_path):
 def test_rare_trigger_events_come_first_and_files_alternate_with_log_lines(tmp_path):
     line, once = (("log", "snapshot written"),), (("file", "tmp-xyz"), ("is", "replaced"))
     seen = iter([RunOutcome("valid", "", "", moments={JOURNAL: 900, DUMP: 3, line: 3, once: 1})])
-    search = search_of(describe(tmp_path))
+    search = after_first_pass(describe(tmp_path))
     done = play(search, lambda case: next(seen, VALID), 40)
     assert [trial.purpose for trial, _ in done[:4]] == ["shape", "moment"] * 2
     tried = [case for trial, case in done if trial.purpose == "moment"]
@@ -272,7 +278,7 @@ def test_rare_trigger_events_come_first_and_files_alternate_with_log_lines(tmp_p
 
 def test_a_line_is_awaited_only_with_faults_that_have_no_finding(tmp_path):
     trigger_events = {(("log", "lost the lead"),): 3}
-    search = search_of(describe(tmp_path))
+    search = after_first_pass(describe(tmp_path))
     shown = iter([RunOutcome("violation", "", "", ["lost write"], trigger_events), *[VALID] * REPETITIONS])
     done = play(search, lambda case: next(shown, RunOutcome("valid", "", "", moments=trigger_events)), REPETITIONS + 3)
     assert [trial.purpose for trial, _ in done[-2:]] == ["shape", "moment"]
@@ -318,6 +324,7 @@ def test_all_smaller_versions_are_campaigns(tmp_path):
         ("\x1b[32m12:00:01 8e9e05c52164694d became leader at term 3\x1b[0m", "became leader at term"),
         ("connected with password hunter-two-b", "connected with password"),
         ("1 2 3 ok", None),
+        ("GET /kv/rashomon-probe", None),
         ('  File "app.py", line 3, in append', None),
     ],
 )
@@ -334,6 +341,7 @@ def test_a_line_becomes_a_pattern_that_finds_it(line, pattern, monkeypatch, requ
     [
         ("wal/00a1-07.wal", "wal/*-*.wal"),
         ("dump", "dump"),
+        ("data/test/rashomon-probe/xl.meta", None),
         ("t-1c3e468f-fb0e-4873-aecd-09c773a8f55d.wt", "t-*.wt"),
         ("a[b?.log", "a*b*.log"),
         ("\udcff", None),

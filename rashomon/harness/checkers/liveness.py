@@ -12,11 +12,12 @@ A crash or a stall is a violation, unless its event has a `doubt` field that say
 For example, the SIGKILL may have come from outside, or the harness's own pings may have been slower than the clients'
 timeout. The verdict is then `unknown`. It is also `unknown` if an earlier fault destroyed a replica's data.
 
-There are three more kinds of events:
+There are four more kinds of events:
 
 - `silent` lists replicas that served no operation after healing. They appear in the statistic `silent_replicas`, and do
   not affect the verdict.
-- `unread` means that no final read succeeded. It makes the verdict `unknown`.
+- `unread` means that no final read was sent or succeeded. It makes the verdict `unknown`.
+- `script failed` means that the system's `recover` or `ready` script did not succeed. Limits are then not checked.
 - `stall in logs` is recorded after a stall, and summarizes what the replicas' logs say about it. It can also have a
   `doubt`.
 
@@ -41,6 +42,7 @@ STALL_IN_LOGS = "stall in logs"
 PROGRESS = "progress"
 SILENT = "silent"
 UNREAD = "unread"
+SCRIPT_FAILED = "script failed"
 CRASHED = "replica crashed"
 NO_PROGRESS = "no progress"
 _LAST_EVENTS = 1000

@@ -32,6 +32,7 @@ from rashomon.harness.cli.options import (
     executor_option,
     interruptible,
     jobs_option,
+    keep_data_option,
     only_option,
     results_option,
     select_cases,
@@ -82,6 +83,7 @@ _DELIVERIES = ("sent", "lost", "late", "duplicated")
 @click.option("--keep-going", is_flag=True,
               help="Keep exploring a simulated case after its first finding. By default, the case stops there.")  # fmt: skip
 @results_option
+@keep_data_option
 @json_option
 @click.option("--dry-run", is_flag=True, help="Print the settings of each case's first run, without running anything.")
 def explore_command(

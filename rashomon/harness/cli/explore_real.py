@@ -8,6 +8,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
+from itertools import chain, count, islice
 from pathlib import Path
 
 import click
@@ -35,6 +36,7 @@ from rashomon.harness.errors import (
     RashomonError,
 )
 from rashomon.harness.explore.exploration import ExplorationBudget
+from rashomon.harness.explore.real.estimate import estimate_first_pass, measured_overhead
 from rashomon.harness.explore.real.resume import Resumption, find_resumption, new_state
 from rashomon.harness.explore.real.saved import STATE, campaign_path, save_state
 from rashomon.harness.explore.real.search import RealFinding, RunOutcome, Search, SearchState, Trial
@@ -71,8 +73,8 @@ def explore_real(
     if dry_run:
         search = Search(subjects, new_state(subjects, first.seed if seed is None else seed))
         fields["planned"] = []
-        for number in range(budget.runs or _PLANNED_RUNS):
-            entry = search.shape(number).entry
+        trials = chain(search.first_pass(), map(search.shape, count(1)))
+        for number, entry in enumerate(trial.entry for trial in islice(trials, budget.runs or _PLANNED_RUNS)):
             fields["planned"].append(entry)
             text = yaml.safe_dump(entry, explicit_start=number > 0, sort_keys=False, default_flow_style=None, width=120)
             click.echo(text, nl=False)
@@ -88,14 +90,15 @@ def explore_real(
             search.state.expectations = [Expectation.from_spec(subject.cases[0]) for subject in subjects]
             notes = _describe_start(resumption)
             _print_plan(out, search, budget, notes)
+            _print_estimate(out, search, budget, "estimate")
             try:
                 has_failed = _explore(out, search, budget, directory, results, interrupt)
             finally:
                 fields.update(_json_fields(search, directory, notes), interrupted=interrupt.is_set())
-    regressions = list(_describe_regressions(search, runs_before))
-    _print_summary(out, search, directory, campaign, regressions)
+    remarks = [*_describe_regressions(search, runs_before), *_describe_coverage(search)]
+    _print_summary(out, search, directory, campaign, remarks)
     summary = _summarize(title, search, directory, campaign)
-    summary.notes += [*notes, *regressions]
+    summary.notes += [*notes, *remarks]
     if client_bugs:
         advice = f" of {', '.join(map(short_name, client_bugs))} first: it failed `rashomon check-client`."
         out.print(f"[yellow]Check the client[/]{escape(advice)}")
@@ -189,10 +192,15 @@ def _explore(
             break
         failures = failures + 1 if outcome.verdict == "failed" else 0
         new_runs += 1
+        was_measured = measured_overhead(state, trial.subject) is not None
         finding = search.record(trial, outcome)
         state.seconds = round(seconds_before + time.monotonic() - began, 3)
         save_state(directory, state)
         _print_outcome(out, state, trial, outcome, finding)
+        if not was_measured and measured_overhead(state, trial.subject) is not None:
+            runs_left = budget.runs and budget.runs - new_runs
+            minutes_left = budget.minutes and budget.minutes - (time.monotonic() - began) / 60
+            _print_estimate(out, search, ExplorationBudget(runs=runs_left, minutes=minutes_left), "at this speed")
     if failures >= _MAX_CONSECUTIVE_FAILURES:
         out.print(
             f"[bold red]{failures} runs in a row have failed[/]: fix that first. If the system is a single server, use a "
@@ -210,7 +218,8 @@ def _run(out: Console, trial: Trial, results: Path, interrupt: threading.Event) 
             result = run(case, directory, progress if out.is_terminal else NoProgress(), interrupt, observe=observe)
     except RashomonError as error:
         return RunOutcome("failed", str(error), str(directory))
-    return RunOutcome(result.verdict, result.reason, str(directory), result.anomalies, trigger_events.counts)
+    overhead = round(max(0.0, (result.seconds.total or 0.0) - case.duration_seconds), 1)
+    return RunOutcome(result.verdict, result.reason, str(directory), result.anomalies, trigger_events.counts, overhead)
 
 
 def _describe(trial: Trial) -> str:
@@ -244,6 +253,28 @@ def _print_plan(out: Console, search: Search, budget: ExplorationBudget, notes: 
             print_indented(out, f"  [dim]skipped: {escape(shapes)} ({escape(reason)})[/]", "    ")
 
 
+def _print_estimate(out: Console, search: Search, budget: ExplorationBudget, label: str) -> None:
+    """Print how many of the untried fault patterns fit into the budget."""
+    estimate = estimate_first_pass(search, budget)
+    if not estimate.shapes:
+        return
+    cost = f"about {estimate.minutes} min and {counted(estimate.runs, 'run')}"
+    fit = "this fits into the budget"
+    if estimate.fitting_shapes < estimate.shapes:
+        fit = f"[yellow]the budget allows {estimate.fitting_shapes} of them[/], and the next invocation continues"
+    print_indented(out, f"  {label}: {cost} for {counted(estimate.shapes, 'untried fault pattern')}; {fit}", "    ")
+
+
+def _describe_coverage(search: Search) -> Iterator[str]:
+    """Yield a sentence for each system that says which of its fault patterns have not been tried."""
+    for number, plan in enumerate(search.plans):
+        if untried := [shape for subject, shape in search.untried_shapes() if subject == number]:
+            share = f"{len(untried)} of {counted(len(plan.shapes), 'fault pattern')}"
+            yield f"Not tried yet on {plan.subject.name}: {share} ({', '.join(untried)})."
+        else:
+            yield f"Every fault pattern was tried on {plan.subject.name}."
+
+
 def _print_outcome(
     out: Console, state: SearchState, trial: Trial, outcome: RunOutcome, finding: RealFinding | None
 ) -> None:
@@ -265,14 +296,14 @@ def _print_outcome(
         out.print(f"    run: {outcome.folder}", markup=False, soft_wrap=True)
 
 
-def _print_summary(out: Console, search: Search, directory: Path, campaign: Path, regressions: Sequence[str]) -> None:
+def _print_summary(out: Console, search: Search, directory: Path, campaign: Path, remarks: Sequence[str]) -> None:
     state = search.state
     for number, finding in enumerate(state.findings):
         best = finding.best
         out.print(f"\n[bold red]finding {number + 1}[/]: {escape(', '.join(finding.anomalies))}")
         print_indented(out, f"  {escape(finding.sentence)}", "    ")
         print_indented(out, f"  in {escape(_describe(Trial('shape', finding.subject, best.entry)))}", "    ")
-        parts = [f"reproduced in {len(best.showed)} of {counted(best.tried, 'run')}"]
+        parts = [finding.reproduction]
         parts += [f"reduced: {', '.join(finding.changes)}"] if finding.changes else []
         parts += [] if finding.is_reduced else ["the next invocation will continue to reduce it"]
         out.print(f"  {'; '.join(parts)}", markup=False)
@@ -288,7 +319,7 @@ def _print_summary(out: Console, search: Search, directory: Path, campaign: Path
     for number, plan in enumerate(search.plans):
         if mismatch := Expectation.from_spec(plan.subject.cases[0]).mismatch(search.anomalies(number)):
             out.print(f"[bold red]Unexpected result[/] for {escape(plan.subject.name)}: {escape(mismatch)}.")
-    for sentence in regressions:
+    for sentence in remarks:
         out.print(sentence, markup=False)
     for number in _undecided(search):
         out.print(
@@ -344,7 +375,7 @@ def _summarize(title: str, search: Search, directory: Path, campaign: Path) -> J
         lines = [
             f"in {_describe(Trial('shape', finding.subject, finding.best.entry))}",
             *stored_proof(finding.folder, finding.sentence),
-            f"reproduced in {len(finding.best.showed)} of {counted(finding.best.tried, 'run')}",
+            finding.reproduction,
             f"run again: {_repeat_command(search, number, directory, campaign)}",
         ]
         heading = f"Finding {number + 1}: {', '.join(finding.anomalies)}"

@@ -80,6 +80,13 @@ class _RunDirectory(click.Path):
         return path.resolve()
 
 
+def _keep_data(context: click.Context, parameter: click.Parameter, is_set: bool) -> None:
+    if is_set:
+        from rashomon.harness.runs.kept_data import keeping_data  # slow to import
+
+        context.with_resource(keeping_data())
+
+
 campaign_argument = click.argument("campaign", type=_Campaign())
 campaign_or_system_argument = click.argument("campaign", type=_Campaign(or_system=True))
 run_argument = click.argument("run_directory", metavar="RUN", type=_RunDirectory(path_type=Path))
@@ -89,6 +96,13 @@ cluster_option = click.option(
     help="The kind of cluster: local processes, Docker containers, or a simulation. Default: as in the campaign or run.",
 )
 only_option = click.option("--only", metavar="TEXT", help="Run only the cases whose name contains TEXT.")
+keep_data_option = click.option(
+    "--keep-data",
+    is_flag=True,
+    expose_value=False,
+    callback=_keep_data,
+    help="If a run on local processes is not valid, keep the replicas' directories under data/ in its directory.",
+)
 trust_option = click.option(
     "--trust",
     is_flag=True,

@@ -21,7 +21,14 @@ from rashomon.harness.checkers.invariants import ReportedViolations
 from rashomon.harness.cli.case import exit_code, print_network, run_case
 from rashomon.harness.cli.ci_output import publish, result_of, run_fields, summarize_runs
 from rashomon.harness.cli.json_output import JsonFields, json_option, json_output
-from rashomon.harness.cli.options import cluster_option, interruptible, results_option, run_argument, trust_option
+from rashomon.harness.cli.options import (
+    cluster_option,
+    interruptible,
+    keep_data_option,
+    results_option,
+    run_argument,
+    trust_option,
+)
 from rashomon.harness.cli.terminal import console
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, EXIT_RUN_FAILED, EXIT_UNKNOWN, RashomonError
 from rashomon.harness.report.run_directory import read_results
@@ -43,6 +50,7 @@ _LABEL_STYLE = {"same": "green", "differs": "red", "note": "yellow"}
               help="Repeat the run N times, and count the violations.")  # fmt: skip
 @trust_option
 @results_option
+@keep_data_option
 @json_option
 def replay_command(
     run_directory: Path, cluster: Any, times: int | None, trust: bool, results: Path, print_json: bool

@@ -23,6 +23,7 @@ from rashomon.harness.cli.options import (
     executor_and_jobs,
     executor_option,
     interruptible,
+    keep_data_option,
     only_option,
     results_option,
     select_cases,
@@ -52,6 +53,7 @@ from rashomon.harness.systems.by_name import make_system
 @only_option
 @executor_option
 @results_option
+@keep_data_option
 @click.option("--story/--no-story", default=None,
               help="Print every step of each scenario. Default: only if at most two scenarios run.")  # fmt: skip
 @json_option

@@ -63,6 +63,7 @@ def run_context(
         system.changes_members,
         system.roles,
         can_be_simulated=any(CLUSTER_KINDS[other].has_virtual_time for other in CLUSTER_KINDS.keys() & system.clusters),
+        runs_scripts=system.runs_scripts,
         is_described=isinstance(system, ExternalSystem),
         has_containers=system.needs_docker,
         problem_of_upgrade=system.problem_of_upgrade,

@@ -61,6 +61,7 @@ from rashomon.harness.clusters.membership import ClusterMembership
 from rashomon.harness.clusters.networks.network import ClusterNetwork
 from rashomon.harness.clusters.records import current_directory, find_detached
 from rashomon.harness.clusters.replicas import ReplicaSet
+from rashomon.harness.clusters.scripts import ClusterScripts
 from rashomon.harness.files import MIN_FREE_BYTES
 from rashomon.harness.systems.client import Client, Connections
 from rashomon.harness.systems.death import Death
@@ -83,6 +84,7 @@ class RealCluster:
         self.network = network
         self._replicas = ReplicaSet(host, system, replica_names(replicas))
         self._membership = ClusterMembership(self._replicas, lambda: reported_members(self))
+        self.scripts = ClusterScripts(self._replicas)
         self._is_connected = False
 
     # Life cycle
@@ -114,6 +116,7 @@ class RealCluster:
         self.host.open()
         self.network.open()
         places = {replica: self._place(replica) for replica in self.replicas}
+        self.scripts.set_up(places[self.replicas[0]])
         self.system.start_clients(self.network.run_clients, self.replicas)
         self._replicas.start_all(places)
         self.network.connect()
@@ -215,6 +218,7 @@ class RealCluster:
         places = [self._replicas.places[replica] for replica in self.replicas]
         self.system.begin_run(places, run, seed, deadline - time.monotonic())
         health.wait_until_healthy(self._replicas, deadline)
+        self.scripts.wait_until_ready()
 
     def add_replica(self) -> str:
         """Start an additional replica during a run, with links to and from all other replicas. Returns its name.

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Generator
+from contextlib import closing
+from typing import TypeVar
 
 POLL_SECONDS = 0.02
+
+_Result = TypeVar("_Result")
 
 
 def wait_until(condition: Callable[[], bool], timeout_seconds: float, poll_seconds: float = POLL_SECONDS) -> bool:
@@ -16,3 +20,14 @@ def wait_until(condition: Callable[[], bool], timeout_seconds: float, poll_secon
             return False
         time.sleep(poll_seconds)
     return True
+
+
+def run_steps(steps: Generator[float, None, _Result], wait: Callable[[float], None] = time.sleep) -> _Result:
+    """Run a generator that yields the seconds to wait, and return its result."""
+    with closing(steps):
+        try:
+            while True:
+                wait(next(steps))
+        except StopIteration as end:
+            result: _Result = end.value
+            return result

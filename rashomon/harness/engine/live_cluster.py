@@ -27,11 +27,12 @@ from rashomon.faults.fault import Evidence, Fault, RunContext
 from rashomon.faults.membership import restore_members
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.schedule import PlannedInjection
+from rashomon.faults.scripts import scripts_of
 from rashomon.faults.targets import Status, candidates_of, names_role
 from rashomon.harness.clusters.capabilities import run_context
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.leaders import current_leader, isolated_replicas
-from rashomon.harness.clusters.waiting import wait_until
+from rashomon.harness.clusters.waiting import run_steps, wait_until
 from rashomon.harness.engine.injector import FaultAttempt, Injector, StepResult
 from rashomon.harness.engine.monitor import role_of
 from rashomon.harness.engine.nemesis import MAX_ACTIVE_FAULTS
@@ -211,6 +212,7 @@ class LiveCluster:
             if number in self._active:
                 raise FaultFailed(_title(healed, healed.evidence.detail))
             self._restore_members()
+            self._recover()
             return healed
 
     def heal_all(self) -> list[InjectedFault]:
@@ -227,7 +229,14 @@ class LiveCluster:
                 if failures := [_title(fault, fault.evidence.detail) for fault in self.active_faults()]:
                     raise FaultFailed("; ".join([*failures, *problems]))
             self._restore_members()
+            self._recover()
             return list(healed.values())
+
+    def _recover(self) -> None:
+        """Run the system's `recover` script, if there have been faults and none is active any more."""
+        scripts = scripts_of(self._cluster)
+        if scripts and self._attempts and not self._active and (problem := run_steps(scripts.repeat("recover"))):
+            raise FaultFailed(f"the faults are healed, but {problem}")
 
     def _restore_members(self) -> None:
         """Complete the membership changes that overlapping faults have prevented, unless a fault is still active."""

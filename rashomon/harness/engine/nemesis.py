@@ -69,6 +69,7 @@ class Nemesis(InjectionListener):
         self._descriptions: dict[int, str] = {}
         """Descriptions of the active injections, by number."""
         self._running = 0
+        self._finished = 0
 
     def check(self) -> list[str]:
         """Return an error message for each reason why the configured faults cannot run. This method has no side effects."""
@@ -131,6 +132,11 @@ class Nemesis(InjectionListener):
         with self._lock:
             return [self._descriptions[number] for number in sorted(self._descriptions)]
 
+    def finished_injections(self) -> int | None:
+        """Return the number of injections that are over, or None while a fault is active or being healed."""
+        with self._lock:
+            return None if self._running else self._finished
+
     def stop(self, timeout_seconds: float) -> list[str]:
         """Stop injecting faults and heal all active faults. Returns a list with an error message if healing exceeds the
         timeout.
@@ -191,6 +197,7 @@ class Nemesis(InjectionListener):
             self._record_step("heal", planned)
             with self._lock:
                 self._running -= 1
+                self._finished += 1
 
     def _wait_for(self, event: str, planned: PlannedInjection, at_seconds: float) -> Task[bool]:
         """Wait until the injection is due to be injected or healed. Returns True if the nemesis was stopped instead."""

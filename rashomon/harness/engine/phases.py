@@ -30,6 +30,7 @@ from rashomon.harness.engine.ordering import StepOrder
 from rashomon.harness.engine.replica_recovery import ReplicaRecovery
 from rashomon.harness.engine.runtime import History, TaskRuntime
 from rashomon.harness.engine.scenario import planned_injections
+from rashomon.harness.engine.script_steps import ScriptSteps
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER
 from rashomon.harness.history.operation_errors import ENDED, OperationError
@@ -161,6 +162,7 @@ class Phases:
         )
         if problems := self.nemesis.check():
             raise BadInput("; ".join(problems))
+        self._scripts = ScriptSteps(cluster, self.nemesis, history, runtime)
 
     def run(self, triggered: Sequence[Callable[[Nemesis], Task[None]]] = ()) -> None:
         """Run all phases. `triggered` is passed to `Nemesis.start`. Raises `RunFailed` if the history could not be
@@ -171,9 +173,12 @@ class Phases:
             self._monitoring_tasks.start("machine watch", watch_machine(self._history))
         self.clients.start()
         self.nemesis.start(triggered)
+        self._scripts.start()
         self._work()
         self._heal()
-        if self._spec.clients.idle:
+        if not self._scripts.recover(self._tick):
+            recovered = False
+        elif self._spec.clients.idle:
             recovered = True  # no operation can show it
         elif self._spec.scenario is None:
             recovered = not self._must_end() and self._await_recovery()
@@ -189,6 +194,7 @@ class Phases:
         self._history.note(WORK_OVER)
         if self._stall is not None:
             self._record_stall(*self._stall)
+        recovered = recovered and not self._must_end() and self._scripts.wait_until_ready(self._tick)
         if recovered and not self._must_end():
             self._stay_quiet()
         if recovered and not self._must_end():
@@ -203,6 +209,7 @@ class Phases:
         """Heal all faults and stop all tasks, even if `run` raised an exception. After a complete run, this has no effect."""
         with ExitStack() as steps:  # callbacks run in reverse order, and a failure does not skip the others
             steps.callback(self._stop_monitoring)
+            steps.callback(self._scripts.stop)
             steps.callback(self.clients.stop)
             steps.callback(self.nemesis.stop_and_heal, HEALING_SECONDS)
 

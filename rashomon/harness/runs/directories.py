@@ -12,7 +12,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from rashomon.harness.errors import RunFailed
-from rashomon.harness.runs.known_commands import remember_command
+from rashomon.harness.runs.known_commands import remember_command, remember_scripts
 from rashomon.harness.runs.known_databases import remember_database
 from rashomon.harness.sources import files_of_system, source_of
 from rashomon.harness.spec import RunSpec
@@ -35,6 +35,7 @@ def save_system(spec: RunSpec, directory: Path) -> None:
     """
     remember_database(spec.system.name)
     remember_command(spec.system.command)
+    remember_scripts(spec)
     if (description := source_of(spec.system.name).copied_file) is None:
         return
     directory.mkdir(exist_ok=True)

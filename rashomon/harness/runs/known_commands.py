@@ -1,4 +1,4 @@
-"""Remembers the programs that this user has tested, so that a run from someone else cannot choose a command to execute.
+"""Remembers the programs and scripts that this user has tested, so that a run from someone else cannot choose what to execute.
 
 A hash of the program would not be enough, because `run.yaml` could name a harmless file such as /bin/sh, with any arguments.
 """
@@ -12,6 +12,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.spec import RunSpec
 
 
 def remember_command(command: Sequence[str]) -> None:
@@ -24,6 +26,25 @@ def remember_command(command: Sequence[str]) -> None:
 def is_unknown_command(command: Sequence[str]) -> bool:
     """Return whether this is a command line that the user has not tested on this machine."""
     return bool(command) and not _marker(command).exists()
+
+
+def remember_scripts(spec: RunSpec) -> None:
+    """Record that the user has run the scripts of a case's faults on its system."""
+    for key in _script_keys(spec).values():
+        remember_command(key)
+
+
+def unknown_script(spec: RunSpec) -> str | None:
+    """Return a script of the run's faults that the user has not run on the same system, or None."""
+    return next((script for script, key in _script_keys(spec).items() if is_unknown_command(key)), None)
+
+
+def _script_keys(spec: RunSpec) -> dict[str, list[str]]:
+    """Map each script to its record. A record starts with an empty word, so that it never permits a program's command."""
+    faults = [(choice.fault, choice.options) for stream in spec.nemesis.streams for choice in stream.choices]
+    faults += [(fault.fault, fault.options) for fault in (spec.scenario.faults if spec.scenario else ())]
+    scripts = [options.get(key) for name, options in faults for key in recorded_fault_traits(name).script_options]
+    return {str(script): ["", spec.system.name, str(script)] for script in scripts if script}
 
 
 def _marker(command: Sequence[str]) -> Path:

@@ -35,6 +35,7 @@ from rashomon.harness.history.faults import find_injections
 from rashomon.harness.invariants.recorded_actions import check_recorded_actions
 from rashomon.harness.report.log_summary import describe_stall_from_logs
 from rashomon.harness.runs.client_probes import probe_clients
+from rashomon.harness.runs.kept_data import save_data
 from rashomon.harness.runs.results import RunRecord
 from rashomon.harness.runs.sent_messages import write_sent_messages
 from rashomon.harness.runs.triggers import triggered_streams
@@ -98,7 +99,10 @@ class RealRun:
         categories = {fault_traits(fault).category for fault in spec.allowed_faults}
         system.expects_clock_faults = is_interactive or "clock" in categories
         allow_open_files(_max_open_files(spec.replicas, spec.clients.concurrency))
-        with self._create(spec.cluster, spec.replicas, system) as cluster:
+        cluster = self._create(spec.cluster, spec.replicas, system)
+        if system.runs_scripts:
+            cluster.scripts.interrupt = self.interrupt
+        with cluster:
             self._record.proxy = cluster.network.proxy_server
             if cluster.restriction:
                 self._record.note(cluster.restriction)
@@ -122,6 +126,7 @@ class RealRun:
                     self._check_recorded_actions(history, until_ns)
                 if spec.scenario is not None:
                     write_sent_messages(spec, self.directory, time.monotonic_ns() - history.now())
+                save_data(cluster, self._record)
         for note in cluster.host.shutdown_notes:
             self._record.note(note)
 
@@ -154,15 +159,16 @@ class RealRun:
             is_traced=self._is_traced,
         )
         setup = self._record.elapsed()
-        observers = runtime.tasks()
+        observers, callers_observer = runtime.tasks(), runtime.tasks()
         try:
             if not self.interrupt.is_set():
                 history.start_clock()
                 write_times = partial(append_samples, self.directory / "log-times.jsonl")
                 observers.start("log times", sample_log_sizes(cluster, history, write_times))
                 if self._observe is not None:
-                    observers.start("observer", self._observe(cluster))
+                    callers_observer.start("observer", self._observe(cluster))
                 phases.run(triggered_streams(spec, cluster, history))
+            callers_observer.stop()  # the following probes are not part of the workload
             with suppress(NetworkError):  # the network has failed, and the run will be marked as tainted
                 if (requests := cluster.max_requests()) is not None:
                     history.append(requests_sent(requests))
@@ -172,8 +178,9 @@ class RealRun:
         finally:
             watch.stop()
             phases.clean_up()
-            observers.stop()
-            observers.join(_STOP_SECONDS)
+            for tasks in (observers, callers_observer):
+                tasks.stop()
+                tasks.join(_STOP_SECONDS)
             if watch.found.is_set():
                 self._record.note(f"the run ended at its first violation, after {phases.seconds['work']:.1f} s")
             self._stalled_since = phases.stalled_since

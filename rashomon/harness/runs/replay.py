@@ -28,7 +28,7 @@ from rashomon.harness.files import reject_links
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, BadHistory, Event, read_history
 from rashomon.harness.runs.compare_simulated import Label, compare_simulated
 from rashomon.harness.runs.earlier_formats import ADDED_KEYS, translate_spec
-from rashomon.harness.runs.known_commands import is_unknown_command
+from rashomon.harness.runs.known_commands import is_unknown_command, unknown_script
 from rashomon.harness.runs.known_databases import is_unknown_database
 from rashomon.harness.sources import hash_command, source_of
 from rashomon.harness.spec import FORMAT, CodeFile, RunSpec
@@ -132,6 +132,13 @@ def check_replayable(directory: Path, trust: bool) -> None:
         check_case(spec)
     except ValidationError as error:
         raise BadInput(f"{directory / 'run.yaml'}: {explain(error, RunSpec)[0]}") from error
+    if not trust and (
+        script := unknown_script(spec)
+    ):  # `check_case` has imported the faults, whose traits name scripts
+        raise BadInput(
+            f"{directory}: a fault of the run executes the script {script!r}, which you have not tested on this machine: "
+            "review the scripts in run.yaml, then add --trust"
+        )
     check_requirements([spec])
 
 

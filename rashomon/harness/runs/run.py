@@ -46,6 +46,7 @@ from rashomon.harness.report.trace_file import stream_steps
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import make_run_directory, save_system
 from rashomon.harness.runs.harness_log import logging_to
+from rashomon.harness.runs.kept_data import keep_data_if_failed
 from rashomon.harness.runs.programs import ProgramRun
 from rashomon.harness.runs.real import CreateCluster, MakePhases, Observe, RealRun, create_cluster
 from rashomon.harness.runs.results import RunRecord, write_results
@@ -173,6 +174,7 @@ class _Run:
             with self._keep_failure():
                 simulated.after_checks()
         with self._keep_failure():
+            keep_data_if_failed(self._record)
             self._report()
 
     @contextmanager

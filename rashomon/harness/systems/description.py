@@ -13,6 +13,7 @@ from pydantic import AfterValidator, BaseModel, ConfigDict, Field, ValidationErr
 from rashomon.harness.checkers.isolation.models import MODEL_OF
 from rashomon.harness.systems.replica_kinds import ReplicaKind as ReplicaKind
 from rashomon.harness.systems.replica_kinds import ReplicaKinds, Scripts
+from rashomon.harness.systems.survived_faults import parse_survived_faults
 from rashomon.harness.yaml_document import Document, validation_error
 from rashomon.node.registry import unknown_name
 
@@ -189,6 +190,7 @@ class Description(BaseModel):
     - `$ME`: the name of this replica, such as `n1`. Replica names are also host names.
     - `$REPLICAS` and `$COUNT`: the names of all replicas (`n1 n2 n3`) and their number.
     - `$HERE`: the directory that contains the description.
+    - `$SHARED`: the directory in which `setup` has run, if the description has that script.
     - `$PYTHON`: the interpreter given by `python`.
     - `$START`: 1 on the replica's first start, 2 after its first restart, and so on.
     - `$MEMBERS` and `$STATE`: the initial members and `new`. For a replica that joins later, the members at that time
@@ -242,6 +244,11 @@ class Description(BaseModel):
         description="The services in the `compose` file that are replicas. Reports and commands call them `n1`, `n2`, and so "
         "on, in this order. Required with `compose`, and not allowed without it.",
     )
+    setup: str = Field(
+        default="",
+        description="A shell script that runs once before all replicas, as `user`, in the empty directory `$SHARED`. Use it to "
+        "create certificates or a data template. Not allowed with `compose` or `addresses`.",
+    )
     prepare: str = Field(
         default="",
         description="A shell script that initializes a replica's directory while it is still empty, before `run`. Use it to "
@@ -253,6 +260,21 @@ class Description(BaseModel):
         description="A shell script that forms (bootstraps) the cluster after all replicas have started. It is retried until "
         "it succeeds. It runs in the network of `n1`, as the current user instead of `user`, in the parent directory of the "
         "replicas' directories. With `compose`, it runs in the first replica's container. Not allowed with `addresses`.",
+    )
+    ready: str = Field(
+        default="",
+        description="A shell script that succeeds if the cluster is whole. It runs like `assemble`: before the clients start, "
+        "during a rolling restart, and before the final reads. Not allowed with `compose` or `addresses`.",
+    )
+    recover: str = Field(
+        default="",
+        description="A shell script for the operator's step after an outage, such as rejoining a member. It runs like "
+        "`assemble`, whenever the last active fault has been healed. Not allowed with `compose` or `addresses`.",
+    )
+    survives: list[Any] = Field(
+        default=[],
+        description="The faults that `rashomon explore` should try in addition to its defaults, as in "
+        "`[clock, restart: {signal: INT}]`. It is ignored if the campaign has `faults`.",
     )
     user: str = Field(
         default="",
@@ -305,6 +327,17 @@ class Description(BaseModel):
             )
         return self
 
+    @property
+    def cluster_scripts(self) -> dict[str, str]:
+        """The scripts `setup`, `ready` and `recover` by name, as far as the description has them."""
+        return {name: script for name in ("setup", "ready", "recover") if (script := getattr(self, name))}
+
+    @field_validator("survives")
+    @classmethod
+    def _has_known_faults(cls, survives: list[Any]) -> list[Any]:
+        parse_survived_faults(survives)
+        return survives
+
     @field_validator("levels")
     @classmethod
     def _has_known_levels(cls, levels: dict[str, str]) -> dict[str, str]:
@@ -336,6 +369,8 @@ class Description(BaseModel):
             raise ValueError(choices)
         if bool(self.compose) != bool(self.replicas):
             raise ValueError("`compose` and `replicas` (the services that are replicas) must be used together")
+        for name in () if self.starts_replicas else self.cluster_scripts:
+            raise validation_error(f"`{name}` needs replicas that are local processes: remove it, or use `run`", name)
         if self.compose and (self.prepare or self.user):
             raise ValueError("`prepare` and `user` cannot be used with `compose`: configure this in the compose file")
         if wrong := [address for address in self.addresses if not _ADDRESS.fullmatch(address)]:

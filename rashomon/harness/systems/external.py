@@ -246,6 +246,7 @@ class ExternalSystem(System):
         replicas = sorted([place.replica, *place.peers], key=lambda name: int(name[1:]))
         return {
             "START": str(place.start),
+            **({"SHARED": str(place.shared)} if self.description.setup else {}),
             **self.option_variables,  # an option may also be called `START`
             "ME": place.replica,
             **(kind_variables(self.parts, place.replica) if self.description.kinds else {}),

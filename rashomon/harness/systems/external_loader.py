@@ -19,6 +19,7 @@ from rashomon.harness.systems.description import (
     reject_common_errors,
 )
 from rashomon.harness.systems.external import ExternalSystem
+from rashomon.harness.systems.survived_faults import parse_survived_faults
 from rashomon.harness.systems.system import SystemOptions
 from rashomon.harness.yaml_document import explain, read_document
 from rashomon.node.registry import UnknownName
@@ -79,6 +80,8 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     members["replicas"] = len(description.replicas or description.addresses) or None
     members["changes_members"] = bool(description.run) and {"members", "join", "leave"} <= (methods or frozenset())
     members["has_program_clocks"] = members["records_syncs"] = members["can_be_watched"] = description.starts_replicas
+    members["runs_scripts"], members["cluster_scripts"] = description.starts_replicas, description.cluster_scripts
+    members["survived_faults"] = parse_survived_faults(description.survives)
     members["needs_docker"] = bool(description.compose)
     if description.kinds:
         members["default_parts"] = {name: kind.replicas for name, kind in description.kinds.items()}

@@ -50,6 +50,11 @@ class Place:
         """The directory that serves as the replica's private `/tmp`, if the cluster provides a private `/tmp`."""
         return self.folder.with_name(f"{self.replica}.tmp")
 
+    @property
+    def shared(self) -> Path:
+        """The directory in which a description's `setup` script creates files for all replicas."""
+        return self.folder.with_name("shared")
+
 
 @dataclass(frozen=True)
 class Programs:

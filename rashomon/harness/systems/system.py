@@ -108,7 +108,13 @@ class System(ABC):
     default_workload: ClassVar[str] = "register"
     """The workload of a campaign that names none."""
     explored_faults: ClassVar[tuple[str, ...] | None] = None
-    """The faults that `rashomon explore` tries if the campaign names none. None allows all faults."""
+    """The faults that `rashomon explore` tries if the campaign names none. None selects the default faults."""
+    survived_faults: ClassVar[Sequence[tuple[str, Mapping[str, Any]]]] = ()
+    """Further faults that the system should survive, with their options. A search on real replicas tries them too."""
+    runs_scripts: ClassVar[bool] = False
+    """Whether the replicas have a directory and a network namespace in which the user's shell scripts can run."""
+    cluster_scripts: ClassVar[Mapping[str, str]] = {}
+    """The shell scripts `setup`, `ready` and `recover` by name, as in a system description. They need `runs_scripts`."""
     has_clocks: ClassVar[bool] = False
     """Whether the system implements `set_clock` and `clock`, which clock skew faults need."""
     has_program_clocks: ClassVar[bool] = False

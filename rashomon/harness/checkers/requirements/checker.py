@@ -14,6 +14,7 @@ from typing import Any
 from pydantic import Field
 
 from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions
+from rashomon.harness.checkers.liveness import SCRIPT_FAILED
 from rashomon.harness.checkers.options import CheckerOptions
 from rashomon.harness.checkers.requirements.assessment import REQUIREMENTS, Assessment, ObservedRun, RequiredLimit
 from rashomon.harness.checkers.requirements.efficiency import (
@@ -25,7 +26,7 @@ from rashomon.harness.checkers.requirements.rates import assess_latency, assess_
 from rashomon.harness.checkers.requirements.recovery import assess_recovery
 from rashomon.harness.checkers.requirements.waits import assess_failover, assess_outage
 from rashomon.harness.checkers.result import CheckResult, worst
-from rashomon.harness.history.events import Event
+from rashomon.harness.history.events import HARNESS, Event
 from rashomon.harness.require_spec import RequireSpec
 
 _ASSESS_BY_KEY = {
@@ -64,6 +65,9 @@ class Requirements(Checker):
             return CheckResult(
                 self.name, "unknown", "there is no limit: add one, as in `require: {failover_seconds: 3}`"
             )
+        for event in history:
+            if (event.get("process"), event.get("f")) == (HARNESS, SCRIPT_FAILED):
+                return CheckResult(self.name, "unknown", f"the limits cannot be verified, because {event['value']}")
         assessed = list(_assess(ObservedRun(history, options, self.options.leader_role), options.require))
         verdict = worst(assessment.verdict for _, _, assessment in assessed)
         sentences = [

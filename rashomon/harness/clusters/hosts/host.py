@@ -24,6 +24,8 @@ from typing import Any
 
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
 from rashomon.faults.program_clocks import ProgramClocks
+from rashomon.harness.clusters.hosts.script_process import ScriptProcess
+from rashomon.harness.systems.place import Programs
 from rashomon.harness.systems.system import Place, System
 
 LogTimes = Mapping[str, Sequence[tuple[int, int]]]
@@ -120,6 +122,10 @@ class Host(ABC):
 
     def check_helpers(self) -> None:  # noqa: B027
         """Raise `ClusterError` if a process that the replicas depend on has failed, so that the system is not blamed."""
+
+    def start_script(self, name: str, place: Place, programs: Programs) -> ScriptProcess:
+        """Start a user's script in the network of a replica, which need not be running. `name` names its log."""
+        raise ClusterError(f"this cluster cannot run scripts on {place.replica}")
 
     # Data
 

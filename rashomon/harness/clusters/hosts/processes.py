@@ -16,6 +16,7 @@ from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
 from rashomon.harness.clusters import failed_starts, power, replica_programs
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
+from rashomon.harness.clusters.hosts.script_process import ScriptProcess
 from rashomon.harness.clusters.programs.wire import ECHO_PORT
 from rashomon.harness.clusters.shifted_clocks import ShiftedClocks, why_no_clock_shifts
 from rashomon.harness.systems.death import last_output_of
@@ -141,6 +142,9 @@ class Processes(Host):
     def check_helpers(self) -> None:
         if self._clocks and (failure := self._clocks.failure):
             raise ClusterError(failure)
+
+    def start_script(self, name: str, place: Place, programs: Programs) -> ScriptProcess:
+        return ScriptProcess(lambda: self._spawn(name, place.replica, programs), self._children.log_path(name))
 
     def empty(self, replica: str) -> WipeResult:
         directory = self._children.directory / replica

@@ -71,10 +71,8 @@ open.
 """
 _NAME_CACHE = "/var/run/nscd"
 """The socket directory of the name service cache (nscd). glibc queries this cache first, and the cache does not know `n1`."""
-_ACCESSIBLE_HERE = "/tmp/rashomon-here"
-"""The path at which the directory of the system description (`$HERE`) is mounted if the user that runs the programs
-cannot access its real path.
-"""
+_ACCESSIBLE_DIRECTORY = "/tmp/rashomon-{}"
+"""The path at which `$HERE` or `$SHARED` is mounted if the user that runs the programs cannot access its real path."""
 _SHELL_SAFE_LINK = "/tmp/rashomon-{}"
 """The path of a symbolic link that stands in for a directory whose real path contains spaces or wildcards."""
 _SHELL_SPECIAL = re.compile(r"[\s*?[]")
@@ -256,8 +254,9 @@ def run_programs(config: dict[str, Any], lifeline: int) -> NoReturn:
     user: Callable[[], None] = _user_switch(config["user"])
     directory = "/mnt" if config["user"] else config["folder"]
     environment = suitable_environment(os.environ, config)
-    if config["user"] and config["temporary"] and "HERE" in environment:
-        environment["HERE"] = _accessible_path(environment["HERE"], user)
+    if config["user"] and config["temporary"]:
+        for name in {"HERE", "SHARED"} & {*config["variables"]}:
+            environment[name] = _accessible_path(environment[name], _ACCESSIBLE_DIRECTORY.format(name.lower()), user)
     if config["temporary"]:
         environment |= _shell_safe_paths(environment)
 
@@ -415,9 +414,9 @@ def _user_switch(name: str) -> Callable[[], None]:
     return switch
 
 
-def _accessible_path(directory: str, user: Callable[[], None]) -> str:
+def _accessible_path(directory: str, mount_point: str, user: Callable[[], None]) -> str:
     """Return a path at which another user can access `directory`. If a parent such as `/root` blocks access,
-    `directory` is mounted under `/tmp`. If that does not help either, the original path is returned.
+    `directory` is mounted on `mount_point`. If that does not help either, the original path is returned.
     """
 
     def can_enter(path: str) -> bool:
@@ -425,9 +424,9 @@ def _accessible_path(directory: str, user: Callable[[], None]) -> str:
 
     if can_enter(directory):
         return directory
-    Path(_ACCESSIBLE_HERE).mkdir(exist_ok=True)
-    _libc.mount(directory.encode(), _ACCESSIBLE_HERE.encode(), None, _MS_BIND, None)
-    return _ACCESSIBLE_HERE if can_enter(_ACCESSIBLE_HERE) else directory
+    Path(mount_point).mkdir(exist_ok=True)
+    _libc.mount(directory.encode(), mount_point.encode(), None, _MS_BIND, None)
+    return mount_point if can_enter(mount_point) else directory
 
 
 def _shell_safe_paths(environment: Mapping[str, str]) -> dict[str, str]:

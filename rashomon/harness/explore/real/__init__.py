@@ -8,10 +8,12 @@ carefully.
 The modules:
 
     subject          a system, with the workloads and faults that its campaign allows
-    plan             the fault patterns ("shapes"), and the runs that are generated from them
+    playbook         the fault patterns ("shapes"), and the faults that follow trigger events
+    plan             the runs that are generated from the playbook
     trigger_events   patterns of log lines and file changes, learned while replicas run
     reduce           smaller versions of a run
     search           decides which run is next, and collects findings
+    estimate         how many fault patterns fit into the budget
     saved            the state that is kept between invocations, and the campaign file of each finding
     resume           which saved search is resumed, and which earlier findings are tried first
     stored_entries   rebuilds the runs of a saved search for the current checkout

@@ -1,9 +1,10 @@
 """Generates runs on real replicas, each as a single-case campaign.
 
-A run has either a fault pattern from `playbook.yaml`, called a shape, or a fault that waits for a trigger event. Each
-shape is run under two loads, which find different bugs. A power loss is the exception: it is injected once, under the
-light load only.
+A run has either a fault pattern from `playbook.yaml`, called a shape, or a fault that waits for a trigger event. The
+first pass tries each shape in one short run. After that, each shape is run under two loads, which find different bugs.
+A power loss is injected once, under the light load only, and so are the shapes with `once_for_seconds`.
 
+    short    10 clients     ..====..                 one fault
     light    10 clients     ..====....====....       two short faults
     heavy    100 clients    ..============....       one long fault, during which the other replicas compact their logs
 """
@@ -12,12 +13,10 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterator, Mapping, Sequence
-from pathlib import Path
-from typing import Any, NamedTuple
-
-import yaml
+from typing import Any, Literal, NamedTuple
 
 from rashomon.faults.randomness import rng_for
+from rashomon.harness.explore.real.playbook import OPTIONAL_SHAPES, SHAPES, FaultPattern, Faults, Reaction
 from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, named, why_impossible
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.workloads import WORKLOADS
@@ -34,16 +33,12 @@ _QUIET_SECONDS = 4  # before, between and after faults
 # Every fourth run uses the first fault pattern, because isolating and then reconnecting the leader has exposed more
 # bugs than any other pattern.
 _FIRST_SHAPE_EVERY = 4
+_FIRST_SHAPE_AGAIN = 6  # the position of its second run in the first pass, since one run often misses a bug
 
 SEPARATE_KEYS = {"shared_keys": False, "processes_per_key": 1}
 """The workload options that give each client its own key."""
 
-_PLAYBOOK = yaml.safe_load(Path(__file__).with_name("playbook.yaml").read_text("utf-8"))
-
-Faults = Mapping[str, Mapping[str, Any]]
-"""Maps the names of faults to their options."""
-
-SHAPES: dict[str, Faults] = _PLAYBOOK["shapes"]
+_Variant = Literal["short", "light", "heavy"]
 
 
 class GeneratedRun(NamedTuple):
@@ -51,22 +46,6 @@ class GeneratedRun(NamedTuple):
 
     shape: str
     entry: Entry
-
-
-class Reaction(NamedTuple):
-    """A fault to inject in response to a trigger event, as listed in `playbook.yaml`."""
-
-    words: str
-    fault: str
-    options: Mapping[str, Any]
-    keeps_faults: bool
-    """Whether to keep the faults of the run in which the trigger event was seen. Many events occur only after such faults."""
-    is_alone: bool = False
-    """Whether the run has a single replica, so that no peer can mask lost data."""
-
-
-REACTIONS = {kind: [Reaction(**fields) for fields in listed] for kind, listed in _PLAYBOOK["reactions"].items()}
-"""The faults to try for each kind of trigger event (`file` or `log`), in order."""
 
 
 class Plan:
@@ -78,16 +57,48 @@ class Plan:
         self.shapes: list[str] = []
         self.reason_by_skipped_shape: dict[str, str] = {}
         """The fault patterns that the campaign allows but that cannot be run, each with the reason."""
-        workload = next(iter(subject.workloads))
-        for shape in SHAPES:
-            if (entry := self._with_shape(workload, shape, False, rng_for(seed, "possible"))) is None:
-                continue
-            if reason := why_impossible(entry):
+        self._patterns = {**SHAPES, **OPTIONAL_SHAPES}
+        self._add_survived_faults()
+        for shape in self._patterns:
+            reason = None
+            for workload in subject.workloads:  # a fault may need a particular workload
+                entry = self._with_shape(workload, shape, "light", rng_for(seed, "possible"))
+                if entry is not None and not (reason := why_impossible(entry)):
+                    self.shapes.append(shape)
+                    break
+            if reason:
                 self.reason_by_skipped_shape[shape] = reason
-            else:
-                self.shapes.append(shape)
         self.shapes += [name for name in subject.campaign_faults if name not in self.shapes]
         self.shapes = self.shapes or ["none"]
+
+    def _add_survived_faults(self) -> None:
+        """Add a pattern for each fault that the system should survive, unless a pattern has it with the same options."""
+        items = [item for pattern in self._patterns.values() for item in self._allowed_items(pattern.faults)]
+        for number, (fault, options) in enumerate(self.subject.system.survived_faults, 1):
+            is_covered = any(fault in item and options.items() <= item[fault].items() for item in items)
+            if not is_covered and "faults" not in self.subject.entry:
+                name = f"{fault} ({number})" if fault in self._patterns else fault
+                self._patterns[name] = FaultPattern({fault: options}, _SHORT_SECONDS[1])
+
+    def first_pass(self, workloads: Sequence[str]) -> list[GeneratedRun]:
+        """Return runs that try every fault pattern as soon as possible. The workloads take turns.
+
+        The first pattern runs under the heavy load. If the campaign has limits, every third run has them, as in
+        `generate`.
+        """
+        shapes, runs = list(self.shapes), list[GeneratedRun]()
+        if len(shapes) > _FIRST_SHAPE_AGAIN:
+            shapes.insert(_FIRST_SHAPE_AGAIN, shapes[0])
+        for number, shape in enumerate(shapes):
+            rng, turn = rng_for(self._seed, self.subject.name, "first pass", number), number % len(workloads)
+            if self.subject.require and len(runs) % _LIMITS_EVERY == 0:
+                runs.append(self._with_limits(workloads[turn], len(runs) // _LIMITS_EVERY, rng))
+            for workload in (*workloads[turn:], *workloads[:turn]):
+                run = self._run_of_shape(workload, shape, "heavy" if shape == shapes[0] else "short", rng)
+                if not why_impossible(run.entry):
+                    runs.append(run)
+                    break
+        return runs
 
     def generate(self, workload: str, number: int) -> GeneratedRun:
         """Return the run with this sequence number.
@@ -100,8 +111,11 @@ class Plan:
         turn, position = divmod(number, _LIMITS_EVERY)
         if position:
             return self._randomized(workload, number - turn - 1)
+        return self._with_limits(workload, turn, rng_for(self._seed, self.subject.name, workload, "limits", turn))
+
+    def _with_limits(self, workload: str, turn: int, rng: random.Random) -> GeneratedRun:
         cases = [case for case in self.subject.cases if case.workload.name == workload] or self.subject.cases
-        case, rng = cases[turn % len(cases)], rng_for(self._seed, self.subject.name, workload, "limits", turn)
+        case = cases[turn % len(cases)]
         return GeneratedRun(f"{case.case} with limits", self.subject.as_written(case, rng.randrange(1, 1_000_000)))
 
     def _randomized(self, workload: str, number: int) -> GeneratedRun:
@@ -117,10 +131,13 @@ class Plan:
             round, index = divmod(number - number // _FIRST_SHAPE_EVERY - 1, len(combinations))
             rng_for(self._seed, self.subject.name, workload, "round", round).shuffle(combinations)
             shape, is_heavy = combinations[index]
-        entry = self._with_shape(workload, shape, is_heavy, rng)
+        return self._run_of_shape(workload, shape, "heavy" if is_heavy else "light", rng)
+
+    def _run_of_shape(self, workload: str, shape: str, variant: _Variant, rng: random.Random) -> GeneratedRun:
+        entry = self._with_shape(workload, shape, variant, rng)
         if entry is None or shape in self.subject.campaign_faults:
             faults = self.subject.campaign_faults.get(shape, [])
-            is_heavy = is_heavy and not any(case.loses_power for case in self.subject.cases)
+            is_heavy = variant == "heavy" and not any(case.loses_power for case in self.subject.cases)
             entry = self._entry(workload, is_heavy, rng, self.subject.cases[0].duration_seconds, shape, faults)
         return GeneratedRun(shape, entry)
 
@@ -149,24 +166,34 @@ class Plan:
             entry["replicas"] = 1
         return None if why_impossible(entry) else entry
 
-    def _with_shape(self, workload: str, shape: str, is_heavy: bool, rng: random.Random) -> Entry | None:
+    def _with_shape(self, workload: str, shape: str, variant: _Variant, rng: random.Random) -> Entry | None:
         """Return a run with the given fault pattern, or None if the campaign does not allow that pattern."""
-        if shape not in SHAPES or not self.subject.can_overlap(list(SHAPES[shape])):
+        pattern = self._patterns.get(shape)
+        if pattern is None or not self.subject.can_overlap(list(pattern.faults)):
             return None
-        tried = self._items(SHAPES[shape], [], 1, random.Random(0))
+        tried = self._allowed_items(pattern.faults)
+        if len(tried) < len(pattern.faults):
+            return None
+        # A power loss needs strace, which is too slow for heavy load. It is injected only once, because discarding the
+        # unsynced writes takes an unpredictable time.
         loses_power = any(options.get("power") for item in tried for options in item.values())
-        is_heavy = is_heavy and not loses_power  # a power loss needs strace, which is too slow for heavy load
-        seconds = float(rng.randint(*_LONG_SECONDS if is_heavy else _SHORT_SECONDS))
-        # A power loss is injected only once, because discarding the unsynced writes takes an unpredictable time.
-        times = 1 if is_heavy or loses_power else 2
-        duration = _QUIET_SECONDS + times * (seconds + _QUIET_SECONDS)
+        is_restricted = loses_power or pattern.once_for_seconds is not None
+        is_heavy = variant == "heavy" and not is_restricted
+        times = 2 if variant == "light" and not is_restricted else 1
+        shortest, longest = _LONG_SECONDS if is_heavy else _SHORT_SECONDS
+        seconds = float(pattern.once_for_seconds or (longest if variant == "short" else rng.randint(shortest, longest)))
+        afterwards = pattern.afterwards if self.subject.can_overlap([*pattern.faults, *pattern.afterwards]) else {}
+        end = _QUIET_SECONDS + times * (seconds + _QUIET_SECONDS)
+        duration = end + _QUIET_SECONDS * bool(afterwards)
         scale = min(1.0, self.subject.fixed_keys.get("duration_seconds", duration) / duration)
         starts = [_QUIET_SECONDS + number * (seconds + _QUIET_SECONDS) for number in range(times)]
-        items = list(self._items(SHAPES[shape], [start * scale for start in starts], seconds * scale, rng))
-        if len(items) < len(SHAPES[shape]):
-            return None
+        items = list(self._items(pattern.faults, [start * scale for start in starts], seconds * scale, rng))
+        items += self._items(afterwards, [end * scale], 0, rng)
         name = shape if self.subject.system.leader_role else shape.replace("the leader", "a replica")
         return self._entry(workload, is_heavy, rng, duration * scale, name, items)
+
+    def _allowed_items(self, faults: Faults) -> list[FaultItem]:
+        return list(self._items(faults, [], 1, random.Random(0)))
 
     def _items(
         self, faults: Faults, starts: Sequence[float], seconds: float, rng: random.Random

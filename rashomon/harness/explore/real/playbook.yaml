@@ -1,4 +1,4 @@
-# The faults that an exploration of real replicas tries, in order. They use the syntax of campaigns. `plan.py` reads this file.
+# The faults that an exploration of real replicas tries, in order. They use the syntax of campaigns. `playbook.py` reads this file.
 # The names are stored in explore-real.json, so they must not change.
 
 # A fault with `for_seconds` is injected halfway through the other faults of its pattern. In a system without a leader,
@@ -36,6 +36,35 @@ shapes:
     reorder: {}
   messages are duplicated:
     duplicate: {}
+
+# Many systems do not promise to survive these faults. They are tried only if the campaign lists them under `faults`, or the
+# description under `survives`. The keys are the fields of `FaultPattern`.
+optional_shapes:
+  the leader's clock jumps forwards:
+    faults: {clock: {target: leader, offset_seconds: 30}}
+  the leader's clock jumps backwards:
+    faults: {clock: {target: leader, offset_seconds: -30}}
+  the leader's disk is slow:
+    faults: {disk-slow: {target: leader, slow_ms: 1500}}
+  all disks are full:
+    faults: {disk-full: {target: all}}
+    once_for_seconds: 3
+    afterwards: &restart-all {kill: {target: all, for_seconds: 0.5}}
+  all syncs fail:
+    faults: {sync-fails: {target: all}}
+    once_for_seconds: 3
+    afterwards: *restart-all
+  a file has flipped bits:
+    faults: {corrupt: {damage: flip}}
+    once_for_seconds: 3  # a second injection could damage a majority
+  the leader is restarted cleanly:
+    faults: {restart: {target: leader, rolling: false}}
+  a rolling restart:
+    faults: {restart: {target: all, rolling: true}}
+    once_for_seconds: 15
+  an upgrade:
+    faults: {upgrade: {}}
+    once_for_seconds: 15
 
 # The faults to inject when a replica changes a file or logs a line. The keys are the fields of `Reaction`.
 reactions:

@@ -25,9 +25,12 @@ from rashomon.harness.explore.saved_searches import (
 from rashomon.harness.files import is_locked
 from rashomon.harness.runs.directories import campaign_directory, referenced_files
 from rashomon.harness.sources import files_of_system, hash_command, short_name, source_of
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 
 MAX_REGRESSIONS = 5
 """This many of the most recent findings are tried again. The number is small because a real run takes half a minute."""
+_BUILT_IN = "built-in"
+"""Replaces the digest of a built-in system's file, which may change with Rashomon's version without ending a search."""
 
 
 @dataclass
@@ -59,7 +62,8 @@ def _digests(subjects: Sequence[Subject]) -> Digests:
         for file in dict.fromkeys(
             [*files_of_system(description), *filter(Path.is_file, referenced_files(description))]
         ):
-            name, digest = os.path.relpath(file, description.parent), digest_file(file)
+            name = os.path.relpath(file, description.parent)
+            digest = _BUILT_IN if description.parent == BUILTIN_SYSTEMS_DIRECTORY.resolve() else digest_file(file)
             if digests.setdefault(name, digest) != digest:  # two systems have different files with this name
                 digests[name] += digest
     for system in (subject.cases[0].system for subject in subjects):
@@ -91,6 +95,11 @@ def find_resumption(subjects: Sequence[Subject], results: Path) -> Resumption:
     first = subjects[0].cases[0]
     searches, notes = read_searches(campaign_directory(results, first.campaign), STATE, SearchState)
     fresh = new_state(subjects, first.seed)
+    built_in = {name: digest for name, digest in fresh.digests.items() if digest == _BUILT_IN}
+    for _, earlier in searches:
+        if built_in and earlier.digests:  # earlier versions stored the real digests
+            earlier.digests |= built_in
+            earlier.fingerprint = digest_settings(earlier.digests)
     resumption = Resumption(fresh, notes=notes)
     fingerprints = (fresh.fingerprint, fingerprint_by_path(subjects))
     matching = [search for search in searches if search[1].fingerprint in fingerprints]

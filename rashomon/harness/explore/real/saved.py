@@ -37,7 +37,7 @@ def _campaign_text(finding: RealFinding) -> str:
     best = finding.best
     campaign = {
         "name": best.entry["name"],
-        "description": f"{', '.join(finding.anomalies)}: reproduced in {len(best.showed)} of {best.tried} runs",
+        "description": f"{', '.join(finding.anomalies)}: {finding.reproduction}",
         **best.entry,
         "seeds": best.showed or best.entry["seeds"],
         "expect": "violation",

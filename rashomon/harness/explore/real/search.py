@@ -4,31 +4,38 @@
 Each run has one of these purposes, in order of priority:
 
 - `regression`: repeats a run that failed in an earlier invocation, with the same seed.
+- `first try`: runs a workload that the campaign does not name, without faults, to see whether the client supports it.
 - `repetition`: repeats a new finding with another seed, to measure in how many of `REPETITIONS` runs it occurs.
 - `reduction`: tries a smaller version of a finding, in every second run. The version is kept if it reproduces the
   finding as often.
-- `first try`: runs a workload that the campaign does not name, without faults, to see whether the client supports it.
 - `moment`: injects a fault at a trigger event, in every second remaining run. File events and log events take turns.
   Within each kind, the least tried events come first, then replaced files, then the rarest events.
 - `shape`: injects the next fault pattern of the plan.
+
+The first pass lasts until every fault pattern has been tried. It has no repetitions or reductions, and only one
+`moment` for every `SHAPES_PER_TRIGGER` patterns.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import chain, zip_longest
 from typing import Literal
 
-from pydantic import BaseModel
+from pydantic import BaseModel, Field
 
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.checkers.result import Verdict
-from rashomon.harness.explore.real.plan import REACTIONS, Plan
+from rashomon.harness.explore.real.plan import Plan, faults_of
+from rashomon.harness.explore.real.playbook import REACTIONS
 from rashomon.harness.explore.real.reduce import smaller_versions
 from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, why_impossible
-from rashomon.harness.explore.real.trigger_events import MAX_TRIGGER_EVENTS, TriggerKey
+from rashomon.harness.explore.real.trigger_events import MAX_TRIGGER_EVENTS, TriggerKey, is_from_harness
 
 REPETITIONS = 4
+SHAPES_PER_TRIGGER = 6
 _MIN_SIGHTINGS = 2  # an event that was seen only once may contain a random name, and never occur again
 _MAX_SKIPPED = 100  # consecutive planned runs that may be skipped because their shape already has a finding
 
@@ -49,6 +56,13 @@ class Trial:
     number: int = 0
     """The index of the planned run, trigger event or finding that this trial belongs to, depending on `purpose`."""
     reaction: int = 0
+    is_first_pass: bool = False
+    """Whether the run comes from `Plan.first_pass`, and therefore has no `number`."""
+
+    @property
+    def shape_key(self) -> str:
+        """The fault pattern with the index of its system, as `SearchState` stores it: `0 the leader is paused`."""
+        return f"{self.subject} {self.words}"
 
 
 @dataclass(frozen=True)
@@ -60,6 +74,7 @@ class RunOutcome:
     folder: str
     anomalies: Sequence[str] = ()
     moments: Mapping[TriggerKey, int] = field(default_factory=dict)
+    overhead_seconds: float | None = None
 
 
 class Run(BaseModel):
@@ -73,6 +88,8 @@ class Run(BaseModel):
     folder: str
     anomalies: list[str] = []
     has_limits: bool = False
+    overhead_seconds: float | None = Field(default=None, ge=0, le=1e9)
+    """The time that the run took outside its working phase: for the start, the final reads and the checks."""
 
 
 class SavedTrigger(BaseModel):
@@ -127,6 +144,12 @@ class RealFinding(BaseModel):
         return self.best.tried >= REPETITIONS
 
     @property
+    def reproduction(self) -> str:
+        """A phrase that says how often the finding has recurred."""
+        showed, tried = len(self.best.showed), self.best.tried
+        return f"reproduced in {showed} of {tried} run{'s' * (tried != 1)}" if tried else "not repeated yet"
+
+    @property
     def is_reduced(self) -> bool:
         return self.is_repeated and self.smaller is None
 
@@ -152,6 +175,8 @@ class SearchState(BaseModel):
     """
     shapes_with_findings: list[str] = []
     """The fault patterns that have produced a finding, each with the index of its system: `0 the leader is paused`."""
+    runs_by_shape: dict[str, int] = {}
+    """The number of runs of each fault pattern, with keys as in `shapes_with_findings`. Earlier versions did not store it."""
     expectations: list[Expectation] = []
     """The expected outcome for each system, for readers of the file. Earlier versions did not store it."""
 
@@ -179,6 +204,13 @@ class Search:
         """
         if self.regressions:
             return self.regressions[0]
+        if trial := next(self.first_tries(), None):
+            return trial
+        purposes = [run.purpose for run in self.state.runs if run.purpose != "regression"]
+        searches = [purpose for purpose in purposes if purpose in ("shape", "moment")]
+        if first_pass := self.first_pass():
+            is_trigger_due = "moment" not in searches[-SHAPES_PER_TRIGGER:]
+            return next(self._triggered_trials(), first_pass[0]) if is_trigger_due else first_pass[0]
         findings = list(enumerate(self.state.findings))
         for number, finding in findings:
             if not finding.is_repeated:
@@ -188,19 +220,17 @@ class Search:
             for number, finding in findings
             if finding.smaller is not None
         )
-        purposes = [run.purpose for run in self.state.runs if run.purpose != "regression"]
-        searches = [purpose for purpose in purposes if purpose in ("shape", "moment")]
         sources = [self._shapes(), self._triggered_trials()]
         if searches[-1:] == ["shape"]:
             sources.reverse()
-        sources.insert(0, self._first_tries())
         sources.insert(len(sources) if purposes[-1:] == ["reduction"] else 0, reductions)
         return next((trial for source in sources for trial in source), None)
 
     def record(self, trial: Trial, outcome: RunOutcome) -> RealFinding | None:
         """Record the outcome of a run. Return the finding that the run discovered or tried to reproduce, or None."""
         state = self.state
-        outcome_fields = {name: getattr(outcome, name) for name in ("verdict", "reason", "folder", "anomalies")}
+        names = ("verdict", "reason", "folder", "anomalies", "overhead_seconds")
+        outcome_fields = {name: getattr(outcome, name) for name in names}
         outcome_fields["has_limits"] = "require" in trial.entry
         state.runs.append(
             Run(subject=trial.subject, purpose=trial.purpose, case=load_entry(trial.entry)[0].case, **outcome_fields)
@@ -216,7 +246,9 @@ class Search:
             state.first_tries[f"{trial.subject} {trial.words}"] = "" if outcome.verdict == "valid" else outcome.reason
             return None
         if trial.purpose == "shape":
-            state.draws = trial.number + 1
+            if not trial.is_first_pass:
+                state.draws = trial.number + 1
+            state.runs_by_shape[trial.shape_key] = state.runs_by_shape.get(trial.shape_key, 0) + 1
             self._learn(trial, outcome)
         else:
             state.moments[trial.number].tried += 1
@@ -253,7 +285,30 @@ class Search:
         shape, entry = self.plans[subject].generate(workload, number // len(workloads))
         return Trial("shape", subject, entry, shape, number)
 
-    def _first_tries(self) -> Iterator[Trial]:
+    def first_pass(self) -> list[Trial]:
+        """Return the runs that remain until every fault pattern has been tried. The systems take turns."""
+        passes = []
+        for number, plan in enumerate(self.plans):
+            runs = plan.first_pass([workload for subject, workload in self.workloads() if subject == number])
+            passes.append([Trial("shape", number, entry, shape, is_first_pass=True) for shape, entry in runs])
+        trials = [trial for trial in chain(*zip_longest(*passes)) if trial is not None]
+        if trials and not self.state.draws and not why_impossible((first := self.shape(0)).entry):
+            trials[0] = first  # both have the same pattern and load
+        remaining, planned = [], Counter[str]()
+        for trial in trials:
+            key = trial.shape_key
+            planned[key] += 1
+            if planned[key] > self.state.runs_by_shape.get(key, 0) and key not in self.state.shapes_with_findings:
+                remaining.append(trial)
+        return remaining
+
+    def untried_shapes(self) -> list[tuple[int, str]]:
+        """Return the index of the system and the name of each fault pattern that has had no run yet."""
+        trials = [trial for trial in self.first_pass() if trial.shape_key not in self.state.runs_by_shape]
+        return list(dict.fromkeys((trial.subject, trial.words) for trial in trials if "require" not in trial.entry))
+
+    def first_tries(self) -> Iterator[Trial]:
+        """Yield the remaining runs that test whether the client supports a workload."""
         for number, plan in enumerate(self.plans):
             for workload in list(plan.subject.workloads)[1:]:
                 if "workloads" not in plan.subject.entry and f"{number} {workload}" not in self.state.first_tries:
@@ -261,7 +316,7 @@ class Search:
 
     def _shapes(self) -> Iterator[Trial]:
         for trial in map(self.shape, range(self.state.draws, self.state.draws + _MAX_SKIPPED)):
-            is_known = f"{trial.subject} {trial.words}" in self.state.shapes_with_findings
+            is_known = trial.shape_key in self.state.shapes_with_findings
             if not is_known and not why_impossible(trial.entry):
                 yield trial
 
@@ -281,6 +336,8 @@ class Search:
 
         for number in sorted(range(len(events)), key=order):
             event = events[number]
+            if is_from_harness(*event.trigger.values()):  # an earlier version may have saved it
+                continue
             may_occur = event.keeps_faults or _event_kind(event) == "file"  # without faults few lines are logged
             reactions = REACTIONS[_event_kind(event)] if may_occur and event.count >= _MIN_SIGHTINGS else ()
             for index in range(event.next_reaction, len(reactions)):
@@ -334,7 +391,7 @@ class Search:
                 known.runs += 1
                 return None
         if trial.purpose == "shape":
-            self.state.shapes_with_findings.append(f"{trial.subject} {trial.words}")
+            self.state.shapes_with_findings.append(trial.shape_key)
         finding = RealFinding(
             subject=trial.subject,
             anomalies=list(outcome.anomalies),
@@ -366,7 +423,9 @@ class Search:
             version.showed.append(trial.entry["seeds"])
         if version is finding.smaller:
             missed = version.tried - len(version.showed)
-            if REPETITIONS - missed < len(finding.best.showed):
+            # Few findings need no fault at all, so one run is enough to reject that version.
+            needs_fault = not version.showed and faults_of(finding.best.entry) and not faults_of(version.entry)
+            if needs_fault or REPETITIONS - missed < len(finding.best.showed):
                 finding.refused.append(version.change)
             elif version.tried < REPETITIONS:
                 return

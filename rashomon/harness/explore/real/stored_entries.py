@@ -11,12 +11,13 @@ import json
 from typing import Any
 
 from rashomon.harness.explore.real.plan import SEPARATE_KEYS, faults_of, with_faults
+from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS, OPTIONAL_SHAPES
 from rashomon.harness.explore.real.subject import Entry, FaultItem, Subject, named, why_impossible
-from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.sources import short_name
 
 _CLIENT_NUMBERS = ("concurrency", "rate_per_second", "timeout_seconds")
 _SCHEDULE_KEYS = {"every_seconds", "first_seconds", "at_seconds", "trigger"}
+_CHOSEN_KEYS = {*_SCHEDULE_KEYS, "for_seconds", "weight", "target"}
 
 
 def rebuild_entry(saved: Entry, subject: Subject, has_campaign_changed: bool = False) -> Entry | None:
@@ -85,11 +86,26 @@ def _fault(item: FaultItem, subject: Subject, must_be_allowed: bool) -> FaultIte
         schedule = {key: value for key, value in item.items() if key in _SCHEDULE_KEYS}
         return {"mix": [_fault(choice, subject, must_be_allowed) for choice in item["mix"]], **schedule}
     name, options = _split(item)
-    own = {choice.fault for case in subject.cases for stream in case.nemesis.streams for choice in stream.choices}
+    # The description's `survives` may restrict a fault, and may have changed although the campaign has not.
+    must_be_allowed = must_be_allowed or ("faults" not in subject.entry and bool(subject.declared_options(name)))
     allowed = subject.allowed(name, options) if must_be_allowed else {name: options}
-    if allowed is None or not (name in FAULTS.paths or name in own):
+    if allowed is None or not (name in DEFAULT_FAULTS or _has_own_options(name, allowed[name], subject)):
         raise ValueError("the campaign does not allow this fault")
     return allowed
+
+
+def _has_own_options(fault: str, options: dict[str, Any], subject: Subject) -> bool:
+    """Return whether the user lists a fault, and all its options come from the user or from the playbook.
+
+    Other options cannot be trusted, because an option may be a script, or the version of a program to start.
+    """
+    chosen = [pattern.faults.get(fault, {}) for pattern in OPTIONAL_SHAPES.values()]
+    saved = {key: value for key, value in options.items() if key not in _CHOSEN_KEYS}
+    return any(
+        _plain(saved).items() <= _plain({**from_playbook, **stated}).items()
+        for stated in subject.declared_options(fault)
+        for from_playbook in chosen
+    )
 
 
 def _split(item: Any) -> tuple[str, dict[str, Any]]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache
@@ -13,6 +14,7 @@ from rashomon.harness.campaign.defaults import distinct_workloads
 from rashomon.harness.campaign.load import campaign_entries, parse_campaign
 from rashomon.harness.clusters.power import why_no_tracing
 from rashomon.harness.errors import BadInput
+from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.spec import ExploreSpec, FaultChoice, FaultStream, RunSpec
 from rashomon.harness.systems.by_name import make_system
@@ -115,29 +117,43 @@ class Subject:
         """
         if self.explore.replicas or "replicas" in self.entry:
             return 1 in self.replicas
-        return self.system.replicas in (None, 1) and self.allowed("kill", {"target": "all"}) is not None
+        return self.system.supports_single_replica and self.allowed("kill", {"target": "all"}) is not None
 
     def allowed(self, fault: str, options: Mapping[str, Any]) -> FaultItem | None:
         """Return the fault with `options` and the campaign's options for it merged. Return None if the campaign does
         not list this fault, or lists it only with conflicting options.
 
-        A campaign without `faults` allows the system's `explored_faults`. If `options` has a `for_seconds` that is
-        longer than the campaign's, it is shortened.
+        A campaign without `faults` allows the system's `survived_faults`, and the default faults that are not among
+        them. If `options` has a `for_seconds` that is longer than the campaign's, it is shortened.
         """
-        if "faults" not in self.entry:
+        declared = self.declared_options(fault)
+        if "faults" not in self.entry and not declared:
             return {fault: dict(options)} if self._is_explored_by_default(fault) else None
-        for choice in [choice for case in self.cases for stream in case.nemesis.streams for choice in stream.choices]:
-            stated = _stated(choice)
+        for stated in declared:
+            max_seconds = stated.pop("for_seconds", math.inf)
             fixed = {"power": False, **stated}
-            if choice.fault == fault and all(fixed.get(name, value) == value for name, value in options.items()):
-                if "for_seconds" in choice.model_fields_set and options.get("for_seconds", 0) > choice.for_seconds:
-                    stated["for_seconds"] = choice.for_seconds
+            if all(fixed.get(name, value) == value for name, value in options.items()):
+                if options.get("for_seconds", 0) > max_seconds:
+                    stated["for_seconds"] = max_seconds
                 return {fault: {**options, **stated}}
         return None
+
+    def declared_options(self, fault: str) -> list[dict[str, Any]]:
+        """Return each set of options with which the campaign lists a fault. Without `faults`, the system's list counts."""
+        if "faults" not in self.entry:
+            return [dict(options) for name, options in self.system.survived_faults if name == fault]
+        choices = [choice for case in self.cases for stream in case.nemesis.streams for choice in stream.choices]
+        return [
+            {**_stated(choice), **choice.model_dump(include={"for_seconds"} & choice.model_fields_set)}
+            for choice in choices
+            if choice.fault == fault
+        ]
 
     def _is_explored_by_default(self, fault: str) -> bool:
         if self.system.explored_faults is not None:
             return fault in self.system.explored_faults
+        if fault not in DEFAULT_FAULTS:
+            return False
         return fault_traits(fault).category != "message" or self.cases[0].cluster_kind.controls_messages
 
     def can_overlap(self, faults: Sequence[str]) -> bool:

@@ -20,6 +20,7 @@ from rashomon.harness.clusters.watches import DirectoryWatch, LogWatch
 from rashomon.harness.report.log_lines import readable
 from rashomon.harness.runs.triggers import contains
 from rashomon.harness.systems.death import ANSI_COLOR
+from rashomon.harness.systems.programs.clients import PROBE_KEY
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.workloads.client_process import Task, Wait
 
@@ -33,6 +34,7 @@ _MIN_LETTERS = 8  # a shorter pattern would match many different kinds of lines
 _MAX_CHARACTERS = 200
 # Matches a word that contains a digit, or a whole UUID, since a part of a UUID may have no digit.
 _WITH_DIGIT = re.compile(r"[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}|[^\W_]*\d[^\W_]*")
+_HARNESS_NAMES = (PROBE_KEY, ".rashomon-")
 
 TriggerKey = tuple[tuple[str, str], ...]
 """A trigger in hashable form, as pairs of key and value, such as `(("log", "wrote snapshot"),)`."""
@@ -68,13 +70,18 @@ class TriggerEventCounter:
             self.counts[key] += 1
 
 
+def is_from_harness(*texts: str) -> bool:
+    """Return whether a path or log line names one of the harness's own keys or files, which no workload uses."""
+    return any(name in text for text in texts for name in _HARNESS_NAMES)
+
+
 def line_pattern(line: str) -> str | None:
     """Return a pattern that matches this log line and similar ones, or None if the line has too little constant text.
 
     Indented lines, such as those of a traceback, also give None, because they belong to the preceding line.
     """
     line = ANSI_COLOR.sub("", line)
-    if line.startswith(("  ", "\t")):
+    if line.startswith(("  ", "\t")) or is_from_harness(line):
         return None
     words = _WITH_DIGIT.sub("*", readable(redact(line))[:_MAX_CHARACTERS]).split()[:_MAX_WORDS]
     while words and not contains(line, " ".join(words)):  # In a JSON log line, only the message field appears verbatim.
@@ -85,6 +92,10 @@ def line_pattern(line: str) -> str | None:
 
 @lru_cache(maxsize=1024)
 def file_pattern(path: str) -> str | None:
-    """Return a pattern that matches this file path and similar ones, or None if the path is unprintable or too long."""
+    """Return a pattern that matches this file path and similar ones, or None if the path is unprintable, too long, or
+    the harness's own.
+    """
+    if is_from_harness(path):
+        return None
     pattern = re.sub(r"[*?[]+", "*", _WITH_DIGIT.sub("*", redact(path)))
     return pattern if pattern.isprintable() and len(pattern) <= _MAX_CHARACTERS else None

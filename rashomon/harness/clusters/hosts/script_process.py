@@ -1,0 +1,41 @@
+"""A user's script that runs as a local process of a cluster."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+
+from rashomon.harness.systems.death import last_output_of
+from rashomon.harness.systems.redact import redact
+
+_OUTPUT_BYTES = 65_536
+_QUOTED_LINES = 3
+
+
+class ScriptProcess:
+    """One execution of a script. Successive executions append to the same log."""
+
+    def __init__(self, spawn: Callable[[], subprocess.Popen[bytes]], log: Path) -> None:
+        """Start the script. `spawn` must run it under `programs/inside.py`, with its output directed to `log`."""
+        self._log = log
+        self._log_start = log.stat().st_size if log.exists() else 0
+        self._process = spawn()
+
+    def exit_code(self) -> int | None:
+        """Return the exit code, or None if the script is still running."""
+        return self._process.poll()
+
+    def output(self) -> str:
+        """Return the last lines that this execution has printed, with secrets redacted."""
+        try:
+            with self._log.open("rb") as log:
+                log.seek(max(self._log_start, self._log.stat().st_size - _OUTPUT_BYTES))
+                return last_output_of(redact(log.read(_OUTPUT_BYTES).decode("utf-8", "replace")), _QUOTED_LINES)
+        except OSError:
+            return ""
+
+    def close(self) -> None:
+        """Kill the script and every process that it has started, unless it has ended."""
+        self._process.terminate()
+        self._process.wait()

@@ -1,0 +1,112 @@
+"""Runs the user's scripts in a real cluster: a system's `setup`, `ready` and `recover`, and those of the fault `script`."""
+
+from __future__ import annotations
+
+import itertools
+import threading
+import time
+from collections.abc import Generator, Iterator
+from contextlib import closing, contextmanager
+from dataclasses import replace
+
+from rashomon.faults.cluster import ClusterError
+from rashomon.faults.scripts import ScriptResult
+from rashomon.harness.clusters.replicas import ReplicaSet
+from rashomon.harness.clusters.waiting import run_steps
+from rashomon.harness.systems.place import Place, Programs
+
+_POLL_SECONDS = 0.02
+_RETRY_SECONDS = 0.5
+
+
+class ClusterScripts:
+    """Implements `rashomon.faults.scripts.ScriptRunner`. Thread-safe."""
+
+    def __init__(self, replicas: ReplicaSet) -> None:
+        self.interrupt = threading.Event()
+        """Setting this event kills all scripts, except those that heal a fault."""
+        self.failures: dict[int, str] = {}
+        self._replicas = replicas
+        self._names_in_use: set[str] = set()
+        self._lock = threading.Lock()
+
+    def has(self, name: str) -> bool:
+        return name in self._replicas.system.cluster_scripts
+
+    def set_up(self, place: Place) -> None:
+        """Run `setup` in the shared directory, with the settings of the replica at `place`. Raises `ClusterError`."""
+        if not self.has("setup"):
+            return
+        place.shared.mkdir()
+        programs = replace(self._programs(place, self._replicas.system.cluster_scripts["setup"]), folder=place.shared)
+        result = run_steps(self._run("setup", place, programs, self._replicas.ready_seconds))
+        if result.exit_code != 0 and not result.is_interrupted:
+            advice = ", or raise `ready_seconds`" * (result.exit_code is None)
+            raise ClusterError(f"`setup` of {self._replicas.system.title_for_people} {result}: fix the script{advice}")
+
+    def wait_until_ready(self) -> None:
+        """Repeat `ready` on a new cluster. Raises `ClusterError` if a replica exits or the script never succeeds."""
+
+        def wait(seconds: float) -> None:
+            if deaths := self._replicas.deaths():
+                raise ClusterError(deaths[0].sentence, replica=deaths[0].replica)
+            time.sleep(seconds)
+
+        if (problem := run_steps(self.repeat("ready"), wait)) and not self.interrupt.is_set():
+            raise ClusterError(problem)
+
+    def repeat(self, name: str) -> Generator[float, None, str]:
+        if not self.has(name):
+            return ""
+        replicas, system = self._replicas, self._replicas.system
+        place, deadline = replicas.places[replicas.names[0]], time.monotonic() + replicas.ready_seconds
+        programs = replace(self._programs(place, system.cluster_scripts[name]), folder=place.folder.parent, user="")
+        reported: ScriptResult | None = None
+        while reported is None or time.monotonic() < deadline:
+            result = yield from self._run(name, place, programs, deadline - time.monotonic())
+            if result.exit_code == 0:
+                return ""
+            if result.is_interrupted:
+                return f"`{name}` was interrupted"
+            if reported is None or result.exit_code is not None:  # the deadline often cuts the last attempt short
+                reported = result
+            yield _RETRY_SECONDS
+        return (
+            f"`{name}` of {system.title_for_people} did not succeed within {replicas.ready_seconds:g} s: it {reported}; "
+            "check the script and the replicas' logs, or raise `ready_seconds`"
+        )
+
+    def run_on(self, replica: str, script: str, seconds: float, *, is_interruptible: bool) -> ScriptResult:
+        place = self._replicas.places[replica]
+        return run_steps(
+            self._run(f"script-{replica}", place, self._programs(place, script), seconds, is_interruptible)
+        )
+
+    def _programs(self, place: Place, script: str) -> Programs:
+        """Return the settings of a replica's programs for a script. Neither tracing nor faults apply to the script."""
+        own = self._replicas.system.programs_at(place)
+        commands = {"script": ["sh", "-euc", script]}
+        return Programs(commands, own.environment, own.folder, own.user, temporary=own.temporary)
+
+    def _run(
+        self, name: str, place: Place, programs: Programs, seconds: float, is_interruptible: bool = True
+    ) -> Generator[float, None, ScriptResult]:
+        deadline, host = time.monotonic() + seconds, self._replicas.host
+        with self._unique(name) as unique, closing(host.start_script(unique, place, programs)) as process:
+            while (code := process.exit_code()) is None and time.monotonic() < deadline:
+                if is_interruptible and self.interrupt.is_set():
+                    return ScriptResult(None, process.output(), is_interrupted=True)
+                yield _POLL_SECONDS
+            return ScriptResult(code, process.output())
+
+    @contextmanager
+    def _unique(self, name: str) -> Iterator[str]:
+        """Reserve a name for a process and its log. A number is appended if a script with this name is running."""
+        with self._lock:
+            names = itertools.chain([name], (f"{name}-{number}" for number in itertools.count(2)))
+            unique = next(candidate for candidate in names if candidate not in self._names_in_use)
+            self._names_in_use.add(unique)
+        try:
+            yield unique
+        finally:
+            self._names_in_use.discard(unique)

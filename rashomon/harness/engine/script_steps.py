@@ -1,0 +1,95 @@
+"""Runs a system's `recover` and `ready` scripts at their points in a run, and keeps their failures from counting against
+the system.
+
+    working       `recover`, whenever the last active fault has been healed
+    recovering    begins when `recover` has succeeded after the last fault
+    final reads   `ready`, before the first read
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from contextlib import closing
+
+from rashomon.faults.cluster import Cluster
+from rashomon.faults.scripts import scripts_of
+from rashomon.harness.checkers.liveness import SCRIPT_FAILED, UNREAD, observation
+from rashomon.harness.engine.nemesis import Nemesis
+from rashomon.harness.engine.runtime import History, TaskRuntime, Tick
+from rashomon.harness.errors import RunFailed
+from rashomon.harness.workloads.client_process import Task, Wait
+
+_POLL_SECONDS = 0.1
+_STOP_SECONDS = 10.0
+
+
+class ScriptSteps:
+    """The steps of one run that involve scripts. They do nothing if the system and the faults have no scripts."""
+
+    def __init__(self, cluster: Cluster, nemesis: Nemesis, history: History, runtime: TaskRuntime) -> None:
+        self._scripts = scripts_of(cluster)
+        self._nemesis = nemesis
+        self._history = history
+        self._runtime = runtime
+        self._tasks = runtime.tasks()
+        self._is_healed = False
+        self._problem = ""
+
+    def start(self) -> None:
+        if self._scripts and self._scripts.has("recover"):
+            self._tasks.start("recover", self._recover_after_faults())
+
+    def stop(self) -> None:
+        """Kill a script that is still running."""
+        self._tasks.stop()
+        self._tasks.join(_STOP_SECONDS)
+
+    def recover(self, tick: Tick) -> bool:
+        """Wait for `recover` after all faults are healed. Return whether the run can go on to test the recovery.
+
+        Raises `RunFailed` if the script of a fault has failed, because such a script could cause any finding.
+        """
+        if self._scripts and self._scripts.failures:
+            number, problem = min(self._scripts.failures.items())
+            raise RunFailed(
+                f"script #{number} left the cluster in an unknown state: {problem}; fix the fault's scripts"
+            )
+        self._is_healed = True
+        return self._finish("the recovery was not tested", tick)
+
+    def wait_until_ready(self, tick: Tick) -> bool:
+        """Wait for `ready`. Return whether the final reads can begin."""
+        if self._scripts and self._scripts.has("ready"):
+            self._tasks.start("ready", self._follow(self._scripts.repeat("ready")))
+        return self._finish("the final reads were skipped", tick)
+
+    def _finish(self, consequence: str, tick: Tick) -> bool:
+        while self._tasks.running() and tick(0.0):
+            self._tasks.join(_POLL_SECONDS)
+        if self._problem and not self._runtime.interrupted:
+            self._history.append(observation(UNREAD, f"{consequence}, because {self._problem}"))
+        return not self._problem
+
+    def _recover_after_faults(self) -> Task[None]:
+        assert self._scripts is not None
+        handled = 0
+        while not (yield Wait(_POLL_SECONDS)):
+            is_last, healed = self._is_healed, self._nemesis.finished_injections()
+            if healed is not None and healed > handled:
+                handled = healed
+                yield from self._follow(self._scripts.repeat("recover"))
+            if is_last:
+                if healed is None:
+                    self._problem = "`recover` could not run while a fault was still being healed"
+                return
+
+    def _follow(self, steps: Generator[float, None, str]) -> Task[None]:
+        """Run a script until it ends or the task is stopped, and store its error message."""
+        with closing(steps):
+            try:
+                while not (yield Wait(next(steps))):
+                    pass
+            except StopIteration as end:
+                self._problem = end.value
+                if self._problem:
+                    self._history.append(observation(SCRIPT_FAILED, self._problem))

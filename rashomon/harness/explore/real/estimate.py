@@ -1,0 +1,50 @@
+"""Estimates how much of a search's first pass over its fault patterns fits into a budget."""
+
+from __future__ import annotations
+
+import math
+from statistics import median
+from typing import NamedTuple
+
+from rashomon.harness.explore.exploration import ExplorationBudget
+from rashomon.harness.explore.real.search import SHAPES_PER_TRIGGER, Search, SearchState
+
+_ASSUMED_OVERHEAD_SECONDS = 6.0
+
+
+class FirstPassEstimate(NamedTuple):
+    """The expected cost of trying each fault pattern that has not been tried yet."""
+
+    shapes: int
+    fitting_shapes: int
+    """The number of these patterns whose run begins within the budget."""
+    runs: int
+    minutes: int
+
+
+def measured_overhead(state: SearchState, subject: int) -> float | None:
+    """Return the seconds that a system's runs take in addition to their duration, or None if that is not known yet.
+
+    Only valid runs count, because other runs often wait for `recovery_seconds` to expire.
+    """
+    runs = [run for run in state.runs if run.subject == subject and run.verdict == "valid"]
+    seconds = [run.overhead_seconds for run in runs if run.overhead_seconds is not None]
+    return median(seconds) if seconds else None
+
+
+def estimate_first_pass(search: Search, budget: ExplorationBudget) -> FirstPassEstimate:
+    """Estimate the rest of the first pass, including the runs that precede it and the triggered runs in between."""
+    trials = [*search.regressions, *search.first_tries()]
+    for number, trial in enumerate(search.first_pass()):
+        subject = search.plans[trial.subject].subject
+        has_triggers = subject.system.can_be_watched and subject.explore.triggers != {}
+        # A triggered run is as long as the run in which its event was seen.
+        trials += [trial] * (2 if has_triggers and number % SHAPES_PER_TRIGGER == 0 else 1)
+    untried, reached, seconds = set(search.untried_shapes()), set(), 0.0
+    for number, trial in enumerate(trials):
+        has_time = budget.minutes is None or seconds < budget.minutes * 60
+        if trial.purpose == "shape" and has_time and (budget.runs is None or number < budget.runs):
+            reached.add((trial.subject, trial.words))
+        overhead = measured_overhead(search.state, trial.subject)
+        seconds += trial.entry["duration_seconds"] + (_ASSUMED_OVERHEAD_SECONDS if overhead is None else overhead)
+    return FirstPassEstimate(len(untried), len(untried & reached), len(trials), math.ceil(seconds / 60))

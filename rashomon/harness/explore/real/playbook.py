@@ -1,0 +1,44 @@
+"""Reads `playbook.yaml`, which lists the fault patterns ("shapes") and the triggered faults that a search tries."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import yaml
+
+_PLAYBOOK = yaml.safe_load(Path(__file__).with_name("playbook.yaml").read_text("utf-8"))
+
+Faults = Mapping[str, Mapping[str, Any]]
+"""Maps the names of faults to their options."""
+
+
+class FaultPattern(NamedTuple):
+    """Faults that are injected together in a run."""
+
+    faults: Faults
+    once_for_seconds: float | None = None
+    """If set, the faults are injected only once, for this long, and only under the light load."""
+    afterwards: Faults = {}
+    """Faults that follow the healing of `faults` if they are allowed, and reveal damage. Needs `once_for_seconds`."""
+
+
+class Reaction(NamedTuple):
+    """A fault to inject in response to a trigger event."""
+
+    words: str
+    fault: str
+    options: Mapping[str, Any]
+    keeps_faults: bool
+    """Whether to keep the faults of the run in which the trigger event was seen. Many events occur only after such faults."""
+    is_alone: bool = False
+    """Whether the run has a single replica, so that no peer can mask lost data."""
+
+
+SHAPES = {name: FaultPattern(faults) for name, faults in _PLAYBOOK["shapes"].items()}
+OPTIONAL_SHAPES = {name: FaultPattern(**fields) for name, fields in _PLAYBOOK["optional_shapes"].items()}
+DEFAULT_FAULTS = frozenset(fault for pattern in SHAPES.values() for fault in pattern.faults)
+"""The faults that a search tries even if neither the campaign nor the description names them."""
+REACTIONS = {kind: [Reaction(**fields) for fields in listed] for kind, listed in _PLAYBOOK["reactions"].items()}
+"""The faults to try for each kind of trigger event (`file` or `log`), in order."""
