@@ -85,16 +85,5 @@ def test_few_open_files_and_forbidden_networks(monkeypatch: pytest.MonkeyPatch) 
 def test_this_machine_can_be_examined(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.undo()
     names = [check.name for check in doctor.examine("local", tmp_path / "results")]
-    assert names == [
-        "memory",
-        "disk",
-        "open files",
-        "ports",
-        "docker",
-        "networks",
-        "strace",
-        "clock jumps",
-        "virtual time",
-        "drivers",
-    ]
+    assert names == ["memory", "disk", "open files", "ports", "docker", "networks", "strace", "virtual time", "drivers"]
     assert not (tmp_path / "results").exists()

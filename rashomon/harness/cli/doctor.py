@@ -78,7 +78,6 @@ def examine(cluster: str, results: Path) -> Iterator[Prerequisite]:
     yield _attempt("docker", _docker, needed=kind.needs_docker)
     yield _networks()
     yield _tracing()
-    yield _clock_jumps()
     yield _virtual_time()
     yield _drivers()
 
@@ -172,14 +171,6 @@ def _tracing() -> Prerequisite:
     feature = "simulate power loss for external systems"
     detail = f"{problem}; strace is needed to {feature}" if problem else f"available to {feature}"
     return Prerequisite("strace", problem is None, detail, needed=False)
-
-
-def _clock_jumps() -> Prerequisite:
-    from rashomon.harness.clusters.shifted_clocks import why_no_clock_shifts
-
-    problem = why_no_clock_shifts()
-    ability = f"can't be set, because {problem}" if problem else "can be set"
-    return Prerequisite("clock jumps", problem is None, f"the clocks of external systems {ability}", needed=False)
 
 
 def _virtual_time() -> Prerequisite:
