@@ -79,6 +79,7 @@ from rashomon.harness.campaign.validate import (
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker
 from rashomon.harness.errors import BadInput
+from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.history.values import show
 from rashomon.harness.require_spec import RequireSpec
@@ -207,8 +208,9 @@ def _parse_nemesis(item: Any) -> NemesisSpec:
         return NemesisSpec(name=name, streams=[_parse_mix(content)])
     if content is not None and not isinstance(content, dict):
         raise validation_error(f"{name!r} needs a list of faults, or the options of a fault, as a mapping", name)
-    options = {key: value for key, value in (content or {}).items() if key not in _TIMING}
-    return NemesisSpec(name=str(Named(name=name, options=options)), streams=[_parse_stream(item)])
+    stream, unnamed = _parse_stream(item), {*_TIMING, *recorded_fault_traits(name).script_options}
+    options = {key: value for key, value in (content or {}).items() if key not in unnamed}
+    return NemesisSpec(name=str(Named(name=name, options=options)), streams=[stream])
 
 
 def _parse_stream(item: Any, delay: float = 0.0) -> FaultStream:

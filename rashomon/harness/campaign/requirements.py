@@ -24,12 +24,12 @@ def check_requirements(cases: Sequence[RunSpec]) -> None:
     systems = _systems_of(cases)
     require_software(_needs(systems))
     for case in cases:
-        _check_upgrades(case)
+        check_upgrades(case)
     for system in {case.system.name: system for case, system in systems}.values():
         system.check_access()
 
 
-def _check_upgrades(case: RunSpec) -> None:
+def check_upgrades(case: RunSpec) -> None:
     """Raise `MissingAbility` if a fault would restart replicas with software that is not installed."""
     faults = [(choice.fault, choice.options) for stream in case.nemesis.streams for choice in stream.choices]
     faults += [(fault.fault, fault.options) for fault in (case.scenario.faults if case.scenario else ())]

@@ -65,6 +65,8 @@ optional_shapes:
   an upgrade:
     faults: {upgrade: {}}
     once_for_seconds: 15
+  the holder of a lock is paused:
+    faults: {pause-client: {}}
 
 # The faults to inject when a replica changes a file or logs a line. The keys are the fields of `Reaction`.
 reactions:

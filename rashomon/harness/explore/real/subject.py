@@ -12,8 +12,9 @@ from typing import Any
 
 from rashomon.harness.campaign.defaults import distinct_workloads
 from rashomon.harness.campaign.load import campaign_entries, parse_campaign
+from rashomon.harness.campaign.requirements import check_upgrades
 from rashomon.harness.clusters.power import why_no_tracing
-from rashomon.harness.errors import BadInput
+from rashomon.harness.errors import BadInput, MissingAbility
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.spec import ExploreSpec, FaultChoice, FaultStream, RunSpec
@@ -195,7 +196,8 @@ def why_impossible(entry: Entry) -> str | None:
     """Return why the run can't be done with this system or on this machine; None if it can."""
     try:
         (case,) = load_entry(entry)
-    except BadInput as error:
+        check_upgrades(case)
+    except (BadInput, MissingAbility) as error:
         return str(error)
     return why_no_tracing() if case.loses_power else None
 

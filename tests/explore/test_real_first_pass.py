@@ -1,0 +1,93 @@
+"""The first pass of a search on real replicas, its estimate, and the faults that need a declaration. No replicas are started."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from rashomon.harness.explore.exploration import ExplorationBudget
+from rashomon.harness.explore.real.estimate import estimate_first_pass
+from rashomon.harness.explore.real.playbook import SHAPES
+from rashomon.harness.explore.real.resume import find_resumption
+from rashomon.harness.explore.real.saved import STATE
+from rashomon.harness.explore.real.stored_entries import rebuild_entry
+from rashomon.harness.explore.real.subject import subjects_of
+from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
+from tests.explore.test_real_search import DUMP, LOST, VALID, after_first_pass, describe, has_strace, play, search_of  # noqa: F401
+
+pytestmark = pytest.mark.slow
+
+SURVIVES = """leader_role: leader
+survives: [restart: {signal: INT}, upgrade: {to: {size: 2}}, script: {inject: touch x, verify: test -e x}]
+"""
+
+
+def test_every_shape_is_tried_before_a_finding_is_repeated(tmp_path):
+    search, outcomes = search_of(describe(tmp_path)), iter([replace(LOST, moments={DUMP: 5})])
+    trials = [trial for trial, _ in play(search, lambda case: next(outcomes, VALID), 15)]
+    purposes = [trial.purpose for trial in trials]
+    before = trials[: purposes.index("repetition")]
+    assert [trial.words for trial in before if trial.purpose == "shape"] == search.plans[0].shapes
+    assert [number for number, purpose in enumerate(purposes) if purpose == "moment"] == [1, 8]
+    assert trials[0] == search.shape(0) and not search.untried_shapes()
+
+
+def test_the_only_fault_of_a_rare_finding_is_removed_once(tmp_path):
+    search, outcomes = after_first_pass(describe(tmp_path)), iter([LOST, LOST])
+    done = play(search, lambda case: next(outcomes, VALID), 10)
+    changes = [trial.words for trial, _ in done if trial.purpose == "reduction"]
+    assert changes == ["without partition", "half as long", "half as long"]
+
+
+def test_the_estimate_uses_the_measured_overhead(tmp_path):
+    search, budget = search_of(describe(tmp_path)), ExplorationBudget(minutes=10)
+    assert estimate_first_pass(search, budget)[:2] == (11, 11)
+    assert estimate_first_pass(search, ExplorationBudget(runs=3))[:2] == (11, 2)
+    play(search, lambda case: replace(VALID, overhead_seconds=110), 1)
+    assert estimate_first_pass(search, budget)[:2] == (10, 4)
+
+
+def test_further_faults_need_a_declaration_and_the_campaign_overrides_it(tmp_path):
+    def further_shapes(search):
+        return [shape for shape in search.plans[0].shapes if shape not in SHAPES]
+
+    assert further_shapes(search_of(describe(tmp_path))) == []
+    path = describe(tmp_path, leader=SURVIVES)
+    expected = ["the leader is restarted cleanly", "a rolling restart", "an upgrade", "script"]
+    assert further_shapes(search_of(path)) == expected
+    own = {"own": [{"restart": {"rolling": True}}]}
+    assert further_shapes(search_of(path, faults=own)) == ["a rolling restart", "own"]
+
+
+def test_an_upgrade_to_a_missing_version_is_skipped(tmp_path):
+    path = describe(tmp_path, leader=SURVIVES)
+    path.write_text(path.read_text().replace("sh $HERE/serve.sh", "$HERE/serve-$size"))
+    (tmp_path / "serve-1").touch(mode=0o755)
+    assert "not installed" in search_of(path).plans[0].reason_by_skipped_shape["an upgrade"]
+
+
+@pytest.mark.parametrize(
+    ("shape", "own", "foreign"),
+    [
+        ("script", "touch x", "echo"),
+        ("script", '"inject"', '"heal": "echo", "inject"'),
+        ("an upgrade", 'size": 2', 'size": 3'),
+    ],
+)
+def test_a_saved_search_cannot_choose_a_script_or_a_version(tmp_path, shape, own, foreign):
+    search = search_of(describe(tmp_path, leader=SURVIVES))
+    (entry,) = [trial.entry for trial in search.first_pass() if trial.words == shape]
+    subject = search.plans[0].subject
+    assert rebuild_entry(entry, subject) == entry
+    assert rebuild_entry(json.loads(json.dumps(entry).replace(own, foreign)), subject) is None
+
+
+def test_a_search_that_an_earlier_version_saved_for_a_built_in_system_resumes(tmp_path):
+    path, directory = BUILTIN_SYSTEMS_DIRECTORY / "etcd.yaml", tmp_path / "etcd/1-explore"
+    state = search_of(path).state.model_dump(mode="json", exclude={"runs_by_shape"})
+    state |= {"fingerprint": "earlier", "digests": {**state["digests"], "etcd.yaml": "earlier"}}
+    directory.mkdir(parents=True)
+    (directory / STATE).write_text(json.dumps(state))
+    assert find_resumption(subjects_of(path), tmp_path).directory == directory
