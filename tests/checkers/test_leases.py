@@ -21,7 +21,8 @@ def test_a_second_holder_is_allowed_only_after_the_lease():
 Two clients held the lock at the same time.
 p0 acquired the lock between 0.000 s and 1.000 s.
 p0's lease of 4 s was guaranteed until 3.958 s.
-p1 acquired the lock between 2.000 s and 3.000 s.\
+p1 acquired the lock between 2.000 s and 3.000 s.
+p0 had not released the lock.\
 """)
 
 

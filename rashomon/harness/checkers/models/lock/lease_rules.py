@@ -90,6 +90,8 @@ class LeaseRules:
                 continue  # the later grant reports the overlap
             lines = _describe_order(first, second)
             proof = [first.acquire, second.acquire, first.first_release]
+            if first.first_release is None and expiry_ns(first.acquire) is not None:
+                lines.append(f"{who(first.acquire)} had not released the lock.")
             if second.acquire.began < first.held_from or second.acquire.type == "info":
                 lines.append(_describe_end(second))
                 proof.append(second.first_release)
