@@ -67,6 +67,8 @@ class FaultContext:
     """The clients that hold a lock with a lease, or None if the workload has no such clients."""
     rolling: threading.Lock = field(default_factory=threading.Lock)
     """Held during a rolling restart, so that overlapping rolling restarts take turns."""
+    last_steps: list[Callable[[], None]] = field(default_factory=list)
+    """Functions that `close` calls once links, disks and replicas are healed. They may be called more than once."""
 
     @classmethod
     def for_cluster(cls, cluster: Cluster, lock_holders: LockHolders | None = None) -> Self:
@@ -111,6 +113,7 @@ class FaultContext:
             self.disks.close,  # before restarting replicas, or a full disk would crash them again
             lambda: self.replicas.close(self.cluster.replicas),
             self.clocks.close,
+            *self.last_steps,
             self.membership.close,
         ]
         for step in steps:
@@ -205,6 +208,8 @@ class ReplicaController:
         in_parallel(update, list(replicas))
 
     def _update(self, replica: str, claims: ReplicaClaim) -> None:
+        if allow_exit := getattr(self._cluster, "allow_exit", None):  # a simulated replica knows why it exits
+            allow_exit(replica, ReplicaClaim.MAY_CRASH in claims)
         state = self._cluster.state(replica)  # measured, because the replica may have exited unexpectedly
         if ReplicaClaim.DOWN in claims:
             self._cluster.kill(replica)

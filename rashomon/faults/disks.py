@@ -1,66 +1,104 @@
 """Disk faults: a slow disk (`disk-slow`), a full disk (`disk-full`), and failing syncs (`sync-fails`).
 
-If a replica cannot write a record to its journal, it exits before it sends any message that assumes the record is on
-disk. It cannot be restarted until the disk is healed. `disk-full` and `sync-fails` therefore act like a kill in the
-middle of a write, and lose unsynced data.
+A replica may exit during a disk fault. That does not count as a crash, and the replica is restarted when the fault is
+healed. The built-in protocols exit as soon as they cannot write or sync their journal.
 
-Real replicas use the host's disk, so the disk faults need a simulated cluster.
+On a local cluster, the faults work with any program on x86-64 Linux. They fail or delay the program's system calls on
+files in the replica's directory, and count as verified only if they affected such a call. On a simulated cluster, they
+are verified with a test write.
 """
 
 from __future__ import annotations
 
 import random
 from abc import abstractmethod
-from typing import Any, Literal
+from collections.abc import Iterator
+from typing import Any, ClassVar, Literal
 
 from pydantic import Field
 
-from rashomon.faults.claims import ReplicaClaim
+from rashomon.faults.claims import ReplicaClaim, combine_by_maximum
 from rashomon.faults.cluster import DiskProbe, DiskState
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
 from rashomon.faults.probing import Measurements, measure_replicas
 from rashomon.faults.processes import measure_running
+from rashomon.faults.real_disks import real_disks_of, why_no_local_files
 from rashomon.faults.targets import TargetOptions, choose_targets, target_problem
 from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
 
+_EXIT_POLL_SECONDS = 0.25
+_MAX_EXIT_POLLS = 4
+
 
 class DiskFault(Fault):
-    """The base class of disk faults. They are verified with a test write, which also works while the replica is down."""
+    """The base class of the faults that make a disk slow or make it fail."""
 
     Options = TargetOptions
     options: TargetOptions
+    counter: ClassVar[str]
+    """The field of `DiskCalls` that counts the system calls which this fault affects."""
+    effect: ClassVar[str]
+    """A label for that count in the evidence."""
 
     def unsupported_reason(self, run: RunContext) -> str | None:
-        if not run.cluster_kind.controls_disks:
-            if run.can_be_simulated:
-                advice = "use `cluster: simulated`, or the fault `kill` or `pause`"
-            elif run.is_attached:
-                advice = "only the links to clients can be impaired, with the fault `partition`, `latency` or `reset`"
-            else:
-                power = "`kill: {power: true}`, which loses unsynced writes" if run.records_syncs else "kill"
-                advice = f"{run.system} does not support disk faults; the closest faults are pause and {power}"
-            return (
-                f"{self.name}: the replicas of a {run.cluster} cluster use this machine's disk, which Rashomon does not "
-                f"tamper with: {advice}"
-            )
+        if not run.cluster_kind.controls_disks and (problem := self._why_not_on_real_disks(run)):
+            return f"{self.name}: {problem}"
         return target_problem(self.options.target, run)
+
+    def _why_not_on_real_disks(self, run: RunContext) -> str | None:
+        if problem := why_no_local_files(run, "`pause` or `kill`"):
+            return problem
+        if run.is_running:
+            return f"the replicas of {run.system} were started without intercepting their writes: use a campaign"
+        if self._disk().sync_fails and not run.records_syncs:
+            return f"the syncs of {run.system} can't be recorded: use `disk-full`, or a system description with `run`"
+        if problem := run.why_no_disk_errors():
+            other = "`cluster: simulated`" if run.can_be_simulated else "the fault `corrupt` or `kill`"
+            return f"writes can't be intercepted, because {problem}, or use {other}"
+        return None
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
         chosen = choose_targets(self.options.target, context.cluster, random)
-        before_seconds = {replica: _usual_seconds(context, replica) for replica in chosen.replicas}
+        details: dict[str, Any]
+        if disks := real_disks_of(context.cluster):
+            details = {"calls_before": {name: getattr(disks.calls(name), self.counter) for name in chosen.replicas}}
+        else:
+            details = {"before_seconds": {name: _usual_seconds(context, name) for name in chosen.replicas}}
         self._claim(context, number, chosen.replicas)
-        return Injection(
-            self.name,
-            number,
-            chosen.replicas,
-            f"{self._severity()}on {chosen.description}",
-            roles=chosen.roles,
-            details={"before_seconds": before_seconds},
-        )
+        description = f"{self._severity()}on {chosen.description}"
+        return Injection(self.name, number, chosen.replicas, description, roles=chosen.roles, details=details)
 
     def heal(self, context: FaultContext, injection: Injection) -> None:
         context.disks.release(injection.number)
+
+    def verify_overall(self, context: FaultContext, injection: Injection) -> Evidence | None:
+        if (disks := real_disks_of(context.cluster)) is None:
+            return None
+        counts = {
+            replica: getattr(disks.calls(replica), self.counter) - before
+            for replica, before in injection.details["calls_before"].items()
+        }
+        detail = f"{self.effect}: {', '.join(f'{count:,} on {replica}' for replica, count in counts.items())}"
+        if not any(counts.values()):
+            detail += "; the fault affects only files in the replica's directory, and there was no such call on them"
+        rows = [{"replica": replica, self.counter: count} for replica, count in counts.items()]
+        return Evidence(any(counts.values()), detail, rows)
+
+    def finish_healing(self, context: FaultContext, injection: Injection) -> Iterator[float]:
+        """Restart the real replicas that have exited, including those that were still shutting down during `heal`."""
+        cluster = context.cluster
+        if real_disks_of(cluster) is None:
+            return
+        for _ in range(_MAX_EXIT_POLLS):
+            yield _EXIT_POLL_SECONDS
+            if all(cluster.state(name) != "up" or cluster.status(name) is not None for name in injection.targets):
+                break
+        # An empty claim changes nothing, but brings each replica into the state that the other faults ask for.
+        try:
+            context.replicas.claim(injection.number, dict.fromkeys(injection.targets, ReplicaClaim(0)))
+        finally:
+            context.replicas.release(injection.number)
 
     @abstractmethod
     def _disk(self) -> DiskState: ...
@@ -80,6 +118,9 @@ class DiskFault(Fault):
             return f"another fault affects the disk of {replica} too" if others else None
 
         def measure(replica: str) -> tuple[dict[str, Any], bool]:
+            if disks := real_disks_of(context.cluster):
+                state = disks.calls(replica).state
+                return dict(vars(state)), (combine_by_maximum([self._disk()], state) == state) == faulty
             probe = context.cluster.probe_disk(replica)
             measurement = {"outcome": probe.outcome, "milliseconds": round(probe.seconds * 1000, 3)}
             return measurement, self._shows_fault(probe, injection.details["before_seconds"][replica]) == faulty
@@ -107,17 +148,19 @@ class DiskSlowOptions(TargetOptions):
 
 
 class DiskSlow(DiskFault):
-    """Slows down a replica's disk, so that every sync (fsync) takes longer. Needs a simulated cluster.
+    """Slows down a replica's disk, so that every sync (fsync) takes longer.
 
-    The replica handles no messages while it waits for a sync. The fault is verified by timing a test write.
+    A simulated replica handles no messages while it waits for a sync. In a real replica, only the calling thread waits.
     """
 
     name = "disk-slow"
-    summary = "slows down every sync of a replica's disk, which stalls the replica (simulated clusters only)"
+    summary = "slows down every sync of a replica's disk"
+    counter, effect = "delayed_syncs", "syncs that were delayed"
     Options = DiskSlowOptions
     options: DiskSlowOptions
     traits = FaultTraits(
         category="disk",
+        intercepts_disk_calls=True,
         option_values={"target": EXPLORED_TARGETS, "slow_ms": (10, 100, 500)},
         trigger_seconds=(0.05, 1.0),
     )
@@ -139,7 +182,7 @@ class DiskSlow(DiskFault):
 
 
 class FatalDiskFault(DiskFault):
-    """A disk fault that makes the replica exit at its next write."""
+    """A disk fault that may make the replica exit at its next write."""
 
     outcome: Literal["full", "failed"]
     """The outcome that a test write has while the fault is active."""
@@ -170,17 +213,16 @@ class FatalDiskFault(DiskFault):
 
 
 class DiskFull(FatalDiskFault):
-    """Fills a replica's disk. The replica exits at its next write, and is restarted when the fault is healed.
+    """Fills a replica's disk, so that every write to a file fails with ENOSPC.
 
-    The replica loses its unsynced records. This fault needs a simulated cluster, and is verified with a test write.
+    To find a system that ignores the error, `kill` the replica afterwards, so that it has to recover from its files.
     """
 
     name = "disk-full"
-    summary = (
-        "fills a replica's disk, so that the replica exits at its next write and stays down (simulated clusters only)"
-    )
+    summary = "fills a replica's disk, so that its writes fail; the replica may exit, and is restarted afterwards"
     outcome = "full"
-    traits = FaultTraits(category="crash", option_values={"target": EXPLORED_TARGETS})
+    counter, effect = "rejected_writes", "writes that failed with ENOSPC"
+    traits = FaultTraits(category="crash", intercepts_disk_calls=True, option_values={"target": EXPLORED_TARGETS})
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
         return self._measure(context, injection, faulty=True).evidence("{} disks reject writes")
@@ -190,17 +232,23 @@ class DiskFull(FatalDiskFault):
 
 
 class SyncFails(FatalDiskFault):
-    """Makes every sync (fsync) of a replica's disk fail. The replica exits at its next sync, and is restarted when the
-    fault is healed.
+    """Makes every sync (fsync) of a replica's disk fail with EIO.
 
-    Some of the records in the failed sync may have reached the disk. This fault needs a simulated cluster, and is
-    verified with a test write.
+    A real replica loses the data of a failed sync at its next kill or exit, even if a later sync has succeeded. For an
+    external system, this needs `strace`. In a simulated cluster, some of that data may reach the disk.
     """
 
     name = "sync-fails"
-    summary = "makes a replica's disk fail to sync, so that the replica exits and stays down (simulated clusters only)"
+    summary = "makes a replica's syncs fail, and drops their data at the next kill; the replica may exit"
     outcome = "failed"
-    traits = FaultTraits(category="crash", option_values={"target": EXPLORED_TARGETS}, trigger_seconds=(0.001, 1.0))
+    counter, effect = "failed_syncs", "syncs that failed with EIO"
+    traits = FaultTraits(
+        category="crash",
+        intercepts_disk_calls=True,
+        needs_sync_tracing=True,
+        option_values={"target": EXPLORED_TARGETS},
+        trigger_seconds=(0.001, 1.0),
+    )
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
         return self._measure(context, injection, faulty=True).evidence("{} disks fail to sync")

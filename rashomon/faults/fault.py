@@ -91,6 +91,10 @@ class RunContext:
     """A function that returns why replicas cannot be restarted with these changes to the system's options."""
     runs_scripts: bool = True
     """Whether a campaign's own scripts can run on the replicas."""
+    why_no_disk_errors: Callable[[], str | None] = field(default=lambda: None, compare=False)
+    """A function that tests this machine, and returns why it cannot fail the writes of programs, or None."""
+    erases_own_data: bool = False
+    """Whether a replica has to be running in order to be wiped."""
 
     @property
     def cluster_kind(self) -> ClusterKind:
@@ -187,6 +191,12 @@ class Fault(ABC):
     @abstractmethod
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
         """Measure whether the injection is currently in effect. This should take at most a few seconds."""
+
+    def verify_overall(self, context: FaultContext, injection: Injection) -> Evidence | None:
+        """Measure what the injection has affected over its whole duration, just before it is healed. Unless the result
+        is None, it takes precedence over the result of `verify`, and is shown with the verdict.
+        """
+        return None
 
     @abstractmethod
     def heal(self, context: FaultContext, injection: Injection) -> None:

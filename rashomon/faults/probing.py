@@ -22,6 +22,7 @@ from rashomon.faults.cluster import CLIENT, Condition, Link, Mode, Ping
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence
 from rashomon.faults.parallel import in_parallel
+from rashomon.faults.real_disks import is_left_out
 
 MAX_PINGED_LINKS = 8
 """The maximum number of links to ping. Larger sets are sampled, so that verification is fast and adds little load."""
@@ -215,6 +216,8 @@ def other_fault(context: FaultContext, replica: str) -> str | None:
     """Return a reason to skip the replica if a fault keeps it down or paused, or is changing its state. Otherwise
     return None.
     """
+    if is_left_out(context.cluster, replica):
+        return f"{replica} is left out, because it exited with a damaged file"
     activity = context.replicas.activity(replica)
     return f"another fault affects {replica}" if activity.claimants or activity.changing else None
 

@@ -109,6 +109,12 @@ class FaultTraits:
     """
     loses_data: bool = False
     """Whether the targets lose data that they had synced."""
+    damages_files: bool = False
+    """Whether the targets restart with damaged files. No protocol's invariants are checked in such a run."""
+    intercepts_disk_calls: bool = False
+    """Whether the fault claims disks. Real replicas are then started so that their writes and syncs can be affected."""
+    needs_sync_tracing: bool = False
+    """Whether real replicas have to run under the tracer of power loss."""
     outage_phrase: str | None = None
     """A phrase such as `was cut off`, which explanations of lost writes and stale reads put after a replica's name. Set
     it for a fault that separates a replica from its peers but leaves its data intact.

@@ -30,6 +30,7 @@ FAULTS = Registry(
         "disk-slow": "rashomon.faults.disks:DiskSlow",
         "disk-full": "rashomon.faults.disks:DiskFull",
         "sync-fails": "rashomon.faults.disks:SyncFails",
+        "corrupt": "rashomon.faults.corruption:Corrupt",
         "join": "rashomon.faults.membership:Join",
         "leave": "rashomon.faults.membership:Leave",
         "replace": "rashomon.faults.membership:Replace",

@@ -25,7 +25,7 @@ from pydantic_core import PydanticCustomError
 
 from rashomon.faults.cluster_kinds import ClusterKind
 from rashomon.harness.failover_spec import FailoverPlan
-from rashomon.harness.fault_catalog import FAULTS, trigger_problem
+from rashomon.harness.fault_catalog import FAULTS, fault_traits, trigger_problem
 from rashomon.harness.files import write_atomically
 from rashomon.harness.point_spec import PointSpec
 from rashomon.harness.require_spec import RequireSpec
@@ -893,6 +893,11 @@ class RunSpec(ExtensibleSpec):
         scheduled = {choice.fault for stream in self.nemesis.streams for choice in stream.choices}
         listed = {fault.fault for fault in self.scenario.faults} if self.scenario else set()
         return frozenset(self.nemesis.allowed) | scheduled | listed
+
+    @property
+    def needs_sync_tracing(self) -> bool:
+        """Whether a fault of the run has to know which writes real replicas have synced."""
+        return self.loses_power or any(fault_traits(name).needs_sync_tracing for name in self.allowed_faults)
 
     @property
     def loses_power(self) -> bool:

@@ -26,8 +26,6 @@ def load(directory: Path, faults: str = "none", description: str = "run: ls\n") 
 @pytest.mark.parametrize(
     ("faults", "advice"),
     [
-        ("disk-full", snapshot("the closest faults are pause and `kill: {power: true}`")),
-        ("disk-slow", snapshot("the closest faults are pause and `kill: {power: true}`")),
         ("message-loss", snapshot("partition, latency or reset")),
         ("{wipe: {unnoticed: true}}", snapshot("leave out `unnoticed`")),
         ("replace", snapshot("the methods `members()`, `join(name)` and `leave(name)`")),

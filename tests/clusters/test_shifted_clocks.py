@@ -1,4 +1,4 @@
-"""The clock server, with a real Python process as the replica. Offsets are whole hours, so that no test depends on speed."""
+"""The call server, with a real Python process as the replica. Offsets are whole hours, so that no test depends on speed."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 
+from rashomon.harness.clusters.call_connection import CallConnection
 from rashomon.harness.clusters.shifted_clocks import ShiftedClocks
 from tests.support.clock_shifts import require_clock_shifts
 from tests.support.programs import program
@@ -117,11 +118,12 @@ def replica() -> Iterator[Replica]:
             stack.callback(os.killpg, process.pid, signal.SIGKILL)
             return process
 
-        clocks = stack.enter_context(closing(ShiftedClocks(start)))
+        server = stack.enter_context(closing(CallConnection(start, clocks=True)))
+        clocks = ShiftedClocks(server)
         # The shell and its subshell stand for the two processes of `inside.py`.
         supervisor = [*(["unshare", "--map-root-user"] if os.getuid() else []), "sh", "-c", '("$@"; :); :', "sh"]
-        command = clocks.wrap("n1", [*supervisor, sys.executable, "-ISc", PROGRAM])
-        process = start(command, {}, clocks.descriptor, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        command = server.wrap("n1", [*supervisor, sys.executable, "-ISc", PROGRAM])
+        process = start(command, {}, server.descriptor, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         started = Replica(clocks, process)
         assert started.hours_ahead("time.time()") == 0
         yield started

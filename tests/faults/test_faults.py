@@ -22,7 +22,7 @@ from rashomon.harness.history.faults import find_injections
 from rashomon.node.clock import SkewableClock
 from rashomon.node.registry import UnknownName
 from tests.support.fake_cluster import FakeCluster
-from tests.support.fault_names import CLIENT_FAULTS, MEMBERSHIP_FAULTS, PACKET_FAULTS, RESTART_FAULTS
+from tests.support.fault_names import CLIENT_FAULTS, FILE_FAULTS, MEMBERSHIP_FAULTS, PACKET_FAULTS, RESTART_FAULTS
 from tests.support.snapshots import wording
 
 SETTING = RunContext("local", ("n1", "n2", "n3", "n4", "n5"), "multi-paxos", "leader")
@@ -58,7 +58,6 @@ EVERY_FAULT: list[tuple[str, dict[str, Any]]] = [
 ]
 LINK_FAULTS = ("partition", "latency", "slow", "reset")
 MESSAGE_FAULTS = ("message-loss", "duplicate", "reorder")
-SIMULATED_ONLY = (*MESSAGE_FAULTS, "disk-slow", "disk-full", "sync-fails")
 SIMULATED = replace(SETTING, cluster="simulated")
 
 
@@ -150,7 +149,7 @@ def test_the_same_seed_makes_the_same_injection(name: str, options: dict[str, An
 
 
 @pytest.mark.parametrize(
-    "name", [name for name in FAULTS if name not in (*MEMBERSHIP_FAULTS, *RESTART_FAULTS, *CLIENT_FAULTS)]
+    "name", [name for name in FAULTS if name not in (*MEMBERSHIP_FAULTS, *RESTART_FAULTS, *FILE_FAULTS, *CLIENT_FAULTS)]
 )
 def test_a_partly_failed_injection_can_be_healed(name: str) -> None:
     trial = Trial(name, target="all") if name != "partition" else Trial(name)
@@ -602,7 +601,7 @@ def test_the_clock_of_a_replica_that_is_down_is_skewed_after_its_restart() -> No
 # Messages and disks
 
 
-@pytest.mark.parametrize("name", SIMULATED_ONLY)
+@pytest.mark.parametrize("name", MESSAGE_FAULTS)
 @pytest.mark.parametrize("kind", ["local", "docker"])
 def test_faults_that_a_cluster_does_not_support_are_rejected_with_an_alternative(name: str, kind: str) -> None:
     problem = fault_problem(name, {}, replace(SETTING, cluster=kind))
@@ -714,12 +713,12 @@ def test_a_replica_that_may_crash_verifies_neither_kill_nor_pause() -> None:
 
 
 def test_names_and_summaries() -> None:
-    processes = ("kill", "pause", "wipe", *RESTART_FAULTS)
+    processes = ("kill", "pause", "wipe", *RESTART_FAULTS, *FILE_FAULTS)
     assert tuple(FAULTS) == (
         *LINK_FAULTS,
         *processes,
         "clock",
-        *SIMULATED_ONLY,
+        *MESSAGE_FAULTS,
         *MEMBERSHIP_FAULTS,
         *PACKET_FAULTS,
         *CLIENT_FAULTS,
@@ -727,7 +726,7 @@ def test_names_and_summaries() -> None:
     for name, fault in FAULTS.items():
         assert fault.name == name
         assert fault.summary
-        where = SETTING if name in (*PACKET_FAULTS, *RESTART_FAULTS) else SIMULATED
+        where = SETTING if name in (*PACKET_FAULTS, *RESTART_FAULTS, *FILE_FAULTS) else SIMULATED
         if name in CLIENT_FAULTS:
             assert snapshot("needs clients that hold a lock") in wording(str(fault_problem(name, {}, where)))
             continue
@@ -735,7 +734,7 @@ def test_names_and_summaries() -> None:
             assert snapshot("the members of multi-paxos can't change") in wording(str(fault_problem(name, {}, where)))
             continue
         assert fault_problem(name, {}, where) is None, "the defaults are valid, if the cluster supports the fault"
-        assert (fault_problem(name, {}, SETTING) is not None) == (name in SIMULATED_ONLY)
+        assert (fault_problem(name, {}, SETTING) is not None) == (name in MESSAGE_FAULTS)
         assert all(field.description for field in fault.Options.model_fields.values())
 
 

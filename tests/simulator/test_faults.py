@@ -20,11 +20,13 @@ from rashomon.harness.spec import (
     SimulationSpec,
     SystemSpec,
 )
-from tests.support.fault_names import CLIENT_FAULTS, MEMBERSHIP_FAULTS, PACKET_FAULTS, RESTART_FAULTS
+from tests.support.fault_names import CLIENT_FAULTS, FILE_FAULTS, MEMBERSHIP_FAULTS, PACKET_FAULTS, RESTART_FAULTS
 from tests.support.tiers import first_is_fast
 
 SIMULATED = [
-    fault for fault in FAULTS if fault not in (*PACKET_FAULTS, *RESTART_FAULTS, *CLIENT_FAULTS, *MEMBERSHIP_FAULTS)
+    fault
+    for fault in FAULTS
+    if fault not in (*PACKET_FAULTS, *RESTART_FAULTS, *FILE_FAULTS, *CLIENT_FAULTS, *MEMBERSHIP_FAULTS)
 ]
 
 ROUGH = {

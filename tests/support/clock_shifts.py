@@ -11,7 +11,7 @@ from rashomon.harness.clusters.shifted_clocks import why_no_clock_shifts
 
 
 def require_clock_shifts() -> None:
-    """Skip the test, or fail it in CI on x86-64, where a failing probe means that the clock server is broken."""
+    """Skip the test, or fail it in CI on x86-64, where a failing probe means that the call server is broken."""
     if reason := why_no_clock_shifts():
         is_required = os.environ.get("CI") and (platform.system(), platform.machine()) == ("Linux", "x86_64")
         (pytest.fail if is_required else pytest.skip)(reason)

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from rashomon.harness.fault_catalog import builtin_faults
+from rashomon.harness.fault_catalog import FAULTS, builtin_faults, fault_traits
 
 MEMBERSHIP_FAULTS = builtin_faults("membership")
 RESTART_FAULTS = builtin_faults("restart")
 PACKET_FAULTS = builtin_faults("packet")
+FILE_FAULTS = [name for name in FAULTS.paths if fault_traits(name).damages_files]
 CLIENT_FAULTS = builtin_faults("client")

@@ -36,12 +36,12 @@ class Replica:
             subprocess.run([*tracing, sys.executable, "-ISc", PRELUDE + program], cwd=self.folder, check=True)
         return lose_unsynced(self.folder, self.record)
 
-    def was_noted(self, *lines: str) -> Loss:
+    def was_noted(self, *lines: str, only_failed: bool = False) -> Loss:
         """Write `lines` as the recorded system calls. In each line, `@` stands for the data directory."""
         (self.record / "root").write_text("/data")
         calls = [line.replace("@", "/data").replace(" ", " 1.0 ", 1) for line in lines]
         (self.record / "0.calls").write_text("\n".join(calls))
-        return lose_unsynced(self.folder, self.record)
+        return lose_unsynced(self.folder, self.record, only_failed)
 
     def files(self) -> dict[str, bytes]:
         files = [path for path in self.folder.rglob("*") if path.is_file() and not path.is_symlink()]

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.clock_server import machine_code
+from rashomon.harness.call_server import machine_code
 from rashomon.harness.virtual_time import x86_64
 from rashomon.harness.virtual_time.linux import MILLISECOND, SECOND
 from tests.support.programs import program

@@ -42,7 +42,7 @@ def check_upgrades(case: RunSpec) -> None:
 def _systems_of(cases: Sequence[RunSpec]) -> list[tuple[RunSpec, System]]:
     """Return a case and its system for each distinct configuration that runs on real replicas."""
     distinct = {
-        (case.system.model_dump_json(), case.cluster, case.loses_power): case
+        (case.system.model_dump_json(), case.cluster, case.needs_sync_tracing): case
         for case in cases
         if not case.cluster_kind.has_virtual_time
     }
@@ -54,5 +54,5 @@ def _systems_of(cases: Sequence[RunSpec]) -> list[tuple[RunSpec, System]]:
 def _needs(systems: Sequence[tuple[RunSpec, System]]) -> Iterator[tuple[str, Software]]:
     for case, system in systems:
         yield from ((short_name(case.system.name), software) for software in system.required_software())
-        if case.loses_power and system.enable_sync_tracing():
-            yield "`power: true`", _STRACE
+        if case.needs_sync_tracing and system.enable_sync_tracing():
+            yield "`power: true`" if case.loses_power else "`sync-fails`", _STRACE

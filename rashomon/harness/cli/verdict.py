@@ -171,7 +171,10 @@ def _print_faults(out: Console, result: RunResult) -> None:
     with_figures = [
         fault
         for fault in result.injections
-        if fault.trigger_delay_ms is not None or fault.completed_at is not None or fault.lost_unsynced_data
+        if fault.trigger_delay_ms is not None
+        or fault.completed_at is not None
+        or fault.lost_unsynced_data
+        or fault.has_overall_evidence
     ]
     lines = [(fault, fault.packets_sentence) for fault in with_packets[:3]]
     lines += [(fault, fault.detail) for fault in with_figures[:3]]

@@ -12,6 +12,7 @@ from contextvars import ContextVar
 
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.faults.fault import RunContext
+from rashomon.harness.clusters.disks.support import why_no_disk_errors
 from rashomon.harness.clusters.shifted_clocks import why_no_clock_shifts
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.system import System
@@ -70,4 +71,6 @@ def run_context(
         membership_requirements=system.membership_requirements,
         has_program_clocks=system.has_program_clocks,
         why_no_clock_shifts=why_no_clock_shifts,
+        why_no_disk_errors=why_no_disk_errors,
+        erases_own_data=system.begin_run_erases,
     )

@@ -53,6 +53,7 @@ from rashomon.faults.cluster import (
 )
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.program_clocks import ProgramClocks
+from rashomon.faults.real_disks import RealDisks
 from rashomon.faults.restarts import Shutdown
 from rashomon.faults.targets import reported_members
 from rashomon.harness.clusters import failed_starts, health
@@ -350,6 +351,9 @@ class RealCluster:
     def lose_unsynced(self, replica: str) -> int | None:
         return self._replicas.lose_unsynced(replica)
 
+    def allow_exit(self, replica: str, is_allowed: bool) -> None:
+        self._replicas.allow_exit(replica, is_allowed)
+
     def deaths(self) -> list[Death]:
         return self._replicas.deaths()
 
@@ -421,13 +425,17 @@ class RealCluster:
     def packets_hit(self) -> PacketsHit | None:
         return self.network.packets_hit()
 
-    # Faults that only simulated clusters support
+    # Disks
+
+    @property
+    def real_disks(self) -> RealDisks | None:
+        return self.host.real_disks
 
     def set_disk(self, replica: str, disk: DiskState) -> None:
-        raise ClusterError(f"a {self.kind} cluster cannot inject disk faults: use `cluster: simulated`")
+        self._replicas.set_disk(replica, disk)
 
     def probe_disk(self, replica: str) -> DiskProbe:
-        raise ClusterError(f"a {self.kind} cluster cannot inject disk faults: use `cluster: simulated`")
+        raise ClusterError(f"a {self.kind} cluster makes no test writes: use `real_disks`, or `cluster: simulated`")
 
     # Starting a run
 

@@ -12,6 +12,8 @@ After the kill, `tracing/` replays the calls on the copy. A file is rolled back 
 changes were durable, and if all its changes together reproduce exactly the file that the replica has left. Any other
 file is left unchanged, which is also a possible result of a real power loss, and is reported. Creating, renaming and
 removing files is treated as immediately durable.
+
+The fault `sync-fails` uses the same replay, but discards only the writes whose sync failed.
 """
 
 from __future__ import annotations
@@ -30,7 +32,7 @@ from typing import NamedTuple
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.programs.inside import STRACE
-from rashomon.harness.clusters.tracing.disk import birth_time, copy_content, have_same_content
+from rashomon.harness.clusters.tracing.disk import birth_time, copy_content, have_same_content, regular_files
 from rashomon.harness.clusters.tracing.files import UNSEEN, File, FileChange, apply_changes
 from rashomon.harness.clusters.tracing.names import files_in
 from rashomon.harness.clusters.tracing.replay import NOT_CREATED, Replay
@@ -73,8 +75,9 @@ def why_no_tracing() -> str | None:
     return None
 
 
-def lose_unsynced(directory: Path, record: Path) -> Loss:
+def lose_unsynced(directory: Path, record: Path, only_failed: bool = False) -> Loss:
     """Roll the files of a stopped replica back to their last synced state, and remove the trace directory `record`.
+    With `only_failed`, discard only the writes whose sync failed, and keep other unsynced changes.
 
     Raises `ClusterError` without changing any file if the trace is unreliable. May also raise `OSError`.
     """
@@ -87,34 +90,37 @@ def lose_unsynced(directory: Path, record: Path) -> Loss:
         # Decoding the written bytes takes most of the time, so a first pass finds the few files that need them.
         replay = Replay(record, wanted=())
         replay.play(traces)
-        files = files_in(replay.names.home)
-        if wanted := {file.synced for file in files if file.synced and (file.pending or file.interrupted)}:
+        files = [file for file in files_in(replay.names.home) if file.last_failure_at or not only_failed]
+        if wanted := {file.synced for file in files if file.synced and (file.changes or file.interrupted)}:
             replay = Replay(record, wanted)
             replay.play(traces)
-        return _roll_back(replay, directory, record)
+        return _roll_back(replay, directory, record, only_failed)
     finally:
         shutil.rmtree(record, ignore_errors=True)
 
 
-def _roll_back(replay: Replay, directory: Path, record: Path) -> Loss:
+def _roll_back(replay: Replay, directory: Path, record: Path, only_failed: bool) -> Loss:
     """Roll back the files that have unsynced changes. All files are first compared with the replay, before any file is
     modified.
     """
     paths_by_file: defaultdict[File, list[Path]] = defaultdict(list)
-    for path in _regular_files(directory):
+    for path in regular_files(directory):
         entry = replay.names.find(f"{replay.home_path}/{path.relative_to(directory)}")
         unexpected = File(unknown=replay.names.doubtful.get(path.name, NOT_CREATED))
         paths_by_file[entry if isinstance(entry, File) else unexpected].append(path)
     kept: dict[str, str] = {}
     lost_bytes, rollbacks = 0, []
     for file, paths in paths_by_file.items():
+        if only_failed and not file.last_failure_at:
+            continue
         try:
-            lost = _lost_changes(file, paths, record)
+            changes = _verified_changes(file, paths, record)
         except _CannotRollBack as reason:
             kept |= {str(path.relative_to(directory)): str(reason) for path in paths}
             continue
+        lost = {change for change in changes if not change.is_durable and (change.failed_at or not only_failed)}
         if lost and file.synced:
-            apply_changes([change for change in file.pending if change.is_durable], file.synced)
+            apply_changes([change for change in changes if change not in lost], file.synced)
             rollbacks.append((file.synced, paths[0]))
             lost_bytes += sum(change.length or 0 for change in lost)
     for synced, path in rollbacks:
@@ -125,28 +131,21 @@ def _roll_back(replay: Replay, directory: Path, record: Path) -> Loss:
     return Loss(lost_bytes, kept)
 
 
-def _regular_files(directory: Path) -> Iterator[Path]:
-    for parent, _, names in os.walk(directory):
-        for name in names:
-            if stat.S_ISREG((path := Path(parent, name)).lstat().st_mode):
-                yield path
-
-
-def _lost_changes(file: File, paths: Sequence[Path], record: Path) -> list[FileChange]:
-    """Return the changes that the power loss discards from a file. `paths` lists the file's hard links on disk.
+def _verified_changes(file: File, paths: Sequence[Path], record: Path) -> list[FileChange]:
+    """Return the changes that turn `file.synced` into the real file. `paths` lists the file's hard links on disk.
 
     Raises `_CannotRollBack` if the changes cannot be determined reliably.
     """
     if file.unknown or file.synced is None:
         raise _CannotRollBack(file.unknown)
     real, status = paths[0], paths[0].stat()
-    if not (file.pending or file.interrupted):
+    if not (file.changes or file.interrupted):
         started_at = (record / "root").stat().st_mtime - _TIMESTAMP_SLACK_SECONDS
         is_suspect = file.size and not file.is_changed and status.st_ctime >= started_at
         if status.st_size != file.size or (is_suspect and not have_same_content(file.synced, real)):
             raise _CannotRollBack(UNSEEN)
         return []
-    unsynced = [change for change in file.pending if not change.is_durable]
+    unsynced = [change for change in file.changes if not change.is_durable]
     if file.uses_direct_io:
         raise _CannotRollBack("direct I/O")
     if doubt := next((change.doubt for change in unsynced if change.doubt), ""):
@@ -158,14 +157,14 @@ def _lost_changes(file: File, paths: Sequence[Path], record: Path) -> list[FileC
         # `O_CREAT` opened an existing file that a program outside the replica had created.
         raise _CannotRollBack(NOT_CREATED)
     apply_changes([], file.synced)
-    if file.has_races and not _only_extend([*file.pending, *file.interrupted], file.synced.stat().st_size):
+    if file.has_races and not _only_extend([*file.changes, *file.interrupted], file.synced.stat().st_size):
         # The comparison below cannot reveal a wrong order of writes whose bytes were overwritten later.
         raise _CannotRollBack("the order of concurrent writes is not known")
     for completed in islice(_subsets(file.interrupted), _MAX_OUTCOMES):
         copy_content(file.synced, replayed := record / "replayed")
-        apply_changes([*file.pending, *completed], replayed)
+        apply_changes([*file.changes, *completed], replayed)
         if have_same_content(replayed, real):
-            return [*unsynced, *completed]
+            return [*file.changes, *completed]
     raise _CannotRollBack(UNSEEN)
 
 

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any
 
-from rashomon.faults.cluster import ClockReading, ClusterError, ReplicaState, WipeResult
+from rashomon.faults.cluster import ClockReading, ClusterError, DiskState, ReplicaState, WipeResult
 from rashomon.faults.restarts import Shutdown
 from rashomon.faults.targets import AUXILIARY
 from rashomon.harness.clusters.hosts.host import Host
@@ -43,6 +43,8 @@ class ReplicaSet:
         self._down_on_purpose: set[str] = set()
         self._dead: set[str] = set()
         """The replicas that are down because they exited unexpectedly."""
+        self._may_exit: set[str] = set()
+        """The replicas that a fault allows to exit."""
         self._unreported_deaths: list[Death] = []
         self._skewed: set[str] = set()
         self._last_statuses: dict[str, dict[str, Any] | None] = {}
@@ -153,13 +155,35 @@ class ReplicaSet:
             if self.state(replica) != "down":
                 return
             self._notice_death(replica)
+            if self._is_left_out(replica):
+                return
             place = self.places[replica]
             place = self.places[replica] = replace(place, start=place.start + 1 if self.has_run else 1)
             options = self._options_at_start[replica] = self._changed_options.get(replica, {})
             self.host.start(place, self.system.with_options(options) if options else self.system)
             self._down_on_purpose.discard(replica)
             self._dead.discard(replica)
-            self.wait_until_ready(replica)
+            try:
+                self.wait_until_ready(replica)
+            except ClusterError:
+                self._notice_death(replica)
+                if not self._is_left_out(replica):
+                    raise
+
+    def _is_left_out(self, replica: str) -> bool:
+        return self.host.real_disks is not None and self.host.real_disks.is_left_out(replica)
+
+    def set_disk(self, replica: str, disk: DiskState) -> None:
+        if self.host.real_disks is None:
+            raise ClusterError(f"this cluster cannot inject faults into the disk of {replica}: use `cluster: local`")
+        self.host.real_disks.set_state(replica, disk)
+
+    def allow_exit(self, replica: str, is_allowed: bool) -> None:
+        """Set whether an exit of the replica is attributed to a fault. This does not apply to an earlier exit."""
+        if is_allowed != (replica in self._may_exit):
+            with self._locks[replica]:
+                self._notice_death(replica)
+                self._may_exit ^= {replica}
 
     def pause(self, replica: str) -> None:
         with self._locks[replica]:
@@ -282,6 +306,10 @@ class ReplicaSet:
             return
         if death := self._death_of(replica):
             self._dead.add(replica)
+            if replica in self._may_exit:
+                death = death._replace(by_fault=True, circumstance="during a fault")
+            if self.host.real_disks is not None:
+                death = self.host.real_disks.after_exit(death)
             self._unreported_deaths.append(death)
 
     def _death_of(self, replica: str) -> Death | None:

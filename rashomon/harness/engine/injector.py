@@ -142,7 +142,7 @@ class Injector:
         after a failure.
         """
         planned, fault, injection = attempt.planned, attempt.fault, attempt.injection
-        self.record("invoke", "heal", planned)
+        self.record("invoke", "heal", planned, **self._overall_effect(attempt))
         try:
             fault.heal(self._faults, injection or Injection(planned.fault, planned.number, (), "failed"))
         except Exception as error:
@@ -195,6 +195,14 @@ class Injector:
             self._healed.add(planned.number)
         event = {"type": kind, "process": NEMESIS, "f": function, "fault": planned.fault, "number": planned.number}
         self._history.append({**event, **extra_fields})
+
+    def _overall_effect(self, attempt: FaultAttempt) -> dict[str, Any]:
+        """Return the fields of an event that record the result of `Fault.verify_overall`."""
+        try:
+            evidence = attempt.fault.verify_overall(self._faults, attempt.injection) if attempt.injection else None
+        except Exception as error:
+            evidence = Evidence(None, f"not measured: {_error_message(error)}")
+        return {} if evidence is None else {"evidence": vars(evidence)}
 
     def _fail(self, function: str, planned: PlannedInjection, error: Exception) -> StepResult:
         message = _error_message(error)

@@ -61,6 +61,8 @@ class RecordedInjection:
     healing_measurements: list[dict[str, Any]] = field(default_factory=list)
     completed_at: int | None = None
     """The time at which a gradual fault, such as a rolling restart, had its last effect. None for other faults."""
+    has_overall_evidence: bool = False
+    """Whether `proof` and `detail` describe the effect over the fault's whole duration."""
 
     @property
     def began(self) -> int:
@@ -118,6 +120,8 @@ def find_injections(history: Iterable[Event]) -> list[RecordedInjection]:
             _complete_injection(injection, event, time)
         elif f == "heal" and is_begin:
             injection.healing_at = time
+            if "evidence" in event:
+                _add_overall_evidence(injection, event)
         elif f == "heal":
             injection.healing, injection.healing_detail, injection.healing_measurements = _evidence(event)
             if injection.healing != "failed":
@@ -154,6 +158,15 @@ def _complete_injection(injection: RecordedInjection, event: Event, time: int) -
     if injection.proof != "failed":
         injection.applied_at = _applied_at(event, time)
         injection.completed_at = completed if _is_time(completed := event.get("completed")) else None
+
+
+def _add_overall_evidence(injection: RecordedInjection, event: Event) -> None:
+    """Add the evidence with which a healing begins. Of the earlier description, only a trigger's delay is still of use."""
+    injection.proof, detail, rows = _evidence(event)
+    trigger = "" if injection.trigger_delay_ms is None else injection.detail.removeprefix(f"{detail}; ")
+    injection.detail = "; ".join(filter(None, (detail, trigger)))
+    injection.measurements += rows
+    injection.has_overall_evidence = True
 
 
 def _add_packets(injection: RecordedInjection, packets: Any) -> None:

@@ -94,10 +94,11 @@ class RealRun:
         checks_invariants = spec.cluster_kind.runs_on_this_machine and "invariants" in checker_names(spec)
         if checks_invariants or (spec.cluster_kind.runs_on_this_machine and spec.scenario is not None):
             system.enable_action_log()
-        self._is_traced = spec.loses_power and system.enable_sync_tracing()
+        self._is_traced = spec.needs_sync_tracing and system.enable_sync_tracing()
         is_interactive = self._make_phases is not Phases  # its faults are not known in advance
         categories = {fault_traits(fault).category for fault in spec.allowed_faults}
         system.expects_clock_faults = is_interactive or "clock" in categories
+        system.expects_disk_faults = any(fault_traits(name).intercepts_disk_calls for name in spec.allowed_faults)
         allow_open_files(_max_open_files(spec.replicas, spec.clients.concurrency))
         cluster = self._create(spec.cluster, spec.replicas, system)
         if system.runs_scripts:
@@ -248,7 +249,8 @@ class RealRun:
         if self.spec.interactive:
             faults |= {injection.fault for injection in find_injections(history.recorded())}
         wipes = any(fault_traits(name).loses_data for name in faults)
-        if wipes and not PROTOCOLS[self.spec.system.name].changes_members:
+        damages = any(fault_traits(name).damages_files for name in faults)
+        if damages or (wipes and not PROTOCOLS[self.spec.system.name].changes_members):
             self._record.note("the invariants were not checked, because a fault that loses data can violate them")
             return
         protocol = with_bugs(self.spec.system.name, self.spec.system.bugs)

@@ -44,6 +44,7 @@ class BuiltinReplicas(System):
     takes_odd_values: ClassVar[bool] = True
     has_clocks: ClassVar[bool] = True
     records_syncs: ClassVar[bool] = True
+    harness_files = ("acts.jsonl", "synced", "lock", "provision.json")
     harmless_exit_codes: ClassVar[Mapping[int, str]] = {
         EXIT_BAD_INPUT: "it could not use its port or its directory",
         EXIT_CORRUPT: "its journal was corrupted externally",

@@ -70,10 +70,12 @@ class Death(NamedTuple):
     """A reason why the exit may not be a bug in the system under test, or None if the replica crashed."""
     by_fault: bool = False
     """Whether an injected fault, such as a full disk, caused the exit."""
+    circumstance: str = "unexpectedly"
+    """A phrase that follows `exited`, such as `during a disk fault`."""
 
     @property
     def sentence(self) -> str:
-        event = "exited unexpectedly" if self.doubt or self.by_fault else "crashed"
+        event = f"exited {self.circumstance}" if self.doubt or self.by_fault else "crashed"
         return f"{self.replica} {event}: {self.reason}"
 
 

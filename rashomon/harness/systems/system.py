@@ -121,6 +121,10 @@ class System(ABC):
     """Whether the cluster can instead shift the clocks of the replicas' programs, which must run in network namespaces."""
     expects_clock_faults: bool = False
     """Whether clock faults may be injected. The harness sets this before the replicas start."""
+    expects_disk_faults: bool = False
+    """Whether writes and syncs may have to fail or be delayed. The harness sets this before the replicas start."""
+    harness_files: ClassVar[tuple[str, ...]] = ()
+    """The entries of a replica's directory that hold evidence or settings of the harness. Disk faults spare them."""
     records_syncs: ClassVar[bool] = False
     """Whether Rashomon can find out which writes a local replica has synced, which `kill` with `power: true` requires.
 

@@ -40,7 +40,7 @@ def test_files_are_found_from_the_directory_of_the_campaign(tmp_path: Path) -> N
     ("keys", "expected"),
     [
         ({"faults": "clock", "options": {"clock": "real"}}, "reads this machine's clock: use the fault `pause`"),
-        ({"faults": "disk-full"}, "does not support disk faults; the closest faults are pause and kill"),
+        ({"faults": "disk-full"}, "can't be affected: use `pause` or `kill`"),
         ({"faults": {"kill": {"power": True}}}, "use a plain `kill`"),
         ({"faults": "packet-loss"}, "use `message-loss`, `duplicate` or `reorder`"),
         ({"faults": "leave"}, "has no membership changes"),

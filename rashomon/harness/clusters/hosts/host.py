@@ -20,13 +20,16 @@ import signal
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
 from rashomon.faults.program_clocks import ProgramClocks
 from rashomon.harness.clusters.hosts.script_process import ScriptProcess
 from rashomon.harness.systems.place import Programs
 from rashomon.harness.systems.system import Place, System
+
+if TYPE_CHECKING:  # the import fails on Windows, where simulated runs must still work
+    from rashomon.harness.clusters.disks.local import LocalDisks
 
 LogTimes = Mapping[str, Sequence[tuple[int, int]]]
 """For each replica, a list of pairs: the Unix time in nanoseconds at which its log grew, and the log's size in bytes at
@@ -128,6 +131,11 @@ class Host(ABC):
         raise ClusterError(f"this cluster cannot run scripts on {place.replica}")
 
     # Data
+
+    @property
+    def real_disks(self) -> LocalDisks | None:
+        """The replicas' disks, or None if faults cannot reach their files."""
+        return None
 
     def empty(self, replica: str) -> WipeResult:
         """Delete the stored data of a replica that is down."""

@@ -13,19 +13,21 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
-from rashomon.harness.clusters import failed_starts, power, replica_programs
+from rashomon.harness.clusters import failed_starts, replica_programs
+from rashomon.harness.clusters.call_connection import CallConnection
 from rashomon.harness.clusters.children import Children
+from rashomon.harness.clusters.disks.local import LocalDisks
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.script_process import ScriptProcess
+from rashomon.harness.clusters.programs.inside import WRITES_INTERCEPTED
 from rashomon.harness.clusters.programs.wire import ECHO_PORT
 from rashomon.harness.clusters.shifted_clocks import ShiftedClocks, why_no_clock_shifts
 from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.redact import copy_redacted, redact
 from rashomon.harness.systems.system import Place, Programs, System
-from rashomon.node.synced import lose_unsynced
 
 _ASSEMBLE = "assemble"
-_CLOCK_SERVER = "clocks"
+_CALL_SERVER = "calls"
 _REPLICA = re.compile(r"n\d+")
 
 Enter = Callable[[str, Programs], list[str]]
@@ -39,12 +41,8 @@ class Processes(Host):
         self._children = children
         self._enter = enter
         self._clocks: ShiftedClocks | None = None
-        self._records: dict[str, Path] = {}
-        """The trace directory of each replica whose system calls are traced."""
-        self._kept: dict[str, str] = {}
-        """For each file that a simulated power loss could not roll back, the reason why. The keys look like `n1/data/log`."""
-        self._lost_bytes: list[int] = []
-        """The number of bytes that each simulated power loss has discarded."""
+        self._server: CallConnection | None = None
+        self._disks = LocalDisks()
 
     def open(self) -> None:
         self._children.open()
@@ -53,9 +51,9 @@ class Processes(Host):
         try:
             self._children.close()
         finally:
-            if self._clocks:
-                self._clocks.close()
-                self._clocks = None
+            if self._server:
+                self._server.close()
+                self._server = self._clocks = None
 
     def leave_running(self, facts: Mapping[str, Any]) -> None:
         self._children.leave_running(facts)
@@ -72,28 +70,32 @@ class Processes(Host):
         programs = system.programs_at(place)
         if not (directory := self._children.directory / place.replica).exists():
             directory.mkdir()
-        if programs.record is not None:
-            if problem := power.why_no_tracing():
-                raise ClusterError(f"`power: true` needs strace for this system, but {problem}")
-            shutil.rmtree(programs.record, ignore_errors=True)
-            self._records[place.replica] = programs.record
-        if system.has_program_clocks and system.expects_clock_faults and not (self._clocks or why_no_clock_shifts()):
-            self._clocks = ShiftedClocks(self._spawn_clock_server)
+        if self._server is None:
+            self._start_call_server(system)
+        self._disks.before_start(place.replica, directory, programs.record, system.harness_files)
         self._spawn(place.replica, place.replica, programs)
 
-    def _spawn_clock_server(
+    def _start_call_server(self, system: System) -> None:
+        """Start the call server if the run may have faults that need it."""
+        clocks = system.has_program_clocks and system.expects_clock_faults and not why_no_clock_shifts()
+        if clocks or system.expects_disk_faults:
+            self._server = CallConnection(self._spawn_call_server, clocks=clocks, disks=system.expects_disk_faults)
+            self._clocks = ShiftedClocks(self._server) if clocks else None
+            self._disks.server = self._server if system.expects_disk_faults else None
+
+    def _spawn_call_server(
         self, command: Sequence[str], variables: Mapping[str, str], descriptor: int
     ) -> subprocess.Popen[bytes]:
-        return self._children.spawn(_CLOCK_SERVER, command, variables, files=[descriptor])
+        return self._children.spawn(_CALL_SERVER, command, variables, files=[descriptor])
 
     def _spawn(self, name: str, replica: str, programs: Programs) -> subprocess.Popen[bytes]:
-        if self._enter is not None:
-            command, files = self._enter(replica, programs), []
-            if self._clocks and name == replica:  # scripts keep the true clock
-                command, files = self._clocks.wrap(replica, command), [self._clocks.descriptor]
-            return self._children.spawn(name, command, programs.environment, files=files, is_supervised=True)
-        (only,) = programs.commands.values()
-        return self._children.spawn(name, only, programs.environment)
+        (command,) = [self._enter(replica, programs)] if self._enter else programs.commands.values()
+        environment, files = dict(programs.environment), []
+        if self._server and name == replica:  # scripts keep the true clock and a healthy disk
+            command, files = self._server.wrap(replica, command), [self._server.descriptor]
+            if self._disks.server:
+                environment[WRITES_INTERCEPTED] = "1"
+        return self._children.spawn(name, command, environment, files=files, is_supervised=self._enter is not None)
 
     def kill(self, replica: str) -> None:
         self._children.kill(replica)
@@ -139,8 +141,12 @@ class Processes(Host):
     def program_clocks(self) -> ShiftedClocks | None:
         return self._clocks
 
+    @property
+    def real_disks(self) -> LocalDisks:
+        return self._disks
+
     def check_helpers(self) -> None:
-        if self._clocks and (failure := self._clocks.failure):
+        if self._server and (failure := self._server.failure):
             raise ClusterError(failure)
 
     def start_script(self, name: str, place: Place, programs: Programs) -> ScriptProcess:
@@ -151,39 +157,14 @@ class Processes(Host):
         before = _size_bytes(directory)
         shutil.rmtree(directory, ignore_errors=True)
         shutil.rmtree(directory.with_name(f"{replica}.tmp"), ignore_errors=True)  # `Place.temporary`
-        if replica in self._records:
-            shutil.rmtree(self._records[replica], ignore_errors=True)
+        self._disks.after_erasing(replica)
         return WipeResult(before, _size_bytes(directory))
 
     def lose_unsynced(self, replica: str) -> int:
-        directory = self._children.directory / replica
-        try:
-            if replica in self._records:
-                loss = power.lose_unsynced(directory, self._records[replica])
-            else:
-                loss = power.Loss(lose_unsynced(directory), {})
-        except (OSError, ClusterError) as error:
-            raise ClusterError(f"cannot discard the unsynced writes of {replica}: {error}") from error
-        self._kept.update({f"{replica}/{name}": reason for name, reason in loss.kept.items()})
-        self._lost_bytes.append(loss.lost_bytes)
-        return loss.lost_bytes
+        return self._disks.lose_unsynced(replica)
 
     def notes(self) -> list[str]:
-        notes = []
-        if self._lost_bytes and not any(self._lost_bytes):
-            files = "the files that could be tracked" if self._kept else "the replicas' directories"
-            notes.append(
-                f"no power loss in this run discarded a single byte: there was no unsynced data in {files} "
-                "at the time of the kills"
-            )
-        names_by_reason: dict[str, list[str]] = {}
-        for name, reason in sorted(self._kept.items()):
-            names_by_reason.setdefault(reason, []).append(name)
-        if groups := [f"{', '.join(names)} ({reason})" for reason, names in names_by_reason.items()]:
-            notes.append(
-                f"the power loss did not roll back files that could not be tracked: {redact('; '.join(groups))}"
-            )
-        return notes
+        return self._disks.notes()
 
     def exit_code(self, replica: str) -> int | None:
         child = self._children.get(replica)

@@ -105,6 +105,8 @@ STRACE = [
     *("-e", f"trace={_call_set(_TRACED, _TRACED_RAW, _DISABLED)}", "-e", f"raw={_call_set(_TRACED_RAW)}"),
     *("-e", f"inject={_call_set(_DISABLED)}:error=ENOSYS"),
 ]
+WRITES_INTERCEPTED = "RASHOMON_WRITES_INTERCEPTED"
+"""This variable is set if writes go to the call server. Its seccomp filter would hide them from strace's own filter."""
 _LAST_CALLS_BYTES = 4096
 _END_STRACE = '"$@"; echo $? > "$0"; kill -KILL $PPID'
 """A shell script that runs a program, saves its exit code, and then kills strace. Otherwise strace would keep running,
@@ -297,6 +299,8 @@ def run_programs(config: dict[str, Any], lifeline: int) -> NoReturn:
         if config["record"]:
             calls, code = (_open_for_all(Path(config["record"], f"{number}.{suffix}")) for suffix in ("calls", "exit"))
             tracing = [*STRACE, "-o", f"/proc/self/fd/{calls}", "sh", "-c", _END_STRACE, f"/proc/self/fd/{code}"]
+            if WRITES_INTERCEPTED in os.environ:
+                tracing.remove("--seccomp-bpf")
             exit_files[pid := start([*tracing, *command], (calls, code))] = code
             traces[pid] = calls
         else:

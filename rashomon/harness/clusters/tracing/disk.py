@@ -5,12 +5,28 @@ from __future__ import annotations
 import ctypes
 import errno
 import os
+import stat
 import struct
 from collections.abc import Iterator
 from pathlib import Path
 
 _CHUNK_BYTES = 2**20
 _AT_FDCWD, _STATX_BTIME, _STATX_BYTES, _STATX_BTIME_OFFSET = -100, 0x800, 256, 80
+
+
+def regular_files(directory: Path) -> Iterator[Path]:
+    """Yield the regular files below a directory, without following symbolic links."""
+    for parent, _, names in os.walk(directory):
+        for name in names:
+            if stat.S_ISREG((path := Path(parent, name)).lstat().st_mode):
+                yield path
+
+
+def data_chunks(descriptor: int) -> Iterator[tuple[int, bytes]]:
+    """Yield the content of a file in chunks, with their offsets."""
+    for start, end in _data_ranges(descriptor):
+        for offset in range(start, end, _CHUNK_BYTES):
+            yield offset, os.pread(descriptor, min(_CHUNK_BYTES, end - offset), offset)
 
 
 def have_same_content(first: Path, second: Path) -> bool:

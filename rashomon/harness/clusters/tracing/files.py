@@ -30,6 +30,8 @@ class FileChange:
     """The reason why the change may be durable although no call is known to have synced it. Empty if there is no such
     reason.
     """
+    failed_at: int = 0
+    """The position in the trace at which a sync of this write failed, or 0 if no sync of it has failed."""
 
     def touches(self, start: int, end: int) -> bool:
         """Return whether syncing this byte range makes the change durable. As with `fdatasync`, a change of the file's
@@ -47,7 +49,7 @@ class File:
     """The model of one inode. `names.py` models the directory entries that refer to it."""
 
     synced: Path | None = None
-    """A scratch file that holds the content before the `pending` changes. The scratch file may not exist if that
+    """A scratch file that holds the content before the `changes`. The scratch file may not exist if that
     content is empty. None if the file was never tracked (see `unknown`).
     """
     size: int = 0
@@ -63,15 +65,24 @@ class File:
     uses_direct_io: bool = False
     has_races: bool = False
     """Whether concurrent changes may have taken effect in a different order than the trace shows."""
+    since_failure: list[FileChange] = field(default_factory=list)
+    """The oldest write whose sync failed, and the later changes up to `pending`. Most syncs need not look at them."""
+    last_failure_at: int = 0
     pending: deque[FileChange] = field(default_factory=deque)
-    """The oldest change that is not durable, and all later changes."""
+    """The oldest change that still awaits a sync, and all later changes."""
     interrupted: list[FileChange] = field(default_factory=list)
     """The changes of threads that were killed during the call. Each may have taken effect or not."""
     calls_in_progress: dict[object, list[FileChange]] = field(default_factory=dict)
     """For each call that is changing the file, the changes that other calls have completed in the meantime."""
 
+    @property
+    def changes(self) -> list[FileChange]:
+        """The completed changes that `synced` does not contain, in order."""
+        return [*self.since_failure, *self.pending]
+
     def give_up(self, reason: str) -> None:
         self.unknown = self.unknown or reason
+        self.since_failure.clear()
         self.pending.clear()
         self.interrupted.clear()
 
@@ -91,14 +102,27 @@ class File:
         self.pending.append(change)
         self._retire_durable_changes()
 
-    def sync(self, began_at: int, byte_range: tuple[int, int] | None = None) -> None:
+    def sync(self, began_at: int, byte_range: tuple[int, int] | None = None, checked_at: int = 0) -> None:
         """Mark as durable the changes that had completed before a sync began at `began_at`. With `byte_range`, only
         writes to that range and changes of the file's size are marked. A sync guarantees nothing about later changes.
+
+        Linux does not retry a write whose sync failed, so such a write stays lost if the failure precedes `checked_at`
+        (see `OpenFile.checked_at`). Linux would have reported a later failure to this sync too. Since the sync
+        succeeded, the program may rely on the write.
         """
         self._give_up_if_interrupted()
-        for change in self.pending:
-            if change.ended_at < began_at and (byte_range is None or change.touches(*byte_range)):
+        for change in self.changes if checked_at < self.last_failure_at else self.pending:
+            is_covered = change.ended_at < began_at and (byte_range is None or change.touches(*byte_range))
+            if is_covered and not 0 < change.failed_at <= checked_at:
                 change.is_durable = True
+        self._retire_durable_changes()
+
+    def fail_sync(self, began_at: int, ended_at: int) -> None:
+        """Mark as lost the unsynced writes that had completed before a failed sync began."""
+        self.last_failure_at = ended_at
+        for change in self.pending:
+            if change.ended_at < began_at and change.length and not (change.is_durable or change.doubt):
+                change.failed_at = change.failed_at or ended_at
         self._retire_durable_changes()
 
     def maybe_sync(self, reason: str) -> None:
@@ -113,9 +137,10 @@ class File:
             self.give_up("a process was killed while it changed the file")
 
     def _retire_durable_changes(self) -> None:
-        durable = []
-        while self.pending and self.pending[0].is_durable:
-            durable.append(self.pending.popleft())
+        durable: list[FileChange] = []
+        while self.pending and (self.pending[0].is_durable or self.pending[0].failed_at):
+            change = self.pending.popleft()
+            (durable if change.is_durable and not self.since_failure else self.since_failure).append(change)
         if durable and self.replays_content and self.synced:
             apply_changes(durable, self.synced)
 

@@ -17,6 +17,10 @@ class OpenFile:
     is_synchronous: bool
     """Whether the file was opened with `O_SYNC` or `O_DSYNC`. On Linux, `fcntl` cannot change these flags."""
     appends: bool
+    checked_at: int
+    """The position in the trace of the `open`, or of the last sync through this description. Linux reports a failed
+    sync once to each description that was open at the time.
+    """
     offset: int = 0
     verified: tuple[str, int] = ("", 0)
     """The path shown by strace, and the `DirectoryTree.version`, at the last check that this path leads to `file`. The

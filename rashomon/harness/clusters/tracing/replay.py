@@ -226,7 +226,8 @@ class Replay:
             thread.assign(call.result, None)
             return
         is_synchronous = bool(flags & {b"O_SYNC", b"O_DSYNC", b"__O_SYNC"})
-        thread.assign(call.result, OpenFile(file, is_synchronous, b"O_APPEND" in flags), b"O_CLOEXEC" in flags)
+        open_file = OpenFile(file, is_synchronous, b"O_APPEND" in flags, checked_at=self._now)
+        thread.assign(call.result, open_file, b"O_CLOEXEC" in flags)
         file.uses_direct_io |= b"O_DIRECT" in flags
         if b"O_TRUNC" in flags and file.size:
             self._add(call, file, FileChange(0))
@@ -413,12 +414,19 @@ class Replay:
     # Syncs
 
     def _fsync(self, call: LoggedCall, thread: Thread) -> _Steps:
-        began_at = self._now
-        files, is_certain = self._possible_files(parse_descriptor(call.text), thread)
+        began_at, descriptor = self._now, parse_descriptor(call.text)
+        files, is_certain = self._possible_files(descriptor, thread)
+        open_file = thread.open_file(descriptor.number)
+        checked_at = open_file.checked_at if open_file else 0
         yield
+        if open_file and call.result_text.startswith(b"-1 EIO "):
+            open_file.file.fail_sync(began_at, self._now)
+            open_file.checked_at = self._now
+        elif open_file and call.succeeded:
+            open_file.checked_at = max(open_file.checked_at, began_at)
         for file in files if call.succeeded else ():
             if is_certain:
-                file.sync(began_at)
+                file.sync(began_at, checked_at=checked_at)
             else:
                 file.maybe_sync(_MAYBE_SYNCED.format(call.name))
 

@@ -1,11 +1,12 @@
-"""The main program of the clock server. Its argument is the descriptor of a socket, on which each packet is a JSON request.
+"""The main program of the call server. Its argument is the descriptor of a socket, on which each packet is a JSON request.
 
 | request | keys | response |
 |---|---|---|
-| `filter`  | | the seccomp filter for replicas, in hexadecimal |
+| `filter`  | `clocks`, `disks`: whether to select these calls | the seccomp filter for replicas, in hexadecimal |
 | `started` | `replica`, `pid`, and the filter's listener as an attached descriptor | none |
 | `set`     | `replica`, `clock` (`wall` or `monotonic`), `offset_ns` | null |
 | `observe` | `replica`, `clock` | see `ReplicaOffsets.observe` |
+| `disk`    | `replica`, and `settings` for its `InterceptedDisk` | the faults of the disk, and its counters |
 """
 
 from __future__ import annotations
@@ -17,20 +18,22 @@ import socket
 import sys
 import time
 from collections import defaultdict
+from dataclasses import replace
 from typing import Any
 
-from rashomon.harness.clock_server import calls
-from rashomon.harness.clock_server.machine_code import ClockKind
-from rashomon.harness.clock_server.notifications import FilterListener
-from rashomon.harness.clock_server.replica import ReplicaOffsets
-from rashomon.harness.clock_server.waits import POLL_SECONDS, HeldSleep, finish_due
+from rashomon.harness.call_server import clocks, disks
+from rashomon.harness.call_server.machine_code import ClockKind
+from rashomon.harness.call_server.notifications import FilterListener
+from rashomon.harness.call_server.replica import ReplicaOffsets
+from rashomon.harness.call_server.waits import POLL_SECONDS, HeldSleep, finish_due
+from rashomon.harness.virtual_time.seccomp import build_notifying_filter
 
 _MAX_REQUEST_BYTES = 4096
 _RECHECK_SECONDS = (0.05, 0.5)
 """When to check a replica's processes again after a jump. A child whose fork was in progress has copied the old offset."""
 
 
-class ClockServer:
+class CallServer:
     """Serves the harness and all replicas of a cluster, in one thread."""
 
     def __init__(self, requests: socket.socket) -> None:
@@ -39,7 +42,8 @@ class ClockServer:
         self._poller = select.poll()
         self._poller.register(requests, select.POLLIN)
         self._replicas: defaultdict[str, ReplicaOffsets] = defaultdict(ReplicaOffsets)
-        self._starts_by_descriptor: dict[int, tuple[FilterListener, ReplicaOffsets, int]] = {}
+        self._disks: defaultdict[str, disks.InterceptedDisk] = defaultdict(disks.InterceptedDisk)
+        self._starts_by_descriptor: dict[int, tuple[FilterListener, str, int]] = {}
         self._waits: list[HeldSleep] = []
         self._rechecks: list[tuple[float, str]] = []
 
@@ -47,7 +51,8 @@ class ClockServer:
         """Serve until the harness and all replicas have ended. The replicas of a detached cluster can outlive the harness."""
         next_tick = 0.0
         while self._has_harness or self._starts_by_descriptor:
-            for descriptor, events in self._poller.poll(POLL_SECONDS * 1000 if self._waits or self._rechecks else None):
+            has_timers = self._waits or self._rechecks or any(disk.held_syncs for disk in self._disks.values())
+            for descriptor, events in self._poller.poll(POLL_SECONDS * 1000 if has_timers else None):
                 if descriptor == self._requests.fileno():
                     self._serve_request()
                 elif events & select.POLLIN:
@@ -57,6 +62,8 @@ class ClockServer:
             if (now := time.monotonic()) >= next_tick:
                 next_tick = now + POLL_SECONDS
                 self._waits = finish_due(self._waits)
+                for disk in self._disks.values():
+                    disk.finish_due()
                 while self._rechecks and self._rechecks[0][0] <= now:
                     self._replicas[self._rechecks.pop(0)[1]].synchronize()
 
@@ -64,7 +71,10 @@ class ClockServer:
         listener, replica, _ = self._starts_by_descriptor[descriptor]
         if (call := listener.receive()) is None:
             return
-        outcome = calls.handle(call, replica)
+        if call.number in disks.TESTS_BY_CALL:
+            self._disks[replica].handle(call)
+            return
+        outcome = clocks.handle(call, self._replicas[replica])
         if outcome is None:
             call.pass_to_kernel()
         elif isinstance(outcome, int):
@@ -76,8 +86,8 @@ class ClockServer:
         listener, replica, supervisor = self._starts_by_descriptor.pop(descriptor)
         self._poller.unregister(descriptor)
         listener.close()
-        if replica.supervisor == supervisor:
-            replica.supervisor = None
+        if self._replicas[replica].supervisor == supervisor:
+            self._replicas[replica].supervisor = None
 
     def _serve_request(self) -> None:
         packet, descriptors, _, _ = socket.recv_fds(self._requests, _MAX_REQUEST_BYTES, 1)
@@ -86,12 +96,17 @@ class ClockServer:
             self._has_harness = False
             return
         match json.loads(packet):
-            case {"request": "filter"}:
-                self._respond(calls.FILTER.hex())
+            case {"request": "filter", "clocks": has_clocks, "disks": has_disks}:
+                tests = (clocks.TESTS_BY_CALL if has_clocks else {}) | (disks.TESTS_BY_CALL if has_disks else {})
+                self._respond(build_notifying_filter(tests).hex())
+            case {"request": "disk", "replica": name, "settings": settings}:
+                disk = self._disks[name] = replace(self._disks[name], **settings)
+                state = {"slow_ms": disk.slow_ms, "full": disk.full, "sync_fails": disk.sync_fails}
+                self._respond([state, disk.counts])
             case {"request": "started", "replica": name, "pid": pid}:
                 (descriptor,) = descriptors
                 self._replicas[name].supervisor = pid
-                self._starts_by_descriptor[descriptor] = FilterListener(descriptor), self._replicas[name], pid
+                self._starts_by_descriptor[descriptor] = FilterListener(descriptor), name, pid
                 self._poller.register(descriptor, select.POLLIN)
             case {"request": "set", "replica": name, "clock": clock, "offset_ns": offset_ns}:
                 self._replicas[name].set(ClockKind[clock.upper()], offset_ns)
@@ -109,7 +124,7 @@ def main() -> None:
     _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))  # each held futex wait needs a descriptor
     with socket.socket(fileno=int(sys.argv[1])) as requests:
-        ClockServer(requests).run()
+        CallServer(requests).run()
 
 
 if __name__ == "__main__":

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator
 from contextlib import closing, suppress
 from typing import Any
 
-from rashomon.harness.clock_server.machine_code import ClockKind
-from rashomon.harness.clock_server.process import INACCESSIBLE, ProcessClocks, name_of, programs_of
+from rashomon.harness.call_server.machine_code import ClockKind
+from rashomon.harness.call_server.process import INACCESSIBLE, ProcessClocks, name_of, programs_of
 
 
 class ReplicaOffsets:

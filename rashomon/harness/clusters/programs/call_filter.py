@@ -1,6 +1,6 @@
-"""Installs the seccomp filter of the clock server, sends the filter's listener to the server, and executes a command.
+"""Installs the seccomp filter of the call server, sends the filter's listener to the server, and executes a command.
 
-    python clock_filter.py SOCKET_DESCRIPTOR REPLICA FILTER_IN_HEX COMMAND...
+    python call_filter.py SOCKET_DESCRIPTOR REPLICA FILTER_IN_HEX COMMAND...
 
 This file runs as a script on x86-64, and imports only the standard library.
 """
@@ -11,6 +11,7 @@ import array
 import ctypes
 import json
 import os
+import signal
 import socket
 import struct
 import sys
@@ -42,6 +43,8 @@ def main() -> None:
         # Until the server has the listener, any call that the filter selects would block forever.
         listener = array.array("i", [install(bytes.fromhex(program))])
         server.sendmsg([request], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, listener)])
+    for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them, and the command would inherit that
+        signal.signal(number, signal.SIG_DFL)
     os.execvp(command[0], command)
 
 

@@ -14,7 +14,7 @@ import errno
 import time
 from dataclasses import dataclass
 
-from rashomon.harness.clock_server.notifications import SuspendedCall
+from rashomon.harness.call_server.notifications import SuspendedCall
 from rashomon.harness.virtual_time.tracing import BadAddress, TraceeMemory
 
 POLL_SECONDS = 0.001

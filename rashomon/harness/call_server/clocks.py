@@ -1,4 +1,4 @@
-"""The system calls that reach the clock server: the seccomp filter that selects them, and their handlers.
+"""The clock calls that reach the call server: the seccomp filter that selects them, and their handlers.
 
 A call that this filter suspends is hidden from strace, so the filter must not select any call that power loss traces.
 """
@@ -7,23 +7,24 @@ from __future__ import annotations
 
 import os
 import time
+from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
-from rashomon.harness.clock_server.machine_code import (
+from rashomon.harness.call_server.machine_code import (
     CLOCK_MONOTONIC,
     CLOCK_REALTIME,
     CLOCKS_BY_ID,
     REPORT_MARK,
     TRUE_TIME_MARK,
 )
-from rashomon.harness.clock_server.notifications import SuspendedCall
-from rashomon.harness.clock_server.process import INACCESSIBLE, TRACER, ProcessClocks, name_of, process_id
-from rashomon.harness.clock_server.replica import ReplicaOffsets
-from rashomon.harness.clock_server.waits import HeldFutexWait, HeldSleep
+from rashomon.harness.call_server.notifications import SuspendedCall
+from rashomon.harness.call_server.process import INACCESSIBLE, TRACER, ProcessClocks, name_of, process_id
+from rashomon.harness.call_server.replica import ReplicaOffsets
+from rashomon.harness.call_server.waits import HeldFutexWait, HeldSleep
 from rashomon.harness.virtual_time import linux
 from rashomon.harness.virtual_time.linux import MICROSECOND, SECOND
-from rashomon.harness.virtual_time.seccomp import ArgumentTest, build_notifying_filter
+from rashomon.harness.virtual_time.seccomp import ArgumentTest
 from rashomon.harness.virtual_time.tracing import TraceeMemory
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
@@ -31,17 +32,15 @@ _ARCH_SET_FS = 0x1002
 _TIMER_ABSTIME = 1
 _FUTEX_COMMAND, _FUTEX_WAIT_BITSET, _FUTEX_CLOCK_REALTIME = 0x7F, 9, 0x100
 
-FILTER = build_notifying_filter(
-    {
-        Syscall.CLOCK_GETTIME: [ArgumentTest(5, TRUE_TIME_MARK, is_equal=False)],
-        Syscall.FUTEX: [ArgumentTest(1, _FUTEX_WAIT_BITSET, _FUTEX_COMMAND), ArgumentTest(3, 0, is_equal=False)],
-        Syscall.CLOCK_NANOSLEEP: [ArgumentTest(1, _TIMER_ABSTIME, _TIMER_ABSTIME)],
-        Syscall.TIMERFD_SETTIME: [ArgumentTest(1, _TIMER_ABSTIME, _TIMER_ABSTIME)],
-        Syscall.GETTIMEOFDAY: [],
-        Syscall.TIME: [],
-        Syscall.ARCH_PRCTL: [ArgumentTest(0, _ARCH_SET_FS)],
-    }
-)
+TESTS_BY_CALL: dict[int, Sequence[ArgumentTest]] = {
+    Syscall.CLOCK_GETTIME: [ArgumentTest(5, TRUE_TIME_MARK, is_equal=False)],
+    Syscall.FUTEX: [ArgumentTest(1, _FUTEX_WAIT_BITSET, _FUTEX_COMMAND), ArgumentTest(3, 0, is_equal=False)],
+    Syscall.CLOCK_NANOSLEEP: [ArgumentTest(1, _TIMER_ABSTIME, _TIMER_ABSTIME)],
+    Syscall.TIMERFD_SETTIME: [ArgumentTest(1, _TIMER_ABSTIME, _TIMER_ABSTIME)],
+    Syscall.GETTIMEOFDAY: [],
+    Syscall.TIME: [],
+    Syscall.ARCH_PRCTL: [ArgumentTest(0, _ARCH_SET_FS)],
+}
 
 CallOutcome = int | HeldSleep | None
 """The result of a call, a wait that the server has to hold, or None if the kernel should execute the call unchanged."""

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from rashomon.harness.clock_server.machine_code import FLAG_POSITION, LISTING, SLOT, ClockKind
+from rashomon.harness.call_server.machine_code import FLAG_POSITION, LISTING, SLOT, ClockKind
 from rashomon.harness.virtual_time.tracing import BadAddress, TraceeMemory
 from rashomon.harness.virtual_time.vdso import AT_SYSINFO_EHDR, Vdso, auxiliary_vector
 from rashomon.harness.virtual_time.x86_64 import parse_listing

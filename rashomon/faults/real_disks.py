@@ -1,0 +1,91 @@
+"""The interface between faults and the files of real replicas. A cluster that can reach these files has the attribute
+`real_disks`.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Literal, Protocol
+
+from rashomon.faults.cluster import HEALTHY_DISK, Cluster, DiskState
+from rashomon.faults.fault import RunContext
+
+
+@dataclass(frozen=True)
+class DiskCalls:
+    """The faults that currently apply to a replica's system calls, and how many calls they have affected so far."""
+
+    state: DiskState = HEALTHY_DISK
+    rejected_writes: int = 0
+    failed_syncs: int = 0
+    delayed_syncs: int = 0
+
+    @property
+    def errors(self) -> int:
+        return self.rejected_writes + self.failed_syncs
+
+
+@dataclass(frozen=True)
+class FileDamage:
+    """A request to damage one of the files that match `pattern`."""
+
+    pattern: str
+    kind: Literal["flip", "truncate"]
+    amount: int | None
+    """The number of bits to flip or of bytes to cut off. None chooses the number at random."""
+    seed: int
+
+
+@dataclass(frozen=True)
+class DamagedFile:
+    """The differences that were measured between a file before and after it was damaged."""
+
+    file: str
+    """The path within the replica's directory."""
+    bytes_before: int
+    bytes_after: int
+    flipped_offsets: list[int]
+
+
+class RealDisks(Protocol):
+    """Measures and damages the disks of a cluster's replicas. Methods raise `ClusterError` on failure."""
+
+    def calls(self, replica: str) -> DiskCalls:
+        """Return the counters of the process that intercepts the replica's writes and syncs."""
+
+    def damage(self, replica: str, damage: FileDamage) -> DamagedFile:
+        """Damage a file of a replica that is down. Until its data is erased, an exit of the replica is not a crash."""
+
+    def is_damaged(self, replica: str) -> bool:
+        """Return whether a file of the replica was damaged since its data was last erased."""
+
+    def is_left_out(self, replica: str) -> bool:
+        """Return whether a damaged replica has exited. It is not started again until it is erased or damaged again."""
+
+
+def real_disks_of(cluster: Cluster) -> RealDisks | None:
+    return getattr(cluster, "real_disks", None)
+
+
+def is_left_out(cluster: Cluster, replica: str) -> bool:
+    """Return whether the replica stays down, because it exited after one of its files was damaged."""
+    disks = real_disks_of(cluster)
+    return disks is not None and disks.is_left_out(replica)
+
+
+def why_no_local_files(run: RunContext, other_faults: str) -> str | None:
+    """Return why faults cannot reach the replicas' files and what to use instead, or None if they can."""
+    if run.is_attached:
+        return (
+            f"the replicas of {run.system} were not started by Rashomon, so it will not touch their disks: "
+            "only the links to clients can be impaired, with the fault `partition`, `latency` or `reset`"
+        )
+    if run.cluster_kind.runs_programs:
+        return f"the files of a program that speaks Maelstrom's protocol can't be affected: use {other_faults}"
+    if not run.cluster_kind.runs_on_this_machine:
+        return f"the replicas of a {run.cluster} cluster have no local files: use `cluster: local`, or {other_faults}"
+    if run.has_containers:
+        return (
+            f"the files of {run.system} are inside containers: use a system description with `run`, or {other_faults}"
+        )
+    return None

@@ -1,0 +1,18 @@
+"""A program that injects clock and disk faults into unmodified replicas, on Linux on x86-64, without root or a compiler.
+
+A local cluster starts one call server (`clusters/call_connection.py`), and starts each replica under a seccomp filter that
+passes a few system calls to the server; see seccomp_unotify(2). The server does not use ptrace, because a process can have only
+one tracer, and power loss and `sync-fails` need strace. The server runs outside the replicas, so it is neither paused nor
+killed with them.
+
+| module        | job |
+|---|---|
+| server        | the event loop, and the requests of the harness |
+| disks         | chooses the writes and syncs that reach the server, and fails or delays them |
+| clocks        | chooses the clock calls that reach the server, and handles them |
+| replica       | the clock offsets of one replica, and their measurement |
+| waits         | the threads that wait for a deadline on a shifted clock |
+| process       | replaces the clock functions of one process, with the vDSO code of `virtual_time/` |
+| notifications | receives and completes system calls |
+| machine_code  | the functions that replace those of the vDSO |
+"""

@@ -1,0 +1,127 @@
+"""Fails or delays a replica's writes and syncs. Calls on anything but the files in its directory pass unchanged."""
+
+from __future__ import annotations
+
+import errno
+import os
+import re
+import stat
+import time
+from collections import Counter
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from rashomon.harness.call_server.notifications import SuspendedCall
+from rashomon.harness.virtual_time.linux import int32
+from rashomon.harness.virtual_time.seccomp import ArgumentTest
+from rashomon.harness.virtual_time.x86_64 import Syscall
+
+_MS_SYNC, _FALLOC_FL_PUNCH_HOLE, _RWF_DSYNC_OR_SYNC = 4, 2, 6
+
+_COPIES = (Syscall.SPLICE, Syscall.COPY_FILE_RANGE)
+"""The calls that write to the descriptor in their third argument."""
+_WRITES = (Syscall.WRITE, Syscall.WRITEV, Syscall.PWRITE64, Syscall.PWRITEV, Syscall.PWRITEV2, Syscall.SENDFILE)
+_SYNCS = (Syscall.FSYNC, Syscall.FDATASYNC, Syscall.SYNCFS, Syscall.MSYNC)
+_ASYNCHRONOUS = (Syscall.IO_SETUP, Syscall.IO_URING_SETUP)
+"""Asynchronous I/O would bypass the filter. These calls fail with ENOSYS, so that programs use ordinary calls."""
+
+TESTS_BY_CALL: dict[int, Sequence[ArgumentTest]] = {
+    **dict.fromkeys((*_WRITES, *_COPIES, *_SYNCS, *_ASYNCHRONOUS), ()),
+    Syscall.MSYNC: [ArgumentTest(2, _MS_SYNC, _MS_SYNC)],
+    Syscall.FALLOCATE: [ArgumentTest(1, 0, _FALLOC_FL_PUNCH_HOLE)],
+}
+
+
+@dataclass
+class InterceptedDisk:
+    """The faults of one replica's disk. They outlive the replica's processes."""
+
+    directory: str = ""
+    spared: Collection[str] = ()
+    """The entries of `directory` that belong to the harness."""
+    slow_ms: int = 0
+    full: bool = False
+    sync_fails: bool = False
+    counts: Counter[str] = field(default_factory=Counter)
+    """The number of affected calls, by field of `rashomon.faults.real_disks.DiskCalls`."""
+    held_syncs: dict[int, tuple[SuspendedCall, float]] = field(default_factory=dict)
+    """For each thread that waits for a slow sync, its call and the time at which the wait began."""
+
+    def handle(self, call: SuspendedCall) -> None:
+        """Complete a call, or hold it until `finish_due` completes it."""
+        if call.number in _ASYNCHRONOUS:
+            call.finish(-errno.ENOSYS)
+        elif not ((self.full or self.sync_fails or self.slow_ms) and self._is_on_disk(call)):
+            call.pass_to_kernel()
+        elif self.full and call.number not in _SYNCS:
+            self.counts["rejected_writes"] += 1
+            call.finish(-errno.ENOSPC)
+        elif not _is_sync(call):
+            call.pass_to_kernel()
+        elif not self.slow_ms:
+            self._finish_sync(call)
+        elif call.tid in self.held_syncs:  # a signal has restarted the call, which must not restart the delay
+            self.held_syncs[call.tid] = call, self.held_syncs[call.tid][1]
+        else:
+            self.counts["delayed_syncs"] += 1
+            self.held_syncs[call.tid] = call, time.monotonic()
+
+    def finish_due(self) -> None:
+        """Complete the syncs that have waited long enough. Once the disk is healed, that is all of them."""
+        for call, since in list(self.held_syncs.values()):
+            if time.monotonic() >= since + self.slow_ms / 1000:
+                del self.held_syncs[call.tid]
+                self._finish_sync(call)
+
+    def _finish_sync(self, call: SuspendedCall) -> None:
+        if self.sync_fails:
+            self.counts["failed_syncs"] += 1
+            call.finish(-errno.EIO)
+        else:
+            call.pass_to_kernel()
+
+    def _is_on_disk(self, call: SuspendedCall) -> bool:
+        with suppress(OSError):  # the descriptor is invalid, or the thread has ended
+            if call.number == Syscall.MSYNC:
+                paths = _mapped_files(call)
+                return any(self._contains(path, Path(f"/proc/{call.tid}/root{path}")) for path in paths)
+            link = Path(f"/proc/{call.tid}/fd/{_descriptor(call)}")
+            return self._contains(link.readlink(), link)
+        return False
+
+    def _contains(self, shown: Path, link: Path) -> bool:
+        """Return whether `link` leads to a file or directory of the replica. `shown` is its path within the replica."""
+        for root in (self.directory, "/mnt"):  # where `inside.py` mounts the directory for another user
+            if shown.is_relative_to(root):
+                name, status = shown.relative_to(root), link.stat()
+                is_stored = stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)
+                is_spared = any(part in self.spared for part in name.parts[:1])
+                return is_stored and not is_spared and os.path.samestat(status, Path(self.directory, name).lstat())
+        return False
+
+
+def _descriptor(call: SuspendedCall) -> int:
+    return int32(call.arguments[2 if call.number in _COPIES else 0])
+
+
+def _is_sync(call: SuspendedCall) -> bool:
+    """Return whether a call waits for the disk, as a write to a file with `O_SYNC` or `O_DSYNC` also does."""
+    if call.number in _SYNCS or (call.number == Syscall.PWRITEV2 and call.arguments[5] & _RWF_DSYNC_OR_SYNC):
+        return True
+    with suppress(OSError):
+        flags = re.search(rb"flags:\s+(\d+)", Path(f"/proc/{call.tid}/fdinfo/{_descriptor(call)}").read_bytes())
+        return bool(flags and int(flags[1], 8) & os.O_DSYNC)
+    return False
+
+
+def _mapped_files(call: SuspendedCall) -> list[Path]:
+    """Return the files that have a shared mapping in the address range of an `msync`."""
+    address, length = call.arguments[:2]
+    maps = Path(f"/proc/{call.tid}/maps").read_bytes()
+    return [
+        Path(os.fsdecode(path))
+        for start, end, path in re.findall(rb"^(\w+)-(\w+) ...s [^/\n]*(/.*)", maps, re.MULTILINE)
+        if int(start, 16) < address + length and address < int(end, 16)
+    ]

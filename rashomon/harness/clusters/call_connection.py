@@ -1,0 +1,114 @@
+"""Starts and controls a call server, the program in `harness/call_server/` that injects clock and disk faults."""
+
+from __future__ import annotations
+
+import json
+import os
+import platform
+import re
+import selectors
+import socket
+import subprocess
+import sys
+import threading
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+from rashomon.faults.cluster import ClusterError
+from rashomon.harness.systems.builtin_replicas import python_path
+
+_SERVER = "rashomon.harness.call_server.server"
+_LAUNCHER = Path(__file__).with_name("programs") / "call_filter.py"
+_OLDEST_KERNEL = (5, 9)  # reports when the last process under a seccomp filter has ended
+_RESPONSE_SECONDS = 30.0
+_MAX_RESPONSE_BYTES = 1 << 18
+
+SpawnServer = Callable[[Sequence[str], Mapping[str, str], int], subprocess.Popen[bytes]]
+"""A function that starts a command with additional environment variables and an inherited descriptor."""
+
+
+class CallConnection:
+    """The connection to a call server. `clocks` and `disks` choose the calls that it intercepts. Thread-safe."""
+
+    def __init__(self, spawn: SpawnServer, *, clocks: bool = False, disks: bool = False) -> None:
+        self._lock = threading.Lock()
+        self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        try:
+            with theirs:
+                command = [sys.executable, "-S", "-m", _SERVER, str(theirs.fileno())]
+                self._server = spawn(command, {"PYTHONPATH": python_path()}, theirs.fileno())
+            self._filter: str = self.request("filter", clocks=clocks, disks=disks)
+        except BaseException:
+            self.close()
+            raise
+
+    @property
+    def descriptor(self) -> int:
+        """The descriptor that the commands of `wrap` must inherit."""
+        return self._socket.fileno()
+
+    def wrap(self, replica: str, command: Sequence[str]) -> list[str]:
+        """Return a command line that runs a replica's supervisor, so that the calls of its programs reach the server."""
+        return [sys.executable, "-IS", str(_LAUNCHER), str(self.descriptor), replica, self._filter, *command]
+
+    def run(self, replica: str, command: Sequence[str]) -> subprocess.CompletedProcess[str]:
+        """Run a short test program with the faults of a replica."""
+        return subprocess.run(
+            self.wrap(replica, command),
+            pass_fds=[self.descriptor],
+            capture_output=True,
+            text=True,
+            timeout=_RESPONSE_SECONDS,
+            check=False,
+        )
+
+    @property
+    def failure(self) -> str | None:
+        """An error message if the server has ended, which makes system calls of the replicas fail. Otherwise None."""
+        if self._server.poll() is None:
+            return None
+        return f"the call server ended with exit code {self._server.returncode}: see calls.log"
+
+    def request(self, request: str, **arguments: Any) -> Any:
+        # A timeout on the socket would also make the copies that replicas inherit non-blocking.
+        with self._lock, selectors.DefaultSelector() as selector:
+            with suppress(OSError):
+                self._socket.send(json.dumps({"request": request, **arguments}).encode())
+                selector.register(self._socket, selectors.EVENT_READ)
+                if selector.select(_RESPONSE_SECONDS) and (response := self._socket.recv(_MAX_RESPONSE_BYTES)):
+                    return json.loads(response)
+            self._server.kill()  # a late response would be mistaken for that of the next request
+            raise ClusterError("the call server does not respond: see calls.log")
+
+    def close(self) -> None:
+        self._socket.close()
+
+
+def why_no_call_server() -> str | None:
+    """Return why a call server cannot work on this CPU or kernel and what is needed, or None."""
+    system, machine = platform.system(), platform.machine()
+    if (system, machine) != ("Linux", "x86_64") or sys.maxsize < 2**32:
+        return f"this is {system} on {machine}: use Linux on x86-64 with a 64-bit Python"
+    version = tuple(map(int, re.findall(r"\d+", platform.release())[:2]))
+    if version < _OLDEST_KERNEL or not hasattr(os, "pidfd_open"):
+        return "the kernel, or the one that Python was built for, is too old: use Linux {}.{} or later".format(
+            *_OLDEST_KERNEL
+        )
+    return None
+
+
+@contextmanager
+def temporary_call_server(*, clocks: bool = False, disks: bool = False) -> Iterator[CallConnection]:
+    """Run a call server that belongs to no cluster, to test whether this machine allows it."""
+    with ExitStack() as stack:
+
+        def spawn(command: Sequence[str], variables: Mapping[str, str], descriptor: int) -> subprocess.Popen[bytes]:
+            environment = {**os.environ, **variables}
+            server = subprocess.Popen(command, env=environment, pass_fds=[descriptor], start_new_session=True)
+            stack.enter_context(server)
+            stack.callback(server.kill)
+            return server
+
+        yield stack.enter_context(closing(CallConnection(spawn, clocks=clocks, disks=disks)))

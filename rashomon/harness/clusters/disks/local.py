@@ -1,0 +1,181 @@
+"""The disks of a local cluster's replicas: their faults, the loss of unsynced data, and damaged files."""
+
+from __future__ import annotations
+
+import math
+import shutil
+import threading
+import time
+from collections import Counter
+from collections.abc import Collection
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from rashomon.faults.cluster import HEALTHY_DISK, ClusterError, DiskState
+from rashomon.faults.real_disks import DamagedFile, DiskCalls, FileDamage
+from rashomon.harness.clusters import power
+from rashomon.harness.clusters.call_connection import CallConnection
+from rashomon.harness.clusters.disks.damage import damage_file
+from rashomon.harness.systems.death import Death
+from rashomon.harness.systems.redact import redact
+from rashomon.node.synced import lose_unsynced
+
+_EXIT_SECONDS = 5.0
+"""How long after a disk fault an exit is still attributed to that fault. A program may take a while to shut down."""
+
+
+@dataclass
+class _ReplicaDisk:
+    directory: Path
+    spared: Collection[str]
+    record: Path | None = None
+    """The trace directory, if the replica's system calls are traced."""
+    calls: DiskCalls = field(default_factory=DiskCalls)
+    """The call server's latest report."""
+    calls_at_start: DiskCalls = field(default_factory=DiskCalls)
+    dropped_syncs: int = 0
+    """How many of `calls.failed_syncs` have already lost their data."""
+    changed_at: float = -math.inf
+    """When a disk fault last began or ended for the replica's current processes, on the monotonic clock."""
+    damaged_file: str = ""
+    is_left_out: bool = False
+    files_lock: threading.RLock = field(default_factory=threading.RLock)
+    """Held while the files of the stopped replica are changed, since overlapping faults may do so at the same time."""
+
+
+class LocalDisks:
+    """Implements `rashomon.faults.real_disks.RealDisks` for replicas whose directories are on this machine."""
+
+    def __init__(self) -> None:
+        self.server: CallConnection | None = None
+        """The call server, if it intercepts the replicas' writes and syncs."""
+        self._disks: dict[str, _ReplicaDisk] = {}
+        self._requesting = threading.Lock()
+        self._kept: dict[str, str] = {}
+        """For each file that could not be rolled back, the reason why. The keys look like `n1/data/log`."""
+        self._lost_bytes: list[int] = []
+        """The number of bytes that each simulated power loss has discarded."""
+        self._dropped_bytes: Counter[str] = Counter()
+        """The number of bytes that each replica has lost because their sync failed."""
+
+    # Life cycle
+
+    def before_start(self, replica: str, directory: Path, record: Path | None, spared: Collection[str] = ()) -> None:
+        """Drop the data whose sync failed, and prepare a new trace. `spared` names the harness's files in `directory`."""
+        disk = self._disks.setdefault(replica, _ReplicaDisk(directory, spared))
+        self._drop_failed_writes(replica)
+        if record is not None:
+            if problem := power.why_no_tracing():
+                raise ClusterError(f"`power: true` and `sync-fails` need strace for this system, but {problem}")
+            shutil.rmtree(record, ignore_errors=True)
+        disk.record, disk.calls_at_start, disk.changed_at = record, disk.calls, -math.inf
+
+    def after_erasing(self, replica: str) -> None:
+        if disk := self._disks.get(replica):
+            disk.damaged_file, disk.is_left_out = "", False
+            disk.dropped_syncs = self.calls(replica).failed_syncs
+            if disk.record is not None:
+                shutil.rmtree(disk.record, ignore_errors=True)
+
+    def after_exit(self, death: Death) -> Death:
+        """Return `death`, attributed to a fault if the replica's disk explains it. A damaged replica is now left out."""
+        if (disk := self._disks.get(death.replica)) is None:
+            return death
+        if disk.damaged_file:
+            disk.is_left_out = True
+            return death._replace(by_fault=True, circumstance=f"after its file {disk.damaged_file} was damaged")
+        if disk.calls.state != HEALTHY_DISK or time.monotonic() < disk.changed_at + _EXIT_SECONDS:
+            return death._replace(by_fault=True, circumstance="during a disk fault")
+        if disk.calls.errors > disk.calls_at_start.errors:
+            return death._replace(doubt="it may have reacted late to an injected disk error")
+        return death
+
+    # Failing and slow calls
+
+    def set_state(self, replica: str, state: DiskState) -> None:
+        if self.server is None:
+            raise ClusterError(f"{replica} was started without intercepting its writes: list the fault in a campaign")
+        disk = self._disks[replica]
+        disk.changed_at = time.monotonic()
+        self._request(replica, directory=str(disk.directory.resolve()), spared=list(disk.spared), **vars(state))
+
+    def calls(self, replica: str) -> DiskCalls:
+        if self._disks[replica].calls.state != HEALTHY_DISK:  # otherwise the counters cannot have changed
+            self._request(replica)
+        return self._disks[replica].calls
+
+    def _request(self, replica: str, **settings: object) -> None:
+        assert self.server is not None
+        with self._requesting:
+            state, counts = self.server.request("disk", replica=replica, settings=settings)
+            self._disks[replica].calls = DiskCalls(DiskState(**state), **counts)
+
+    # Lost data
+
+    def lose_unsynced(self, replica: str) -> int:
+        self._lost_bytes.append(lost_bytes := self._roll_back(replica, only_failed=False))
+        return lost_bytes
+
+    def _drop_failed_writes(self, replica: str) -> None:
+        if self.calls(replica).failed_syncs > self._disks[replica].dropped_syncs:
+            self._dropped_bytes[replica] += self._roll_back(replica, only_failed=True)
+
+    def _roll_back(self, replica: str, only_failed: bool) -> int:
+        disk = self._disks[replica]
+        with disk.files_lock:
+            disk.dropped_syncs = self.calls(replica).failed_syncs
+            try:
+                if disk.record is not None:
+                    loss = power.lose_unsynced(disk.directory, disk.record, only_failed)
+                else:  # a built-in replica exits at its first failed sync, so it has no other unsynced data
+                    loss = power.Loss(lose_unsynced(disk.directory), {})
+            except (OSError, ClusterError) as error:
+                raise ClusterError(f"cannot discard the unsynced writes of {replica}: {error}") from error
+        self._kept.update({f"{replica}/{name}": reason for name, reason in loss.kept.items()})
+        return loss.lost_bytes
+
+    # Damaged files
+
+    def damage(self, replica: str, damage: FileDamage) -> DamagedFile:
+        disk = self._disks[replica]
+        with disk.files_lock:
+            self._drop_failed_writes(replica)  # the trace would not match the damaged file
+            try:
+                damaged = damage_file(disk.directory, damage, disk.spared)
+            except (OSError, ClusterError) as error:
+                raise ClusterError(f"cannot damage {replica}: {error}", replica=replica) from error
+        disk.damaged_file, disk.is_left_out = damaged.file, False
+        return damaged
+
+    def is_damaged(self, replica: str) -> bool:
+        return replica in self._disks and bool(self._disks[replica].damaged_file)
+
+    def is_left_out(self, replica: str) -> bool:
+        return replica in self._disks and self._disks[replica].is_left_out
+
+    # Results
+
+    def notes(self) -> list[str]:
+        notes = []
+        if self._lost_bytes and not any(self._lost_bytes):
+            files = "the files that could be tracked" if self._kept else "the replicas' directories"
+            notes.append(
+                f"no power loss in this run discarded a single byte: there was no unsynced data in {files} "
+                "at the time of the kills"
+            )
+        if dropped := [f"{count:,} bytes on {replica}" for replica, count in sorted(self._dropped_bytes.items())]:
+            notes.append(f"the data of failed syncs was dropped before a restart: {', '.join(dropped)}")
+        if untested := [
+            name for name, disk in self._disks.items() if disk.calls.errors and not disk.calls_at_start.errors
+        ]:
+            notes.append(
+                f"{', '.join(untested)} kept running after disk errors and never had to recover from disk, which may "
+                "hide lost writes: add a `kill` after the disk fault"
+            )
+        names_by_reason: dict[str, list[str]] = {}
+        for name, reason in sorted(self._kept.items()):
+            names_by_reason.setdefault(reason, []).append(name)
+        if groups := [f"{', '.join(names)} ({reason})" for reason, names in names_by_reason.items()]:
+            cause = "the power loss" if self._lost_bytes else "the failed syncs"
+            notes.append(f"{cause} did not roll back files that could not be tracked: {redact('; '.join(groups))}")
+        return notes
