@@ -173,7 +173,7 @@ def test_invalid_requests_change_nothing(cluster: LiveCluster, fake: FakeCluster
             "fault 'kill': unknown option 'tagret': did you mean 'target'?",
             "unknown target 'n7' (the replicas are n1 to n3): did you mean 'n3'?",
             "fault 'partition': the option 'target' has no effect with shape 'halves': leave out one of the two",
-            "disk-full: the replicas of a local cluster use this machine's disk, which Rashomon does not tamper with: use `cluster: simulated`, or the fault `kill` or `pause`",
+            "disk-full: the replicas of raft were started without intercepting their writes: use a campaign",
             "join: this cluster was started without spare replicas: use the fault `leave`, and heal it",
             "replace: this cluster was started without spare replicas: leave out the option `by`",
             "no replica reported being the leader within 0 s: heal other faults first, or name a replica as the target, such as n1",

@@ -713,12 +713,13 @@ def test_a_replica_that_may_crash_verifies_neither_kill_nor_pause() -> None:
 
 
 def test_names_and_summaries() -> None:
-    processes = ("kill", "pause", "wipe", *RESTART_FAULTS, *FILE_FAULTS)
+    processes = ("kill", "pause", "wipe", *RESTART_FAULTS)
     assert tuple(FAULTS) == (
         *LINK_FAULTS,
         *processes,
         "clock",
         *MESSAGE_FAULTS,
+        *("disk-slow", "disk-full", "sync-fails", *FILE_FAULTS),
         *MEMBERSHIP_FAULTS,
         *PACKET_FAULTS,
         *CLIENT_FAULTS,

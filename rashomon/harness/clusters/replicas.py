@@ -155,7 +155,7 @@ class ReplicaSet:
             if self.state(replica) != "down":
                 return
             self._notice_death(replica)
-            if self._is_left_out(replica):
+            if self.is_left_out(replica):
                 return
             place = self.places[replica]
             place = self.places[replica] = replace(place, start=place.start + 1 if self.has_run else 1)
@@ -167,10 +167,10 @@ class ReplicaSet:
                 self.wait_until_ready(replica)
             except ClusterError:
                 self._notice_death(replica)
-                if not self._is_left_out(replica):
+                if not self.is_left_out(replica):
                     raise
 
-    def _is_left_out(self, replica: str) -> bool:
+    def is_left_out(self, replica: str) -> bool:
         return self.host.real_disks is not None and self.host.real_disks.is_left_out(replica)
 
     def set_disk(self, replica: str, disk: DiskState) -> None:

@@ -66,6 +66,8 @@ class ClusterScripts:
             result = yield from self._run(name, place, programs, deadline - time.monotonic())
             if result.exit_code == 0:
                 return ""
+            if name == "ready" and any(map(replicas.is_left_out, replicas.names)):
+                return ""  # the cluster cannot become whole
             if result.is_interrupted:
                 return f"`{name}` was interrupted"
             if reported is None or result.exit_code is not None:  # the deadline often cuts the last attempt short
