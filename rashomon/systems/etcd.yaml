@@ -10,3 +10,11 @@ run: |
     --listen-peer-urls http://0.0.0.0:2380 --initial-advertise-peer-urls http://$ME:2380 \
     --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://$ME:2379 \
     --initial-cluster ${CLUSTER%,} --initial-cluster-state $STATE
+survives:
+  - clock  # elections and leases do not depend on the wall clock
+  - restart
+  - disk-slow
+  - disk-full
+  - sync-fails
+  - corrupt: {file: "*.wal"}  # only the write-ahead log has a checksum for every record
+  - pause-client  # a lock's revision is its fencing token

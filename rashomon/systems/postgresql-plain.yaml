@@ -30,3 +30,9 @@ assemble: |
   primary="host=n1 dbname=postgres user=postgres"
   test $((COUNT - 1)) = $(psql "$primary" -Atc "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'")
   psql "$primary" -c 'CREATE TABLE IF NOT EXISTS kv (key text PRIMARY KEY, value jsonb)'
+survives:  # not `corrupt`, because data checksums may be off
+  - clock
+  - restart: {signal: INT}  # after SIGTERM, the server waits until all clients have disconnected
+  - disk-slow
+  - disk-full
+  - sync-fails  # the server panics, and recovers from its write-ahead log

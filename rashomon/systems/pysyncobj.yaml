@@ -14,3 +14,5 @@ http:
     write: {request: "PUT /kv/{key}", body: "{value}"}
     cas: {request: "POST /kv/{key}", body: ["{old}", "{new}"], result: ""}
     role: {request: "GET /role", result: ""}
+# The library's timeouts use the monotonic clock. It makes no promise about disk errors.
+survives: [clock, restart]

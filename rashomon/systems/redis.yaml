@@ -28,3 +28,8 @@ assemble: |
 run:
   redis: exec redis-server redis.conf
   sentinel: exec redis-sentinel sentinel.conf
+survives:
+  - clock  # Sentinel enters its TILT mode
+  - restart
+  - disk-slow
+  - disk-full  # Redis rejects writes until it can append to its file again

@@ -40,7 +40,9 @@ def estimate_first_pass(search: Search, budget: ExplorationBudget) -> FirstPassE
         has_triggers = subject.system.can_be_watched and subject.explore.triggers != {}
         # A triggered run is as long as the run in which its event was seen.
         trials += [trial] * (2 if has_triggers and number % SHAPES_PER_TRIGGER == 0 else 1)
-    untried, reached, seconds = set(search.untried_shapes()), set(), 0.0
+    # A pattern has no run if it needs a workload that the search has dropped.
+    untried = set(search.untried_shapes()) & {(trial.subject, trial.words) for trial in trials}
+    reached, seconds = set(), 0.0
     for number, trial in enumerate(trials):
         has_time = budget.minutes is None or seconds < budget.minutes * 60
         if trial.purpose == "shape" and has_time and (budget.runs is None or number < budget.runs):

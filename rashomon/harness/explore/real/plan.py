@@ -137,7 +137,7 @@ class Plan:
         entry = self._with_shape(workload, shape, variant, rng)
         if entry is None or shape in self.subject.campaign_faults:
             faults = self.subject.campaign_faults.get(shape, [])
-            is_heavy = variant == "heavy" and not any(case.loses_power for case in self.subject.cases)
+            is_heavy = variant == "heavy" and not any(case.needs_sync_tracing for case in self.subject.cases)
             entry = self._entry(workload, is_heavy, rng, self.subject.cases[0].duration_seconds, shape, faults)
         return GeneratedRun(shape, entry)
 

@@ -304,8 +304,9 @@ class Search:
 
     def untried_shapes(self) -> list[tuple[int, str]]:
         """Return the index of the system and the name of each fault pattern that has had no run yet."""
-        trials = [trial for trial in self.first_pass() if trial.shape_key not in self.state.runs_by_shape]
-        return list(dict.fromkeys((trial.subject, trial.words) for trial in trials if "require" not in trial.entry))
+        shapes = [(number, shape) for number, plan in enumerate(self.plans) for shape in plan.shapes]
+        tried = {*self.state.runs_by_shape, *self.state.shapes_with_findings}
+        return [(number, shape) for number, shape in shapes if f"{number} {shape}" not in tried]
 
     def first_tries(self) -> Iterator[Trial]:
         """Yield the remaining runs that test whether the client supports a workload."""

@@ -199,7 +199,7 @@ def why_impossible(entry: Entry) -> str | None:
         check_upgrades(case)
     except (BadInput, MissingAbility) as error:
         return str(error)
-    return why_no_tracing() if case.loses_power else None
+    return why_no_tracing() if case.needs_sync_tracing else None
 
 
 def named(name: str, options: Mapping[str, Any]) -> Any:
