@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from rashomon.harness.call_server.machine_code import FLAG_POSITION, LISTING, SLOT, ClockKind
+from rashomon.harness.clusters.replica_programs import children_by_parent
+from rashomon.harness.virtual_time.linux import thread_state
 from rashomon.harness.virtual_time.tracing import BadAddress, TraceeMemory
 from rashomon.harness.virtual_time.vdso import AT_SYSINFO_EHDR, Vdso, auxiliary_vector
 from rashomon.harness.virtual_time.x86_64 import parse_listing
@@ -69,24 +70,16 @@ def programs_of(supervisor: int) -> dict[int, str]:
 
     `supervisor` is the pid of `inside.py`. Its child is PID 1 of the replica, and adopts all orphans.
     """
-    children_by_parent = defaultdict(list)
-    for directory in Path("/proc").iterdir():
-        if directory.name.isdigit():
-            with suppress(OSError):
-                children_by_parent[int(_stat_fields(directory)[1])].append(int(directory.name))
-    pending = [pid for init in children_by_parent[supervisor] for pid in children_by_parent[init]]
+    children = children_by_parent()
+    pending = [pid for init in children[supervisor] for pid in children[init]]
     names_by_tid = {}
     while pending:
         pid = pending.pop()
-        pending += children_by_parent.pop(pid, ())
+        pending += children.pop(pid, ())
         with suppress(OSError):
             # The main thread can exit before the others, and its memory is then inaccessible.
-            live = (task for task in Path(f"/proc/{pid}/task").iterdir() if _stat_fields(task)[0] not in b"ZX")
-            if (task := next(live, None)) and (name := name_of(pid)) != TRACER:
-                names_by_tid[int(task.name)] = name
+            tids = (int(task.name) for task in Path(f"/proc/{pid}/task").iterdir())
+            live = next((tid for tid in tids if thread_state(tid)[0] not in "ZX"), None)
+            if live and (name := name_of(pid)) != TRACER:
+                names_by_tid[live] = name
     return names_by_tid
-
-
-def _stat_fields(directory: Path) -> list[bytes]:
-    """Return the fields of a file `stat` that follow the name: the state, the parent, and so on; see proc(5)."""
-    return (directory / "stat").read_bytes().rpartition(b")")[2].split()

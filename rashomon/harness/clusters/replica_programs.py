@@ -20,7 +20,7 @@ _WRAPPERS = {"strace", "sh", "ash", "bash", "dash", "ksh", "zsh"}
 
 def request_shutdown(supervisor: int, number: signal.Signals) -> bool:
     """Send a signal to the programs of a replica. Returns False if no program is running yet."""
-    children = _children_by_parent()
+    children = children_by_parent()
     was_sent = False
     for init in children[supervisor]:
         for pid in list(_programs_below(init, children)):
@@ -33,7 +33,7 @@ def request_shutdown(supervisor: int, number: signal.Signals) -> bool:
 
 def command_lines(supervisor: int) -> list[str]:
     """Return the command line of each program of a replica."""
-    children = _children_by_parent()
+    children = children_by_parent()
     programs = [pid for init in children[supervisor] for pid in _programs_below(init, children)]
     return sorted(" ".join(_read_strings(pid, "cmdline")).strip() for pid in programs)
 
@@ -52,7 +52,8 @@ def _programs_below(parent: int, children: Mapping[int, Sequence[int]]) -> Itera
             yield pid
 
 
-def _children_by_parent() -> defaultdict[int, list[int]]:
+def children_by_parent() -> defaultdict[int, list[int]]:
+    """Return the pids of the children of every process on this machine."""
     children = defaultdict(list)
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit():

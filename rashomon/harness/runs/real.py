@@ -111,7 +111,8 @@ class RealRun:
                 return
             try:
                 self._run_phases(cluster, system, workload, history)
-                cluster.host.check_helpers()
+                if system.expects_clock_faults or system.expects_disk_faults:
+                    cluster.host.check_helpers()
                 if shared := system.shared_by_clients():
                     history.append(shared_state(shared))
                 if system.roles_come_from_client:
