@@ -11,6 +11,7 @@ are verified with a test write.
 from __future__ import annotations
 
 import random
+import time
 from abc import abstractmethod
 from collections.abc import Iterator
 from typing import Any, ClassVar, Literal
@@ -28,7 +29,7 @@ from rashomon.faults.targets import TargetOptions, choose_targets, target_proble
 from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
 
 _EXIT_POLL_SECONDS = 0.25
-_MAX_EXIT_POLLS = 4
+_MAX_EXIT_SECONDS = 5.0
 
 
 class DiskFault(Fault):
@@ -90,7 +91,8 @@ class DiskFault(Fault):
         cluster = context.cluster
         if real_disks_of(cluster) is None:
             return
-        for _ in range(_MAX_EXIT_POLLS):
+        deadline = time.monotonic() + _MAX_EXIT_SECONDS
+        while time.monotonic() < deadline:
             yield _EXIT_POLL_SECONDS
             if all(cluster.state(name) != "up" or cluster.status(name) is not None for name in injection.targets):
                 break

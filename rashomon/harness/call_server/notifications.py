@@ -13,6 +13,7 @@ _IS_VALID = 0x80082102  # the original number of SECCOMP_IOCTL_NOTIF_ID_VALID, w
 _NOTIFICATION = struct.Struct("QI4xi12x6Q")  # struct seccomp_notif: id, pid, data.nr, data.args
 _RESPONSE = struct.Struct("QqiI")  # struct seccomp_notif_resp: id, val, error, flags
 _FLAG_CONTINUE = 1
+_SET_FLAGS, _SYNC_WAKE_UP = 0x40082104, 1  # SECCOMP_IOCTL_NOTIF_SET_FLAGS and SECCOMP_USER_NOTIF_FD_SYNC_WAKE_UP
 
 
 class FilterListener:
@@ -20,6 +21,8 @@ class FilterListener:
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
+        with suppress(OSError):  # since Linux 6.6, a caller and the server can take turns on one CPU, which is faster
+            fcntl.ioctl(descriptor, _SET_FLAGS, _SYNC_WAKE_UP)
 
     def receive(self) -> SuspendedCall | None:
         """Return the next call once the descriptor is readable, or None if a signal has interrupted that call."""
