@@ -10,6 +10,8 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, ConfigDict, Field
 
+from rashomon.node.machine import Operation
+
 NodeRole = Literal["leader", "previous", "candidate", "follower"]
 """The newest leader, the leader before it, the node that last began an election, or any other node without a fault."""
 AwaitedEvent = Literal["time", "leader", "candidate", "vote", "send", "deliver", "responses"]
@@ -44,9 +46,16 @@ class RequestStep(_PlanPart):
     key: str
     value: Any
 
+    @property
+    def operation(self) -> Operation:
+        return {"f": self.f, "key": self.key, "value": self.value}
+
 
 class FaultStep(_PlanPart):
-    """Injects a fault into a node. Without `seconds`, the fault lasts until the step `heal`."""
+    """Injects a fault into a node. Without `seconds`, the fault lasts until the step `heal`.
+
+    Such a fault is skipped if it would take the leader's last follower.
+    """
 
     do: Literal["inject"] = "inject"
     node: NodeRole

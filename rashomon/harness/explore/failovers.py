@@ -7,6 +7,8 @@ that only its leader sends or receives. Each fault lasts for about one or two el
     n0   leader |== cut off ==|                   leader |== cut off ==|
     n1                  leader |== cut off ==|
     n2                                 leader |== ... ==|
+
+These runs have steady traffic. Most seeds instead get a sparse run from `rashomon.harness.explore.failover_plans`.
 """
 
 from __future__ import annotations
@@ -16,12 +18,14 @@ from collections.abc import Iterator, Sequence
 from typing import cast
 
 from rashomon.faults.fault import RunContext
+from rashomon.harness.explore.failover_plans import with_failover_plan
 from rashomon.harness.explore.option_values import is_free, log_uniform, run_rng
-from rashomon.harness.explore.targeted_faults import aimable_faults
+from rashomon.harness.explore.targeted_faults import aimable_outages
 from rashomon.harness.fault_catalog import FAULTS, fault_problem, fault_traits
 from rashomon.harness.spec import ExploreSpec, FaultChoice, FaultStream, Named, RunSpec, Trigger, TriggerEvent
 
-SHARE_WITH_FAILOVERS = 0.8
+SHARE_WITH_FAILOVERS = 0.9
+SHARE_WITH_PLAN = 0.8  # of the runs with failovers
 
 # Times are multiples of `ExploreSpec.election_seconds`.
 _RUN_LENGTHS = (10.0, 18.0)
@@ -46,9 +50,11 @@ def add_failovers(
     """For some seeds, replace the faults and the pace of a run. `faults` lists all faults that the campaign allows."""
     rng, unit = run_rng(run.seed, "failovers"), allowed.election_seconds
     usable = [fault for fault in faults if not fault_problem(fault.fault, fault.options, context)]
-    outages = [fault for fault in aimable_faults(usable) if fault_traits(fault.fault).outage_phrase]
+    outages = aimable_outages(usable)
     if not (outages and allowed.leader_events) or allowed.triggers is not None or rng.random() >= SHARE_WITH_FAILOVERS:
         return run
+    if rng.random() < SHARE_WITH_PLAN and (planned := with_failover_plan(run, usable, allowed)):
+        return planned
     seconds = min(round(unit * rng.uniform(*_RUN_LENGTHS), 1), max_seconds)
     splits = [fault for fault in usable if fault_traits(fault.fault).isolation and "target" not in fault.stated]
     streams = [_hit_leaders(outages, splits, allowed, rng)]

@@ -27,6 +27,7 @@ _CALM_SHARE = 0.7  # of the trial run, before its partition
 _MIN_ELECTION_SECONDS = 0.3
 _MIN_LEADER_EVENTS = 6
 _LEADER_SHARE = 0.9
+_FREQUENT_SHARE = 0.4  # of the count of the most frequent event
 
 
 def implied_faults(case: RunSpec) -> list[str]:
@@ -78,12 +79,14 @@ def _leader_events(trial: RunSpec, result: SimulationResult, types: Sequence[str
         is_between_nodes = step["what"] in ("send", "deliver") and step["replica"] in nodes and step["peer"] in nodes
         if is_between_nodes and step["time"] < end_ns and (kind := step["message"].get("type")) in types:
             nodes_by_event[f"{step['what']} {kind}"][step["replica"]] += 1
-    return sorted(
-        event
+    totals = {
+        event: counts.total()
         for event, counts in nodes_by_event.items()
         if len(nodes) >= _TRIAL_REPLICAS
         and max(counts.values()) >= max(_MIN_LEADER_EVENTS, _LEADER_SHARE * counts.total())
-    )
+    }
+    # Rarer events, such as those of forwarded requests, also occur on other nodes once the leader changes.
+    return sorted(event for event, total in totals.items() if total >= _FREQUENT_SHARE * max(totals.values()))
 
 
 def _acknowledgments(trial: RunSpec, result: SimulationResult) -> list[str]:

@@ -68,6 +68,8 @@ class RunFinding:
     """The process and the invocation time of each operation that proves the finding."""
     first_success_ns: int = 0
     """The time at which the first operation of the run succeeded, or 0."""
+    keys: frozenset[str] = frozenset()
+    """The keys of the operations that prove the finding."""
 
     def reproduces(self, other: RunFinding) -> bool:
         """Return whether this finding counts as a reproduction of `other`.
@@ -141,6 +143,13 @@ def findings_of(
     return () if interrupt is not None and interrupt.is_set() else findings
 
 
+def same_finding(spec: RunSpec, finding: RunFinding, interrupt: threading.Event) -> RunFinding | None:
+    """Simulate a run and return its first finding that reproduces `finding` (see `RunFinding.reproduces`), or None."""
+    return next(
+        (candidate for candidate in findings_of(spec, interrupt=interrupt) if candidate.reproduces(finding)), None
+    )
+
+
 def has_finding(spec: RunSpec, kind: FindingKind, stop_at_violation: bool = False) -> bool:
     """Simulate a run and return whether it has a finding of this kind."""
     return any(finding.kind == kind for finding in findings_of(spec, stop_at_violation))
@@ -187,6 +196,7 @@ def _summarize(
                     signature,
                     proof,
                     simulated.first_success_ns,
+                    frozenset(str(operation.get("key")) for operation in finding.operations),
                 ),
             )
         if result.verdict == "unknown":

@@ -95,10 +95,10 @@ def add_targeted_faults(
     return [*kept, *isolation, *crashes, *triggered]
 
 
-def aimable_faults(faults: Sequence[FaultChoice]) -> list[FaultChoice]:
-    """Return the faults that a trigger may aim at a program's node."""
-    freed = map(_free_if_random, faults)
-    return [fault for fault in freed if fault_traits(fault.fault).trigger_seconds and _has_free_target(fault)]
+def aimable_outages(faults: Sequence[FaultChoice]) -> list[FaultChoice]:
+    """Return the faults that separate a program's node from its peers, and that may be aimed at any node."""
+    outages = (_free_if_random(fault) for fault in faults if fault_traits(fault.fault).outage_phrase)
+    return [fault for fault in outages if fault_traits(fault.fault).trigger_seconds and _has_free_target(fault)]
 
 
 def _free_if_random(fault: FaultChoice) -> FaultChoice:

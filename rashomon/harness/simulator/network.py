@@ -42,6 +42,7 @@ import random
 from collections import Counter, deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from itertools import pairwise
 from typing import Any, Literal, NamedTuple, get_args
 
@@ -60,6 +61,7 @@ from rashomon.faults.cluster import (
 )
 from rashomon.faults.randomness import random_share_for, rng_for
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND, EventLoop
+from rashomon.harness.simulator.held_messages import MessageHolder, MessageInFlight
 from rashomon.harness.simulator.trace import Step, Trace
 from rashomon.harness.spec import SimulationSpec
 from rashomon.node.codec import decode
@@ -193,6 +195,7 @@ class VirtualNetwork:
         self._needs_names = trace is not None or bool(overrides) or settings.old_copies > 0 or settings.old_answers
         """Whether every message needs a name, even if it is delivered normally."""
         self._affected: dict[str, Counter[str]] = {delivery: Counter() for delivery in ("lost", "late", "duplicated")}
+        self._holder: MessageHolder | None = None
         self._conditions = dict.fromkeys(all_links(replicas), CLEAR)
         self.requests = {link: LinkDirection(link, "requests", settings) for link in self._conditions}
         self.responses = {link: LinkDirection(link, "responses", settings) for link in self._conditions}
@@ -282,6 +285,11 @@ class VirtualNetwork:
             copies.clear()
         for link, direction in self.requests.items():
             self._set_packet_faults(link, direction.packet_faults)
+
+    def allow_holding(self) -> MessageHolder:
+        """Return an object that can hold back the messages that replicas send from now on."""
+        self._holder, self._needs_names = MessageHolder(self._loop, self._affected), True
+        return self._holder
 
     def drop_overrides(self) -> None:
         """Discard the overrides that have not matched a message yet."""
@@ -407,7 +415,12 @@ class VirtualNetwork:
             arrival = queue.latest = arrival if arrival > queue.latest else queue.latest
         if delivery == "late" or condition_delay:
             self.delayed_until_ns = max(self.delayed_until_ns, arrival)
-        self._loop.call_at(arrival, self._arrive_named, direction, name, text, deliver, arguments)
+        if self._holder is not None and delivery == "on time" and direction.link.source != CLIENT:
+            arrive = partial(self._arrive_named, direction, name, text, deliver, arguments)
+            sent = {} if self._trace is None else self._trace.last_step()
+            self._holder.carry(MessageInFlight(direction.link, kind, arrival, arrive, sent))
+        else:
+            self._loop.call_at(arrival, self._arrive_named, direction, name, text, deliver, arguments)
         if self._old_copies_share and self.begun and direction.link.source != CLIENT:
             if message_type.sent_at + _RARE_AFTER_NS < self._loop.now:
                 self._loop.call_at(arrival, self.deliver_old_copies, direction.target)

@@ -99,7 +99,7 @@ class Simulation(ABC):
     """One run on a simulated cluster. A subclass starts the replicas, and adds the checks that suit them."""
 
     def __init__(
-        self, spec: RunSpec, controls: RunControls, cluster: BaseCluster, history: InMemoryHistory, send: SendOperation
+        self, spec: RunSpec, controls: RunControls, cluster: BaseCluster, history: InMemoryHistory, send: SendOperation, phases_class: type[Phases] = Phases
     ) -> None:
         self.spec = spec
         self.controls = controls
@@ -113,7 +113,7 @@ class Simulation(ABC):
             cluster, history, self.samples.extend if controls.statuses else None, controls.sample_seconds
         )
         self.workload = make_workload(spec)
-        self.phases = Phases(
+        self.phases = phases_class(
             spec,
             self.workload,
             cluster,

@@ -27,13 +27,14 @@ from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.executor import POLL_SECONDS, RemoteExecutor, as_rashomon_error
 from rashomon.harness.explore.shrink.budget import EXTRA_SECONDS, ShrinkBudget
 from rashomon.harness.explore.shrink.passes import Shrinker
-from rashomon.harness.explore.shrink.size import Progress, RunSize
+from rashomon.harness.explore.shrink.plans import PlanShrinker, similar_planned_runs
+from rashomon.harness.explore.shrink.size import MAX_PROGRAM_STEPS, Progress, RunSize
 from rashomon.harness.explore.shrink.to_scenario import as_scenario
 from rashomon.harness.explore.shrink.variations import generate_similar_run
 from rashomon.harness.explore.simulate_and_check import (
     FindingKind,
     RunFinding,
-    findings_of,
+    same_finding,
     simulate_and_check,
 )
 from rashomon.harness.simulator.run import SimulationResult, simulate
@@ -42,6 +43,7 @@ from rashomon.harness.spec import RunSpec
 # The fractions of the budget at which the search changes strategy; see `_ShrinkSearch.run`.
 _END_OF_ORIGINAL_RUN = 0.4
 _END_OF_SIMILAR_RUNS = 0.8
+_END_OF_PLANS = 0.9  # leaves time to shrink the scenario of the smallest plan
 _AFTER_FINDING_NS = 100_000_000  # simulated time after the finding, so that pending operations can complete
 _MAX_SECONDS_AFTER_LIMIT = 600.0  # lets a search finish its remaining simulations after its time is up
 _SIMILAR_RUNS_PER_SEARCH = 1_000_000  # more than a search can try, so that parallel searches never try the same run
@@ -101,7 +103,7 @@ def shrink(
     simulated, finding = _simulate_until_found(spec, kind, found_at_ns, deadline)
     search = _ShrinkSearch(spec, finding, budget, progress, min_replicas, search_number)
     scenario_run = spec if spec.scenario is not None else as_scenario(spec, simulated, finding.kind)
-    kept = finding if scenario_run is spec and finding.sentence else _same_finding(scenario_run, finding, deadline)
+    kept = finding if scenario_run is spec and finding.sentence else same_finding(scenario_run, finding, deadline)
     was_in_time = not deadline.is_set()
     budget.refund_elapsed_time()
     before = RunSize.from_spec(scenario_run)
@@ -190,13 +192,6 @@ def out_of_time_error(cancelled: bool, when: str) -> BaseException:
     return KeyboardInterrupt(when) if cancelled else RunFailed(f"the time limit was reached {when}: raise --time-limit")
 
 
-def _same_finding(spec: RunSpec, finding: RunFinding, interrupt: threading.Event) -> RunFinding | None:
-    """Simulate a run and return its first finding that reproduces `finding` (see `RunFinding.reproduces`), or None."""
-    return next(
-        (candidate for candidate in findings_of(spec, interrupt=interrupt) if candidate.reproduces(finding)), None
-    )
-
-
 class _ShrinkSearch:
     """Searches for the smallest run with a given kind of finding, among the original run and similar runs."""
 
@@ -217,6 +212,7 @@ class _ShrinkSearch:
         self._progress = progress
         self._min_replicas = min_replicas
         self._similar_runs = search_number * _SIMILAR_RUNS_PER_SEARCH
+        self._planned_runs = similar_planned_runs(spec, self._similar_runs, min_replicas)
 
     def shrinker(self, spec: RunSpec, finding: RunFinding) -> Shrinker:
         return Shrinker(spec, finding, self._budget, self._progress, self._min_replicas)
@@ -233,14 +229,18 @@ class _ShrinkSearch:
         keeps_setup = self._finding.kind.is_stall or self._finding.kind.is_about_performance
         use_similar_runs = self._spec.scenario is None and not keeps_setup
         best = original
+        if best is not None and self._spec.failover_plan is not None:
+            best = self._shrinker_for(self._spec, self._finding, size) or best
         if best is not None:
-            is_cheap = not self._spec.cluster_kind.runs_programs
-            best.shrink(_END_OF_ORIGINAL_RUN if use_similar_runs and is_cheap else 1.0)
-        while not self._budget.is_used_up() and not (best is not None and RunSize.from_spec(best.smallest).is_small):
+            best.shrink(_END_OF_ORIGINAL_RUN if use_similar_runs else 1.0)
+            if self._spec.cluster_kind.runs_programs and not (self._is_done(best) or next(self._planned_runs, None)):
+                best.shrink()  # without plans, a similar run of a program rarely has the finding
+        while not self._is_done(best):
             try_similar = use_similar_runs and (best is None or not self._budget.is_used_up(_END_OF_SIMILAR_RUNS))
             if try_similar:
-                self._progress(size if best is None else RunSize.from_spec(best.smallest), self._budget.attempts)
-                best = self._shrink_if_smaller(best, self._next_similar_run())
+                size = size if best is None else RunSize.from_spec(best.smallest)
+                self._progress(size, self._budget.attempts)
+                best = self._shrink_if_smaller(best, self._next_similar_run(size))
             if best is None or not best.minimal:
                 if try_similar:
                     continue
@@ -255,6 +255,13 @@ class _ShrinkSearch:
             best.shrink()
         return best
 
+    def _is_done(self, best: Shrinker | None) -> bool:
+        """Return whether the budget is used up, or the smallest run is small enough."""
+        if best is None or self._budget.is_used_up():
+            return self._budget.is_used_up()
+        size = RunSize.from_spec(best.smallest)
+        return size.steps <= MAX_PROGRAM_STEPS if self._spec.cluster_kind.runs_programs else size.is_small
+
     def _shrink_if_smaller(self, best: Shrinker | None, other: Shrinker | None) -> Shrinker | None:
         """Shrink `other` unless it is None, and return whichever of the two shrinkers has the smaller run."""
         if other is None:
@@ -265,19 +272,29 @@ class _ShrinkSearch:
         self.has_used_similar_run = True
         return other
 
-    def _next_similar_run(self) -> Shrinker | None:
+    def _next_similar_run(self, size: RunSize) -> Shrinker | None:
         """Generate the next similar run and return a shrinker for it, or None if the run or its scenario lacks the
         finding.
         """
         self._similar_runs += 1
         self._budget.attempts += 1
-        spec = generate_similar_run(self._spec, self._similar_runs, self._min_replicas)
-        interrupt = self._budget.interrupt()
-        if _same_finding(spec, self._finding, interrupt) is None:
-            return None
+        spec = next(self._planned_runs, None) or generate_similar_run(self._spec, self._similar_runs, self._min_replicas)
+        finding = same_finding(spec, self._finding, self._budget.interrupt())
+        return None if finding is None else self._shrinker_for(spec, finding, size)
+
+    def _shrinker_for(self, spec: RunSpec, finding: RunFinding, size: RunSize) -> Shrinker | None:
+        """Return a shrinker for the scenario of a run, or None if the scenario lacks the finding.
+
+        The run's plan, if it has one, is shrunk first. Meanwhile, the progress display shows `size`.
+        """
+        budget = self._budget
+        if spec.failover_plan is not None:
+            plans = PlanShrinker(spec, finding, budget, _END_OF_PLANS, lambda: self._progress(size, budget.attempts))
+            spec = plans.shrink(self._min_replicas)
         scenario_run = as_scenario(spec, simulate(spec, trace=True), self._finding.kind)
-        finding = _same_finding(scenario_run, self._finding, interrupt)
-        return None if finding is None else self.shrinker(scenario_run, finding)
+        extra_seconds = 0.0 if spec.failover_plan is None else EXTRA_SECONDS
+        kept = same_finding(scenario_run, self._finding, budget.interrupt(1.0, extra_seconds))
+        return None if kept is None else self.shrinker(scenario_run, kept)
 
 
 def _weight(size: RunSize) -> tuple[bool, int]:

@@ -77,6 +77,7 @@ def as_scenario(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | 
         "scenario": scenario,
         "nemesis": NemesisSpec(name="scenario", allowed=sorted(spec.allowed_faults)),
         "explore": None,
+        "failover_plan": None,
         "patient_final_reads": keeps_final_reads,
         "minimum_operations": 0,
         "duration_seconds": duration_seconds,

@@ -7,6 +7,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from rashomon.harness.checkers.liveness import DIED, observation
+from rashomon.harness.engine.phases import Phases
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.node_processes.process import VirtualTimeUnavailable
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND
@@ -16,6 +17,7 @@ from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime
 from rashomon.harness.simulator.programs.cluster import ProgramCluster
 from rashomon.harness.simulator.programs.hosting import open_hosting
 from rashomon.harness.simulator.programs.node import Node
+from rashomon.harness.simulator.programs.planned_run import PlanExecutor, PlannedPhases
 from rashomon.harness.simulator.recording import InMemoryHistory, WrittenHistory, write_lines
 from rashomon.harness.simulator.simulation import RunControls, Simulation, SimulationResult
 from rashomon.harness.simulator.trace import CompactTrace
@@ -69,7 +71,10 @@ class _ProgramSimulation(Simulation):
         cluster = ProgramCluster(world, self._hosting, spec, logs, cleanup)
         for node in cluster.nodes.values():
             node.on_output = controls.on_output
-        super().__init__(spec, controls, cluster, history, cluster.clients.send)
+        plan = spec.failover_plan
+        super().__init__(spec, controls, cluster, history, cluster.clients.send, PlannedPhases if plan else Phases)
+        if plan and isinstance(self.phases, PlannedPhases):
+            self.phases.executor = PlanExecutor(plan, world, self.phases, spec.duration_seconds)
 
     def run(self) -> None:
         try:
