@@ -100,6 +100,11 @@ class NodeProcess(ABC):
         """
         return 0
 
+    @property
+    def added_delay_ns(self) -> int:
+        """The sum of all delays that virtual time has imposed on threads that did not block or sleep."""
+        return 0
+
     def close_input(self) -> None:  # noqa: B027
         """Close the program's standard input, so that it exits and prints any output that it has not flushed."""
 
