@@ -24,7 +24,15 @@ import yaml
 
 def rashomon(directory: Path, *arguments: object) -> tuple[int, dict[str, Any], float]:
     """Run a command, and return its exit code, its JSON result and its CPU time. Its other output goes to `log.txt`."""
-    command = [sys.executable, "-m", "rashomon", *map(str, arguments), "--json", "--results", str(directory / "results")]
+    command = [
+        sys.executable,
+        "-m",
+        "rashomon",
+        *map(str, arguments),
+        "--json",
+        "--results",
+        str(directory / "results"),
+    ]
     before = os.times()
     with (directory / "log.txt").open("a") as log:
         completed = subprocess.run(command, stdout=subprocess.PIPE, stderr=log, check=False)
@@ -37,7 +45,11 @@ def measure(command: str, directory: Path, options: argparse.Namespace) -> str:
     program, *arguments = shlex.split(command)
     program = str(Path(program).absolute()) if "/" in program else program
     arguments = [str(Path(word).absolute()) if Path(word).is_file() else word for word in arguments]
-    campaign = {"systems": {"maelstrom": {"bin": program, "args": arguments}}, "workloads": "lin-kv", **options.campaign}
+    campaign = {
+        "systems": {"maelstrom": {"bin": program, "args": arguments}},
+        "workloads": "lin-kv",
+        **options.campaign,
+    }
     path, latest = directory / "campaign.yaml", directory / "results" / "latest"
     path.write_text(yaml.safe_dump(campaign))
     limits = ("--minutes", options.minutes, "--seed", options.seed, "--jobs", 1)

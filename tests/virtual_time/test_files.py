@@ -106,3 +106,24 @@ def test_the_harness_keeps_no_descriptors_and_regains_its_cpus(start: Start) -> 
         node.process.kill()
     assert len(set(Path("/proc/self/fd").iterdir())) <= len(descriptors)
     assert os.sched_getaffinity(0) == cpus
+
+
+@pytest.mark.slow
+def test_edge_cases_have_the_results_of_the_manual_pages(start: Start) -> None:
+    source = """
+        import ctypes, errno
+        def attempt(function, *arguments, **options):
+            try: print(function(*arguments, **options))
+            except OSError as error: print(errno.errorcode[error.errno])
+        (reader, _), (_, writer) = os.pipe(), os.pipe()
+        attempt(os.readv, reader, [bytearray()])
+        attempt(os.splice, reader, writer, 1, flags=os.SPLICE_F_NONBLOCK)
+        ctypes.CDLL(None, use_errno=True).recv(reader, b"x", 1, 0); print(errno.errorcode[ctypes.get_errno()])
+        attempt(os.getrandom, 1, 64)
+        attempt(os.sched_getaffinity, os.getpid() + 1000)
+        attempt(os.setpgid, 0, -1)
+        attempt(os.setpgid, 0, 0)
+        os.symlink("/sys/fs/cgroup", "link"); attempt(os.readlink, "link")
+    """
+    expected = ["0", "EAGAIN", "ENOTSOCK", "EINVAL", "ESRCH", "EINVAL", "EPERM", "/sys/fs/cgroup"]
+    assert start(python(source)).run() == expected

@@ -50,6 +50,7 @@ _NODES_WITHOUT_MINORITY = 3  # a leader and any follower are a majority
 _MAX_CLIENTS = 200
 _MAX_FINAL_KEYS = 12
 _MAX_READS_IN_A_ROW = 100
+_SLOW_ELECTION_SECONDS = 5.0
 _RESTART_SECONDS = 0.03
 _WORKLOAD_OPTIONS = {"shared_keys": (1, 3, 12, 12, 12, 12), "values": (1000,), "write": (4.0,), "cas": (0.5, 0.5, 4.0)}
 
@@ -111,17 +112,18 @@ class _Planner:
         self._only_isolates = bool(partitions) and self._chance(0.75)
         self._outages = partitions if self._only_isolates else outages
         self._kills = [fault for fault in outages if fault_traits(fault.fault).kills_target and self._chance(0.5)]
-        may_delay = any(getattr(FAULTS[fault.fault], "kind", None) == "late" for fault in faults)
-        self._share_held = rng.choice((0.0, 0.0, 0.3, 0.6)) * may_delay
-        self._share_contested = rng.choice((0.0, 0.0, 0.4)) * may_delay
+        self._may_delay = any(getattr(FAULTS[fault.fault], "kind", None) == "late" for fault in faults)
+        self._share_held = rng.choice((0.0, 0.0, 0.3, 0.6)) * self._may_delay
+        self._share_contested = rng.choice((0.0, 0.0, 0.3))
         self._share_served = rng.choice((0.2, 0.5, 0.9))
         self._share_rejoined = rng.choice((0.0, 0.0, 0.3, 0.7))
         self._share_forwarded = rng.choice((0.0, 0.0, 0.3))
         self._share_of_bursts = rng.choice((0.0, 0.0, 0.0, 0.3))
 
     def rounds(self) -> Iterator[list[PlanStep]]:
-        for _ in range(self._rng.choice(_ROUNDS)):
-            if self._chance(self._share_contested):
+        for number in range(self._rng.choice(_ROUNDS)):
+            # In the first election, all logs are equal, so no candidate is rejected for its log.
+            if self._may_delay and self._chance(self._share_contested if number else 0.25):
                 yield from self._contest_election()
             else:
                 yield list(self._lead_and_fail())
@@ -133,18 +135,20 @@ class _Planner:
         """Cut off a candidate, and hold back its requests or its votes until the other nodes have elected a leader."""
         holds_votes = self._chance(0.5)
         steps: list[PlanStep] = [self._wait("candidate", _MAX_ELECTION / 2)]
+        if self._chance(0.2):  # an election may have two phases, as with a pre-vote
+            steps.append(self._wait("candidate", 4 * self._hop))
         if holds_votes:
             steps.append(self._wait("vote", 4 * self._hop))
         steps += [HoldStep(node="candidate"), RepairStep(do="heal"), self._outage("candidate")]
-        steps.append(self._wait("leader", _MAX_ELECTION))
+        steps.append(self._wait_for_leader())
         if self._chance(0.8 if holds_votes else 0.2):
             steps += self._updates(_UPDATES)
             steps.append(self._wait("time", self._rng.uniform(0.2, 1.5)))  # the candidate may begin another election
         yield [*steps, *self._depose_leader()]
-        yield [self._wait("leader", _MAX_ELECTION), *self._serve_requests(), *self._depose_leader()]
+        yield [self._wait_for_leader(), *self._serve_requests(), *self._depose_leader()]
 
     def _lead_and_fail(self) -> Iterator[PlanStep]:
-        yield self._wait("leader", _MAX_ELECTION)
+        yield self._wait_for_leader()
         if self._chance(self._share_rejoined):
             yield from self._rejoin()
         if self._chance(self._share_served):
@@ -191,17 +195,20 @@ class _Planner:
             yield self._wait("time", self._rng.uniform(0.1, 0.6))
 
     def _replicate(self) -> Iterator[PlanStep]:
-        """Let a leader exchange a few messages without giving it a request."""
+        """Let a leader exchange a few messages without giving it an update."""
         for _ in range(self._rng.choice((1, 2, 2, 3, 4, 6))):
             yield self._wait("deliver", _MAX_RESPONSE)
+        if self._chance(0.25):
+            yield from self._reads("leader", 4)
+            yield self._wait("responses", _MAX_RESPONSE)
 
     def _rejoin(self) -> Iterator[PlanStep]:
         yield RepairStep(do="heal")
-        if (self._share_held or self._share_contested) and self._chance(0.8):
+        if self._may_delay and self._chance(0.85):
             yield RepairStep(do="release")
 
     def _final_reads(self) -> Iterator[PlanStep]:
-        yield self._wait("leader", _MAX_ELECTION)
+        yield self._wait_for_leader()
         yield self._wait("time", 8 * self._hop)
         yield from self._updates((0, 1))  # some leaders serve reads only once they have committed an entry
         yield self._wait("responses", _MAX_RESPONSE)
@@ -218,7 +225,9 @@ class _Planner:
 
     def _updates(self, counts: Sequence[int]) -> Iterator[RequestStep]:
         for _ in range(self._rng.choice(_BURSTS if self._chance(self._share_of_bursts) else counts)):
-            yield RequestStep(node="follower" if self._chance(self._share_forwarded) else "leader", **self._next_update())
+            yield RequestStep(
+                node="follower" if self._chance(self._share_forwarded) else "leader", **self._next_update()
+            )
 
     def _next_update(self) -> Operation:
         """Return the workload's next update, adapted as if all earlier updates had succeeded."""
@@ -235,6 +244,10 @@ class _Planner:
         for key in islice(dict.fromkeys(reversed(self._keys)), key_count):
             for read in self._workload.final_operations([key], self._nodes)[:1]:
                 yield RequestStep(node=node, **read.operation)
+
+    def _wait_for_leader(self) -> WaitStep:
+        # The first election can be much faster than later ones. After a one-way partition, there may be no election.
+        return self._wait("leader", max(_MAX_ELECTION, self._only_isolates * _SLOW_ELECTION_SECONDS / self._unit))
 
     def _wait(self, event: AwaitedEvent, elections: float) -> WaitStep:
         return WaitStep(until=event, seconds=round(elections * self._unit, 6))

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Sequence
-from contextlib import suppress
 from itertools import pairwise
 
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.fault_catalog import fault_traits
+from rashomon.harness.runs.real_time_checks import rule_out_crash, rule_out_failed_start
 from rashomon.harness.simulator.event_loop import SECOND
-from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime, with_clock
+from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime
 from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec import ExploreSpec, FaultChoice, FaultStream, NemesisSpec, RunSpec
 from rashomon.harness.systems.by_name import make_system
@@ -57,9 +57,9 @@ def learn_from_trial(case: RunSpec) -> RunSpec:
     except RashomonError:
         pass
     if result is None or result.seconds["setup"] is None:
-        if not _starts(trial) and _starts(with_clock(trial, "real")):
-            raise NeedsRealTime("the program did not start in virtual time")
+        rule_out_failed_start(trial)
         return case
+    rule_out_crash(trial, result)
     types = sorted(name for name in result.coverage["sent"] if name.isprintable() and name.strip())
     learned = {
         "message_types": types,
@@ -118,12 +118,6 @@ def _trial_run(case: RunSpec) -> RunSpec:
             "clients": case.clients.model_copy(update={"rate_per_second": _TRIAL_RATE_PER_SECOND}),
         }
     )
-
-
-def _starts(spec: RunSpec) -> bool:
-    with suppress(RashomonError):
-        return simulate(spec, until_ns=0).seconds["setup"] is not None
-    return False
 
 
 def describe_program_search(case: RunSpec) -> str:

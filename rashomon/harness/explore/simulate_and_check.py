@@ -17,6 +17,7 @@ from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage, count_configuration, count_events
 from rashomon.harness.explore.generate_run import generate_run
 from rashomon.harness.history.validate import validate
+from rashomon.harness.runs.real_time_checks import rule_out_crash, rule_out_delays
 from rashomon.harness.simulator.programs.mistakes import ProgramMistake
 from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.spec import RunSpec
@@ -108,6 +109,9 @@ def explore_run(case: RunSpec, seed: int) -> ExploredRun:
     count_configuration(coverage, spec)
     try:
         simulated = simulate(spec)
+        if spec.cluster_kind.runs_programs:
+            rule_out_delays(spec, simulated)
+            rule_out_crash(spec, simulated)
     except RunFailed as error:
         return ExploredRun(undecided=(str(error),), coverage=coverage, seconds=time.monotonic() - began)
     count_events(coverage, simulated)
@@ -137,6 +141,7 @@ def findings_of(
     """
     try:
         simulated = simulate(spec, stop_at_violation=stop_at_violation, statuses=False, interrupt=interrupt)
+        rule_out_delays(spec, simulated, interrupt)
         findings = check_run(spec, simulated, interrupt)[0]
     except (BadInput, ProgramMistake, RunFailed):
         return ()

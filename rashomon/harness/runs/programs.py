@@ -7,13 +7,13 @@ from __future__ import annotations
 
 import math
 import time
-from contextlib import suppress
 from contextvars import ContextVar
 from functools import cached_property
 from itertools import zip_longest
 
 from rashomon.harness.engine.phases import show_phase
 from rashomon.harness.errors import MissingAbility, RashomonError
+from rashomon.harness.runs.real_time_checks import rule_out_crash, rule_out_delays, rule_out_failed_start
 from rashomon.harness.runs.simulated import SimulatedRun, simulate_here
 from rashomon.harness.simulator.event_loop import SECOND
 from rashomon.harness.simulator.programs.clock_choice import (
@@ -107,7 +107,7 @@ class ProgramRun(SimulatedRun):
                 recorded = self._simulate_and_record()
             except ProgramMistake:
                 if not self._transcript.has_stdout:
-                    self._rule_out_tracer()
+                    rule_out_failed_start(self.spec, self.interrupt)
                 raise
         else:
             recorded = self._simulate(self.spec, self.progress, self.interrupt)
@@ -115,7 +115,10 @@ class ProgramRun(SimulatedRun):
             if recorded.trace is not None:
                 write_trace(self.directory, recorded.trace)
         if recorded.seconds["setup"] is None:
-            self._rule_out_tracer()
+            rule_out_failed_start(self.spec, self.interrupt)
+        else:
+            rule_out_delays(self.spec, recorded, self.interrupt)
+            rule_out_crash(self.spec, recorded, self.interrupt)
         self._recorded = recorded
         self._record_durations(recorded)
 
@@ -130,17 +133,6 @@ class ProgramRun(SimulatedRun):
         self._transcript.add(loop_ns, node, stream, data)
         if self._end_of_grace + MAX_SLOWDOWN * loop_ns / SECOND < time.thread_time():
             raise NeedsRealTime("the nodes are so busy that virtual time was slower")
-
-    def _rule_out_tracer(self) -> None:
-        """Raise `NeedsRealTime` if programs that did not start in virtual time do start in real time."""
-        if self.interrupt.is_set():
-            return
-        setup_seconds = None
-        with suppress(RashomonError):
-            probe = simulate(with_clock(self.spec, "real"), until_ns=0, interrupt=self.interrupt)
-            setup_seconds = probe.seconds["setup"]
-        if setup_seconds is not None:
-            raise NeedsRealTime("the program did not start in virtual time")
 
     # ---- the second run
 

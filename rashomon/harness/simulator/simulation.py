@@ -73,6 +73,8 @@ class SimulationResult:
     """The faults in the part of a long run that `trace` no longer contains. See `Trace.dropped_faults`."""
     crash_signature: str = ""
     """The words that identify the error with which a program crashed, or an empty string."""
+    added_delay_ns: int = 0
+    """The longest total time by which virtual time delayed a program that was ready for requests."""
 
     @property
     def first_success_ns(self) -> int:
@@ -99,7 +101,13 @@ class Simulation(ABC):
     """One run on a simulated cluster. A subclass starts the replicas, and adds the checks that suit them."""
 
     def __init__(
-        self, spec: RunSpec, controls: RunControls, cluster: BaseCluster, history: InMemoryHistory, send: SendOperation, phases_class: type[Phases] = Phases
+        self,
+        spec: RunSpec,
+        controls: RunControls,
+        cluster: BaseCluster,
+        history: InMemoryHistory,
+        send: SendOperation,
+        phases_class: type[Phases] = Phases,
     ) -> None:
         self.spec = spec
         self.controls = controls

@@ -92,6 +92,7 @@ class ThreadDispatcher:
     def _wait_for_next_slice(self, thread: TracedThread) -> Iterator[None]:
         """Park a thread for a moment. The moment grows while the program stays busy, so that it costs little real time."""
         end_ns = self._program.clock.monotonic_ns + self._preemption_ns
+        self._program.added_delay_ns += self._preemption_ns
         self._slice_end_ns = end_ns + _SLICE_NS
         self._preemption_ns = min(2 * self._preemption_ns, _LONGEST_PREEMPTION_NS)
         self._stops_left = _STOPS_PER_SLICE

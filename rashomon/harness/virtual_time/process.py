@@ -130,6 +130,10 @@ class VirtualProcess(NodeProcess):
     def busy_waiting_ns(self) -> int:
         return max((thread.total_poll_delay_ns for thread in self._program.threads.values()), default=0)
 
+    @property
+    def added_delay_ns(self) -> int:
+        return self._program.added_delay_ns
+
     def pause(self) -> None:
         self._paused = True  # all threads are stopped between two calls of `advance` anyway
 

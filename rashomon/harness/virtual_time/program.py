@@ -58,6 +58,8 @@ class TracedProgram:
         self.scheduler = ThreadScheduler(self.clock, launch.seed)
         self.pipes = StandardPipes(launch.on_stdout, launch.on_stderr)
         self.exit_code: int | None = None
+        self.added_delay_ns = 0
+        """The sum of the delays for polling and of the preemptions of all threads."""
 
         self.harness_id = self._last_id = self.random.choice(_FIRST_IDS)
         """The virtual ID of the first process's parent."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -13,12 +14,14 @@ from inline_snapshot import snapshot
 from rashomon.harness.cli import doctor
 from rashomon.harness.cli.main import main
 from rashomon.harness.errors import MissingAbility
+from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs import programs
+from rashomon.harness.runs.real_time_checks import rule_out_delays
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.simulator.programs.clock_choice import prefer_virtual_time
+from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime, prefer_virtual_time
 from rashomon.harness.simulator.programs.transcript import Transcript
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.virtual_time import support, watchdog
@@ -29,6 +32,25 @@ pytestmark = needs_tracer
 HEAVY = {"clients": {"rate_per_second": 1000}}
 IS_VIRTUAL = "'TracerPid:\\t0' not in open('/proc/self/status').read()"
 COUNT_RUNS = "with open(__file__ + '.runs', 'a') as runs: runs.write('x'); os.write(2, b'run %d\\n' % runs.tell())"
+LATE_GOSSIP = """
+import _thread, json, os, sys, time
+def send(dest, **body):
+    os.write(1, json.dumps({"src": name, "dest": dest, "body": body}).encode() + b"\\n")
+def gossip():
+    while True:
+        time.sleep(0.05)
+        DELAY
+        send("n1" if name == "n0" else "n0", type="gossip", elements=list(elements))
+elements = set()
+for message in map(json.loads, sys.stdin):
+    name, body = message["dest"], message["body"]
+    elements.update([body["element"]] if "element" in body else body.get("elements", ()))
+    if body["type"] == "init":
+        _thread.start_new_thread(gossip, ())
+    if "msg_id" in body:
+        fields = {"value": list(elements)} if body["type"] == "read" else {}
+        send(message["src"], type=body["type"] + "_ok", in_reply_to=body["msg_id"], **fields)
+"""
 
 
 def write_node(directory: Path, at_start: str = "", at_echo: str = "") -> None:
@@ -104,6 +126,33 @@ def test_a_thread_that_spins_in_mid_run_causes_a_fallback(tmp_path: Path, monkey
 def test_a_program_that_starts_only_in_real_time_is_not_blamed(tmp_path: Path, failure: str) -> None:
     write_node(tmp_path, f"if {IS_VIRTUAL}: {failure}")
     assert_fell_back(run_node(tmp_path, replicas=1), "did not start in virtual time")
+
+
+@pytest.mark.slow
+def test_a_crash_that_happens_only_in_virtual_time_is_not_blamed(tmp_path: Path) -> None:
+    write_node(tmp_path, at_echo=f"if {IS_VIRTUAL}: os._exit(1)")
+    assert_fell_back(run_node(tmp_path, replicas=1), "crashes with every seed in virtual time")
+
+
+@pytest.mark.slow
+def test_a_crash_with_both_clocks_is_a_replayable_violation(tmp_path: Path) -> None:
+    write_node(tmp_path, at_echo="os._exit(1)")
+    result = run_node(tmp_path, replicas=1)
+    assert (result.verdict, result.system.options["clock"], result.replayable) == ("violation", "virtual", True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("delay", "is_excused"), [("for _ in range(3000): os.sched_yield()", True), ("time.sleep(1)", False)]
+)
+def test_late_gossip_is_excused_only_if_virtual_time_delayed_it(tmp_path: Path, delay: str, is_excused: bool) -> None:
+    write_program(tmp_path / "node.py", f"#!{PYTHON} -IS\n{LATE_GOSSIP.replace('DELAY', delay)}")
+    spec = spec_of(tmp_path, replicas=2, workloads={"g-set": {"quiet_seconds": 0.2}}, duration_seconds=0.3)
+    spec = spec.model_copy(update={"patient_final_reads": False})
+    simulated = simulate(spec)
+    assert check_run(spec, simulated)[0]
+    with pytest.raises(NeedsRealTime, match="polled without sleeping") if is_excused else nullcontext():
+        rule_out_delays(spec, simulated)
 
 
 @pytest.mark.slow

@@ -19,6 +19,7 @@ from rashomon.harness.explore.shrink.budget import ShrinkBudget
 from rashomon.harness.explore.shrink.size import MAX_PROGRAM_STEPS
 from rashomon.harness.explore.simulate_and_check import RunFinding, same_finding
 from rashomon.harness.failover_spec import FailoverPlan, FaultStep, HoldStep, PlanStep, RequestStep
+from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime
 from rashomon.harness.spec import FaultChoice, RunSpec, SimulationSpec
 from rashomon.harness.workloads import WORKLOADS
@@ -51,7 +52,9 @@ class PlanShrinker:
         with suppress(BudgetUsedUp):
             while len(self._plan.rounds) > 1 and self._try_without(self._plan.rounds[-1]):
                 pass
-            self._try(self._smallest.model_copy(update={"replicas": replicas, "names": self._smallest.names[:replicas]}))
+            self._try(
+                self._smallest.model_copy(update={"replicas": replicas, "names": self._smallest.names[:replicas]})
+            )
             self._remove_in_order()
             while self._size > MAX_PROGRAM_STEPS and len(self._rejected) < _MAX_FAILURES:
                 removed = self._choose_steps()
@@ -125,7 +128,16 @@ def similar_planned_runs(spec: RunSpec, first_number: int, min_replicas: int) ->
     """Yield runs with random plans that use the run's kinds of faults. There are none if the program has no leader."""
     if not (spec.cluster_kind.runs_programs and spec.allowed_faults) or spec.replicas < MIN_REPLICAS:
         return
-    faults = [FaultChoice(fault=name) for name in sorted(spec.allowed_faults)]
+    faults = [choice for stream in spec.nemesis.streams for choice in stream.choices]
+    # Options that the campaign does not state were chosen at random.
+    faults = [
+        fault.model_copy(
+            update={"options": {name: value for name, value in fault.options.items() if name in fault.stated}}
+        )
+        for fault in faults
+    ]
+    names = [name for name in sorted(spec.allowed_faults) if fault_traits(name).category == "message"]
+    faults += [FaultChoice(fault=name) for name in names + (spec.failover_plan.faults if spec.failover_plan else [])]
     nemesis = spec.nemesis.model_copy(update={"allowed": sorted(spec.allowed_faults)})
     clients = spec.clients.model_copy(update={"concurrency": min(spec.clients.concurrency, 2 * spec.replicas)})
     changes = {"failover_plan": None, "simulation": SimulationSpec(), "nemesis": nemesis, "clients": clients}
@@ -136,7 +148,9 @@ def similar_planned_runs(spec: RunSpec, first_number: int, min_replicas: int) ->
     for number in count(first_number):
         rng = random.Random(f"{spec.seed}/planned/{number}")
         replicas = min(spec.replicas, max(min_replicas, rng.choice((MIN_REPLICAS, MIN_REPLICAS, spec.replicas))))
-        run = case.model_copy(update={"seed": rng.randrange(_SEEDS), "replicas": replicas, "names": spec.names[:replicas]})
+        run = case.model_copy(
+            update={"seed": rng.randrange(_SEEDS), "replicas": replicas, "names": spec.names[:replicas]}
+        )
         if case.explore is None or (planned := with_failover_plan(run, faults, case.explore)) is None:
             return
         yield planned

@@ -278,7 +278,9 @@ class _ShrinkSearch:
         """
         self._similar_runs += 1
         self._budget.attempts += 1
-        spec = next(self._planned_runs, None) or generate_similar_run(self._spec, self._similar_runs, self._min_replicas)
+        spec = next(self._planned_runs, None) or generate_similar_run(
+            self._spec, self._similar_runs, self._min_replicas
+        )
         finding = same_finding(spec, self._finding, self._budget.interrupt())
         return None if finding is None else self._shrinker_for(spec, finding, size)
 

@@ -57,6 +57,8 @@ class Node:
         """The time at which the node last printed a line to its standard output."""
         self.was_stopped = False
         """Whether the node was ever killed or paused."""
+        self.added_delay_ns = 0
+        """The total time by which virtual time has delayed the node for busy waiting, except during its setup."""
         self.deaths: list[Death] = []
         self.partial_line = bytearray()
         """The program's output since its last newline."""
@@ -218,7 +220,10 @@ class Node:
         self._is_advance_scheduled = False
         if self._process is None:
             return
-        wake_ns = self._process.advance(self._loop.now)
+        process, earlier_delay_ns = self._process, self._process.added_delay_ns
+        wake_ns = process.advance(self._loop.now)
+        if self.is_ready:
+            self.added_delay_ns += process.added_delay_ns - earlier_delay_ns
         if wake_ns is not None and self._process.busy_waiting_ns > _LONG_POLLING_NS:
             self._last_polling_ns = self._loop.now
             self._check_busy_waiting(self._process)

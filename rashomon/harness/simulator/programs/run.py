@@ -176,6 +176,11 @@ class _ProgramSimulation(Simulation):
 
     # ---- the result
 
+    def result(self) -> SimulationResult:
+        result = super().result()
+        result.added_delay_ns = max(node.added_delay_ns for node in self.cluster.nodes.values())
+        return result
+
     def crash_signature(self) -> str:
         return next((error_signature(node.log.tail) for node in self.cluster.nodes.values() if node.deaths), "")
 

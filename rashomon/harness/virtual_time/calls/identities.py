@@ -58,14 +58,23 @@ def _set_tid_address(call: SystemCall) -> int:
 
 
 def _setpgid(call: SystemCall) -> int:
+    if int32(call.arguments[1]) < 0:
+        return -errno.EINVAL
     process = _named_process(call)
-    process.group_id = int32(call.arguments[1]) or process.virtual_id
+    if process is not call.process and process.parent is not call.process:
+        return -errno.ESRCH
+    group_id = int32(call.arguments[1]) or process.virtual_id
+    groups = {other.group_id for other in call.program.processes.values() if other.session_id == process.session_id}
+    is_in_session = process.session_id == call.process.session_id and group_id in {process.virtual_id, *groups}
+    if process.session_id == process.virtual_id or not is_in_session:
+        return -errno.EPERM
+    process.group_id = group_id
     return 0
 
 
 def _setsid(call: SystemCall) -> int:
     process = call.process
-    if process.group_id == process.virtual_id:
+    if any(other.group_id == process.virtual_id for other in call.program.processes.values()):
         return -errno.EPERM
     process.group_id = process.session_id = process.virtual_id
     return process.session_id

@@ -20,6 +20,7 @@ CPU_COUNT = 2
 MEMORY_BYTES = 4 << 30
 
 _CPU_MASK_SIZE = 8
+_GETRANDOM_FLAGS = 0x7  # GRND_NONBLOCK, GRND_RANDOM and GRND_INSECURE
 _SYSINFO = (
     "q3QQQ4QH6xQQI4x"  # uptime, loads, totalram, freeram, 4 other sizes, procs, 2 other sizes, mem_unit; sysinfo(2)
 )
@@ -63,13 +64,17 @@ HIDDEN_PATHS = (
 
 
 def _getrandom(call: SystemCall) -> int:
+    if linux.int32(call.arguments[2]) & ~_GETRANDOM_FLAGS:
+        return -errno.EINVAL
     return fill_randomly(call, [(call.arguments[0], call.arguments[1])])
 
 
 def _sched_getaffinity(call: SystemCall) -> int:
-    _, size, address, *_ = call.arguments
+    thread_id, size, address, *_ = call.arguments
     if linux.int32(size) < _CPU_MASK_SIZE:
         return -errno.EINVAL
+    if linux.int32(thread_id) and call.program.real_id(linux.int32(thread_id)) is None:
+        return -errno.ESRCH
     call.memory.pack("Q", address, (1 << CPU_COUNT) - 1)
     return _CPU_MASK_SIZE
 

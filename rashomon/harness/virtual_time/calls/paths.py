@@ -35,6 +35,7 @@ _PATH_ARGUMENTS: dict[int, tuple[int, ...]] = {
 }
 """For each call, the indexes of the arguments that are paths."""
 _WITHOUT_DIRECTORY_DESCRIPTOR = (Syscall.RENAME, Syscall.LINK, Syscall.SYMLINK, Syscall.INOTIFY_ADD_WATCH)
+_SYMLINK_CALLS = (Syscall.SYMLINK, Syscall.SYMLINKAT)
 _AT_FDCWD = -100
 
 
@@ -63,6 +64,8 @@ def translate_paths(call: SystemCall) -> list[int]:
     for slot, index in enumerate(_PATH_ARGUMENTS[call.number]):
         if arguments[index]:
             path = call.memory.read_path(arguments[index])
+            if slot == 0 and call.number in _SYMLINK_CALLS and not path.startswith(VIRTUAL_DIRECTORY):
+                continue  # the target of a link is stored without being looked up
             if path.startswith(VIRTUAL_DIRECTORY[1:]) and _starts_at_root(call, index):
                 path = b"/" + path
             if (real_path := _real_path(call.program, path)) != path:

@@ -34,6 +34,8 @@ _CHUNK_SIZE = 1 << 20
 _READABLE = POLLIN | POLLHUP | POLLERR
 _WRITABLE = POLLOUT | POLLHUP | POLLERR
 _FLAGS_ARGUMENT: dict[int, int] = {Syscall.RECVFROM: 3, Syscall.SENDTO: 3, Syscall.RECVMSG: 2, Syscall.SENDMSG: 2}
+_SOCKET_READS = frozenset({Syscall.RECVFROM, Syscall.RECVMSG, Syscall.ACCEPT, Syscall.ACCEPT4})
+_SPLICE_F_NONBLOCK = 0x2
 _USES_NETWORK = "the program uses a network socket, or a socket to something outside itself"
 
 
@@ -109,9 +111,13 @@ def _read(call: SystemCall) -> int | WaitingResult | None:
     file = call.process.descriptors.get(int32(call.arguments[0]))
     if file is None or file.kind is OpenFileKind.STORAGE:
         return None
+    if call.number in _SOCKET_READS and file.kind is not OpenFileKind.SOCKET:
+        return -errno.ENOTSOCK
     if file.kind is OpenFileKind.RANDOM:
         return fill_randomly(call, _buffers(call))
     if call.number == Syscall.PREAD64 or (call.number == Syscall.READ and not call.arguments[2]):
+        return None
+    if call.number == Syscall.READV and not any(size for _, size in _buffers(call)):
         return None
     _reject_outside_fifo(call, file)
     return _read_when_ready(call, file)
@@ -163,12 +169,22 @@ def _write(call: SystemCall) -> int | WaitingResult | None:
         with _as_socket(file) as wrapper:
             if wrapper.family not in (_AF_UNIX, _AF_NETLINK):  # the kernel responds to netlink requests at once
                 raise VirtualTimeUnavailable(_USES_NETWORK)
+        if _destination(call)[2:].startswith(VIRTUAL_DIRECTORY + b"/"):
+            raise VirtualTimeUnavailable("the program sends a datagram to a Unix socket by its absolute path")
     elif call.number in _FLAGS_ARGUMENT:
         return -errno.ENOTSOCK
     if receiver := call.program.pipes.receivers_by_file.get(file.identity):
         return _deliver(call, receiver)
     _reject_outside_fifo(call, file)
     return _write_all(call, file) if _may_block(call, file) else None
+
+
+def _destination(call: SystemCall) -> bytes:
+    """Return the socket address that a call sends to, which is empty if the call names none."""
+    address, size = call.arguments[4:6] if call.number == Syscall.SENDTO else (0, 0)
+    if call.number == Syscall.SENDMSG:
+        address, size = call.memory.unpack("QI", call.arguments[1])
+    return call.memory.read(address, min(size & 0xFFFFFFFF, _SOCKADDR_UN_SIZE)) if address else b""
 
 
 def _deliver(call: SystemCall, receiver: OnOutput) -> int:
@@ -239,7 +255,9 @@ def _splice(call: SystemCall) -> WaitingResult:
     if call.number in (Syscall.SPLICE, Syscall.TEE):
         number = int32(call.arguments[0])
         if (file := call.process.descriptors.get(number)) and os.get_blocking(file.descriptor):
-            yield from wait_until(call, None, files={number: _READABLE})
+            flags = call.arguments[5 if call.number == Syscall.SPLICE else 3]
+            is_poll = flags & _SPLICE_F_NONBLOCK and file.kind is not OpenFileKind.SOCKET
+            yield from wait_until(call, call.program.clock.after(0) if is_poll else None, files={number: _READABLE})
     return None
 
 

@@ -64,9 +64,9 @@ def wait_until(
         end_ns = NEVER if deadline is None else max(start_ns, clock.to_monotonic(deadline))
         if first_check:
             first_check = False
-            thread.added_delay_ns = max(
-                minimum_delay_ns, _delay_for_polling(thread, end_ns - start_ns + minimum_delay_ns)
-            )
+            polling_delay_ns = _delay_for_polling(thread, end_ns - start_ns + minimum_delay_ns)
+            thread.added_delay_ns = max(minimum_delay_ns, polling_delay_ns)
+            call.program.added_delay_ns += polling_delay_ns
         if end_ns + thread.added_delay_ns <= clock.monotonic_ns:
             return WaitEnd.TIMED_OUT
         thread.wake_at_ns, thread.watched_files = end_ns + thread.added_delay_ns, watched

@@ -6,6 +6,7 @@
 //	no-forwarding    a follower rejects requests, instead of forwarding them to the leader
 //	small-batches    a message carries at most two entries
 //	lazy             the leader sends entries only with its heartbeats
+//	drops-requests   a deposed leader never responds to its pending requests
 //	slow             all timeouts are four times as long
 //
 // Bugs:
@@ -37,7 +38,7 @@ import (
 const (
 	knownWords = ` no-op no-forwarding small-batches lazy slow local-reads early-commit commits-old-terms ` +
 		`votes-for-any-log votes-for-longer votes-twice counts-old-votes always-truncates ignores-prev-term ` +
-		`obeys-old-leader keeps-match-index replies-by-index `
+		`obeys-old-leader keeps-match-index replies-by-index drops-requests `
 	unavailable = 11
 )
 

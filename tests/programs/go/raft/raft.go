@@ -79,6 +79,9 @@ func (r *raft) handle(messageType string, handler func(string, peerMessage)) {
 			if r.role == leader {
 				r.postponeElection()
 			}
+			if enabled["drops-requests"] {
+				r.pending = map[int]request{}
+			}
 			r.role, r.term, r.votedFor, r.leader = follower, body.Term, "", ""
 		}
 		handler(message.Src, body)

@@ -1,0 +1,82 @@
+"""Rules out virtual time as the cause of a program's failure. Each check raises `NeedsRealTime` if it cannot."""
+
+from __future__ import annotations
+
+import threading
+from contextlib import suppress
+
+from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
+from rashomon.harness.checkers import CHECKERS
+from rashomon.harness.checkers.checker import CheckerTraits, Limits
+from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS
+from rashomon.harness.errors import RashomonError
+from rashomon.harness.simulator.event_loop import SECOND
+from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime, needs_virtual_time, with_clock
+from rashomon.harness.simulator.run import SimulationResult, simulate
+from rashomon.harness.spec import RunSpec
+from rashomon.harness.workloads import WORKLOADS
+from rashomon.node.registry import declared_traits
+
+_OTHER_SEEDS = 3
+_REAL_TIME_TRIES = 2
+_CRASH_MARGIN_SECONDS = 2.0
+_HARMLESS_DELAY_NS = SECOND // 10
+"""The total delay for busy waiting that a node may have had. A real machine delays a process for this long too."""
+
+
+def rule_out_failed_start(spec: RunSpec, interrupt: threading.Event | None = None) -> None:
+    """Check a program that did not start in virtual time: it must not start in real time either."""
+    if not _starts(spec, interrupt) and _starts(with_clock(spec, "real"), interrupt):
+        raise NeedsRealTime("the program did not start in virtual time")
+
+
+def rule_out_crash(spec: RunSpec, simulated: SimulationResult, interrupt: threading.Event | None = None) -> None:
+    """Check a run in which a node may have crashed.
+
+    A crash that needs a certain timing rarely repeats in real time, and rarely with another seed. Virtual time is
+    therefore suspected only if the program crashes with every seed, but not in real time. A scenario fixes the timing,
+    so this test does not apply to it.
+    """
+    if not _has_crash(simulated) or spec.scenario is not None or needs_virtual_time(spec):
+        return
+    until_ns = round((2 * simulated.virtual_seconds + _CRASH_MARGIN_SECONDS) * SECOND)
+    others = (spec.model_copy(update={"seed": spec.seed + 1 + number}) for number in range(_OTHER_SEEDS))
+    if not all(_has_crash(_try_run(other, until_ns, interrupt)) for other in others):
+        return
+    real_runs = (_try_run(with_clock(spec, "real"), until_ns, interrupt) for _ in range(_REAL_TIME_TRIES))
+    if all(run is not None and not _has_crash(run) for run in real_runs):
+        raise NeedsRealTime("the program crashes with every seed in virtual time, but not in real time")
+
+
+def rule_out_delays(spec: RunSpec, simulated: SimulationResult, interrupt: threading.Event | None = None) -> None:
+    """Check a run in which a node may have been delayed for busy waiting: no finding may depend on the node's speed."""
+    if simulated.added_delay_ns <= _HARMLESS_DELAY_NS:
+        return
+    cancelled = (interrupt or threading.Event()).is_set
+    limits = Limits(spec.checks.time_limit_seconds, spec.checks.memory_limit_mb, jobs=1, cancelled=cancelled)
+    for result in run_checkers(make_checkers(spec), simulated.events, check_options(spec, limits)):
+        for finding in result.findings:
+            is_limit = declared_traits(CHECKERS.trusted(finding.checker), CheckerTraits).measures_performance
+            if is_limit or finding.anomaly in (CRASHED, NO_PROGRESS) or WORKLOADS[spec.workload.name].is_eventual:
+                raise NeedsRealTime(
+                    f"virtual time delayed a node that polled without sleeping by {simulated.added_delay_ns / SECOND:.1f} s, "
+                    f"which may have caused a finding ({finding.anomaly})"
+                )
+
+
+def _try_run(spec: RunSpec, until_ns: int, interrupt: threading.Event | None) -> SimulationResult | None:
+    """Return the result of the first part of a run, or None if the run fails or is interrupted."""
+    interrupt, result = interrupt or threading.Event(), None
+    if not interrupt.is_set():
+        with suppress(RashomonError):
+            result = simulate(spec, statuses=False, until_ns=until_ns, interrupt=interrupt)
+    return None if interrupt.is_set() else result
+
+
+def _starts(spec: RunSpec, interrupt: threading.Event | None) -> bool:
+    result = _try_run(spec, 0, interrupt)
+    return result is not None and result.seconds["setup"] is not None
+
+
+def _has_crash(result: SimulationResult | None) -> bool:
+    return result is not None and result.coverage["replicas"]["deaths"] > 0
