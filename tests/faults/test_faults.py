@@ -149,7 +149,12 @@ def test_the_same_seed_makes_the_same_injection(name: str, options: dict[str, An
 
 
 @pytest.mark.parametrize(
-    "name", [name for name in FAULTS if name not in (*MEMBERSHIP_FAULTS, *RESTART_FAULTS, *FILE_FAULTS, *CLIENT_FAULTS)]
+    "name",
+    [
+        name
+        for name in FAULTS
+        if name not in (*MEMBERSHIP_FAULTS, *RESTART_FAULTS, *FILE_FAULTS, *CLIENT_FAULTS, "script")
+    ],
 )
 def test_a_partly_failed_injection_can_be_healed(name: str) -> None:
     trial = Trial(name, target="all") if name != "partition" else Trial(name)
@@ -723,11 +728,15 @@ def test_names_and_summaries() -> None:
         *MEMBERSHIP_FAULTS,
         *PACKET_FAULTS,
         *CLIENT_FAULTS,
+        "script",
     )
     for name, fault in FAULTS.items():
         assert fault.name == name
         assert fault.summary
         where = SETTING if name in (*PACKET_FAULTS, *RESTART_FAULTS, *FILE_FAULTS) else SIMULATED
+        if fault.traits.script_options:
+            assert snapshot("`inject` is missing") in wording(str(fault_problem(name, {}, SETTING)))
+            continue
         if name in CLIENT_FAULTS:
             assert snapshot("needs clients that hold a lock") in wording(str(fault_problem(name, {}, where)))
             continue
