@@ -146,6 +146,11 @@ class FaultTraits:
     """The names of the options that hold shell scripts. `rashomon replay` needs `--trust` for unknown scripts."""
 
     @property
+    def skews_clocks(self) -> bool:
+        """Whether the fault claims clocks. External systems are then started so that their clocks can be shifted."""
+        return self.category == "clock"
+
+    @property
     def kills_target(self) -> bool:
         """Whether the fault kills its targets, which later restart with all their synced data."""
         return self.target_state == "down" and not self.loses_data

@@ -82,7 +82,7 @@ class Causes:
             is_lost = finding.anomaly in _LOST and finding.key in self.keys_with_lost_writes
             if not is_lost and (outage := self._describe_outage(last.replica, last.call)):
                 # Name both faults, because a lease may tolerate each of them alone.
-                if any(traits.category == "clock" for _, traits in self._active_faults(last.replica, last.call)):
+                if any(traits.skews_clocks for _, traits in self._active_faults(last.replica, last.call)):
                     return f"Stale read: {last.replica} {outage}, with a faulty clock"
                 return f"Stale read: {last.replica} {outage}"
             if finding.anomaly in _LOST and write and (leader := self._stayed_leader(write, last)):

@@ -96,8 +96,8 @@ class RealRun:
             system.enable_action_log()
         self._is_traced = spec.needs_sync_tracing and system.enable_sync_tracing()
         is_interactive = self._make_phases is not Phases  # its faults are not known in advance
-        categories = {fault_traits(fault).category for fault in spec.allowed_faults}
-        system.expects_clock_faults = is_interactive or "clock" in categories
+        skews_clocks = any(fault_traits(name).skews_clocks for name in spec.allowed_faults)
+        system.expects_clock_faults = is_interactive or skews_clocks
         system.expects_disk_faults = any(fault_traits(name).intercepts_disk_calls for name in spec.allowed_faults)
         allow_open_files(_max_open_files(spec.replicas, spec.clients.concurrency))
         cluster = self._create(spec.cluster, spec.replicas, system)

@@ -81,7 +81,7 @@ def is_clock_requested(spec: RunSpec) -> bool:
 
 def needs_virtual_time(spec: RunSpec) -> bool:
     """Return whether the run has a fault that changes the clocks of programs."""
-    return any(fault_traits(fault).category == "clock" for fault in spec.allowed_faults)
+    return any(fault_traits(fault).skews_clocks for fault in spec.allowed_faults)
 
 
 def why_real_time(spec: RunSpec) -> str | None:

@@ -138,7 +138,7 @@ class Maelstrom(System):
         return _names_problem(case.replica_names) or program_problem(program)
 
     def problem_of_fault(self, case: RunSpec, name: str, traits: FaultTraits, options: Mapping[str, Any]) -> str | None:
-        if traits.category == "clock" and not case.cluster_kind.has_virtual_time:
+        if traits.skews_clocks and not case.cluster_kind.has_virtual_time:
             return f"{name}: a program that runs in real time reads this machine's clock: use the fault `pause`"
         if options.get("power") or options.get("unnoticed"):
             return (
