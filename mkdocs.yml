@@ -57,6 +57,7 @@ nav:
       - how-to/test-a-running-cluster.md
       - how-to/test-a-maelstrom-program.md
       - how-to/test-crash-recovery.md
+      - how-to/test-disk-faults.md
       - how-to/use-scripts.md
       - how-to/test-restarts-and-upgrades.md
       - how-to/check-a-history.md

@@ -47,7 +47,7 @@ class CorruptOptions(TargetOptions):
         default=_DEFAULT_BITS, ge=1, le=1000, description="the number of bits to flip, each in another byte"
     )
     bytes: int | None = Field(
-        default=None, ge=1, description="the number of bytes of data to cut off; by default a random number"
+        default=None, ge=1, le=10**9, description="the number of bytes of data to cut off; by default a random number"
     )
     on_exit: Literal["leave-out", "wipe"] = Field(
         default="leave-out",

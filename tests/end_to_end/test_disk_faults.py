@@ -30,6 +30,17 @@ def test_only_the_careless_store_fails(tmp_path: Path, number: int, verdict: str
     assert any(" exited " in note for note in result.notes) == (verdict == "valid")
 
 
+def test_a_replica_that_cannot_start_after_a_full_disk_has_crashed(tmp_path: Path) -> None:
+    require_disk_errors()
+    script = f"[ $START = 1 ]; {STORE} & while env echo >> pulse; do sleep 0.05; done; exit 1"
+    faults = [
+        {"disk-full": {"at_seconds": [0.1], "for_seconds": 0.5}},
+        {"kill": {"at_seconds": [1], "for_seconds": 0.1}},
+    ]
+    _, history = run_until(tmp_path, lambda history: completed(history, "died"), script, faults={"both": faults})
+    assert "doubt" not in completed(history, "died")[0]
+
+
 def test_an_interruption_heals_a_fault_which_is_ineffective_if_the_data_is_elsewhere(tmp_path: Path) -> None:
     require_disk_errors()
     faults = {"disk-full": {"at_seconds": [0.1], "for_seconds": 100}}

@@ -9,6 +9,8 @@ from functools import cache
 
 import pytest
 
+from rashomon.harness.clusters.call_connection import why_no_call_server
+from rashomon.harness.clusters.disks.support import why_no_disk_errors
 from rashomon.harness.clusters.power import why_no_tracing
 
 _CODE = (
@@ -25,6 +27,13 @@ def require_networks(*prefix: str) -> None:
         )
     if reason:
         pytest.skip(f"NETWORKS OF REPLICAS NOT TESTED: {reason}")
+
+
+def require_disk_errors() -> None:
+    """Skip the test where writes can't be intercepted; fail in CI, unless the CPU or the kernel is the reason."""
+    if reason := why_no_disk_errors():
+        is_required = os.environ.get("CI") == "true" and not why_no_call_server()
+        (pytest.fail if is_required else pytest.skip)(f"DISK FAULTS NOT TESTED: {reason}")
 
 
 def require_strace() -> None:

@@ -247,13 +247,13 @@ class Children:
     def log_path(self, name: str) -> Path:
         return self.directory / f"{name}.log"
 
-    def end_of_log(self, name: str) -> str:
+    def end_of_log(self, name: str, since: int = 0) -> str:
         """Return the end of a process's log, with secrets redacted and surrounding whitespace removed. Empty if there
-        is no log.
+        is no log. The bytes before the offset `since` are left out.
         """
         try:
             with self.log_path(name).open("rb") as log:
-                log.seek(max(0, self.log_path(name).stat().st_size - _LOG_BYTES))
+                log.seek(max(since, self.log_path(name).stat().st_size - _LOG_BYTES))
                 return redact(log.read().decode("utf-8", "replace").strip())
         except OSError:
             return ""

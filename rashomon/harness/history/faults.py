@@ -161,7 +161,7 @@ def _complete_injection(injection: RecordedInjection, event: Event, time: int) -
 
 
 def _add_overall_evidence(injection: RecordedInjection, event: Event) -> None:
-    """Add the evidence with which a healing begins. Of the earlier description, only a trigger's delay is still of use."""
+    """Add the evidence with which a healing begins. The earlier description is kept if it has a trigger's delay."""
     injection.proof, detail, rows = _evidence(event)
     trigger = "" if injection.trigger_delay_ms is None else injection.detail.removeprefix(f"{detail}; ")
     injection.detail = "; ".join(filter(None, (detail, trigger)))

@@ -43,6 +43,10 @@ class Processes(Host):
         self._clocks: ShiftedClocks | None = None
         self._server: CallConnection | None = None
         self._disks = LocalDisks()
+        self._log_offsets: dict[str, int] = {}
+        """Where the log of each replica's current start begins, if earlier starts have received injected disk errors.
+        Their messages would make a later crash look as if this machine's disk were full.
+        """
 
     def open(self) -> None:
         self._children.open()
@@ -73,6 +77,8 @@ class Processes(Host):
         if self._server is None:
             self._start_call_server(system)
         self._disks.before_start(place.replica, directory, programs.record, system.harness_files)
+        if self._disks.calls(place.replica).errors:
+            self._log_offsets[place.replica] = self._children.log_path(place.replica).stat().st_size
         self._spawn(place.replica, place.replica, programs)
 
     def _start_call_server(self, system: System) -> None:
@@ -171,7 +177,7 @@ class Processes(Host):
         return child.poll() if child else None
 
     def end_of_log(self, replica: str) -> str:
-        return self._children.end_of_log(replica)
+        return self._children.end_of_log(replica, self._log_offsets.get(replica, 0))
 
     def save_logs(self, directory: Path) -> LogTimes:
         copy_logs(self._children, directory)

@@ -252,7 +252,7 @@ def run_programs(config: dict[str, Any], lifeline: int) -> NoReturn:
     """Act as PID 1 of the namespace: start the programs, and exit as soon as any of them exits."""
     # Some containers do not allow this mount, but most programs work without it.
     if _libc.mount(b"proc", b"/proc", b"proc", 0, None) and config["record"]:
-        sys.exit("strace needs a private /proc for the replica, which cannot be mounted here: remove `power: true`")
+        sys.exit("strace needs a private /proc, which cannot be mounted here: remove `power: true` and `sync-fails`")
     user: Callable[[], None] = _user_switch(config["user"])
     directory = "/mnt" if config["user"] else config["folder"]
     environment = suitable_environment(os.environ, config)
