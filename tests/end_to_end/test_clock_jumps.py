@@ -106,7 +106,7 @@ def test_the_skew_survives_a_power_loss_and_ctrl_c_heals_it(store: Trial) -> Non
 def test_the_system_is_not_blamed_if_the_call_server_dies(store: Trial) -> None:
     with ended(store.start(campaign("wall", [JUMP_BACK], 600))) as process:
         wait_for(lambda: store.has_happened('"type":"ok"', '"fault":"clock"'), LIMIT_SECONDS)
-        os.kill(store.children()["clocks"].pid, signal.SIGKILL)
+        os.kill(store.children()["calls"].pid, signal.SIGKILL)
         process.send_signal(signal.SIGINT)
         output, _ = process.communicate(timeout=LIMIT_SECONDS)
     assert store.outcome()["verdict"] == "unknown", output
