@@ -227,10 +227,19 @@ def run_inside(replica: str, command: Sequence[str], say: Say = _say_nothing, on
     network, namespace = record.children[NETWORK].pid, record.facts["namespaces"][replica]
     hosts, directory, user = record.data / "hosts", record.data / replica, record.facts["user"]
     temporary = Place(replica, replica, 0, 0, directory).temporary
+    variables = record.facts["environments"][replica]
     inside = inside_command(
-        network, namespace, run, hosts=hosts, directory=directory, user=user, temporary=temporary, interactive=True
+        network,
+        namespace,
+        run,
+        hosts=hosts,
+        directory=directory,
+        user=user,
+        temporary=temporary,
+        variables=variables,
+        interactive=True,
     )
-    environment = {**os.environ, **record.facts["environments"][replica]}
+    environment = {**os.environ, **variables}
     return subprocess.run(inside, env=environment, check=False).returncode
 
 
