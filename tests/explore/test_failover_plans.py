@@ -107,7 +107,7 @@ def test_a_plan_and_its_scenario_fail_only_with_the_bug(tmp_path: Path, bug: str
 def test_shrinking_removes_elections_from_a_plan(tmp_path: Path) -> None:
     needless = [LEADER, request("write", 7), RESPONSES, *DEPOSE]
     spec = raft_run(tmp_path, ["early-commit"], [needless, [LEADER, *DEPOSE, request("write", 1)]])
-    shrunk = shrink(spec, limit_seconds=NO_TIME_LIMIT, max_attempts=16)
+    shrunk = shrink(spec, limit_seconds=NO_TIME_LIMIT, max_attempts=10)
     assert (shrunk.before.faults, shrunk.after.faults, shrunk.after.operations) == (2, 1, 2)
 
 

@@ -38,6 +38,9 @@ class PlanShrinker:
         self, spec: RunSpec, finding: RunFinding, budget: ShrinkBudget, share: float, on_attempt: Callable[[], None]
     ) -> None:
         self._smallest = spec
+        # Steps are removed by identity, because different steps can be equal.
+        rounds = [[step.model_copy() for step in steps] for steps in self._plan.rounds]
+        self._smallest = spec.model_copy(update={"failover_plan": self._plan.model_copy(update={"rounds": rounds})})
         self._finding = finding
         self._budget = budget
         self._share = share
@@ -93,7 +96,7 @@ class PlanShrinker:
         return [step for step in requests if self._finding.keys.isdisjoint(keys_of(step.operation))]
 
     def _try_without(self, removed: Collection[PlanStep], seed: int | None = None) -> bool:
-        identities = set(map(id, removed))  # different steps can be equal
+        identities = set(map(id, removed))
         rounds = [[step for step in steps if id(step) not in identities] for steps in self._plan.rounds]
         plan = self._plan.model_copy(update={"rounds": list(filter(None, rounds))})
         seed = self._smallest.seed if seed is None else seed
