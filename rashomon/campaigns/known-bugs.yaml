@@ -260,3 +260,37 @@ cases:
     duration_seconds: 25
     expect: *lost
     until_violation: true
+
+  # etcd and PostgreSQL stop when they cannot write or sync their logs, and lose no acknowledged write.
+  - &disk_errors
+    systems: etcd
+    workloads: *resting
+    faults:
+      - syncs fail before a crash:
+          - sync-fails: {target: all, at_seconds: [2], for_seconds: 2}
+          - &crash {kill: {target: all, at_seconds: [14], for_seconds: 0.5}}
+      - disks are full before a crash:
+          - disk-full: {target: all, at_seconds: [2], for_seconds: 2}
+          - *crash
+    clients: {rate_per_second: 50}
+    duration_seconds: 18
+  - <<: *disk_errors
+    systems: postgresql-plain
+    replicas: 1
+
+  # etcd's database file has no checksums for its data: https://github.com/etcd-io/bbolt/issues/492. Most flips hit
+  # unused bytes or make the member exit, so the case has more seeds. The write-ahead log does have checksums.
+  - systems: etcd
+    workloads: &written_once {register: {shared_keys: false, operations_per_key: 1, processes_per_key: 1, read: 0, cas: 0}}
+    faults: {bits flip in the database: [corrupt: {file: snap/db, bits: 3, at_seconds: [2], for_seconds: 0.5}]}
+    seeds: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30]
+    clients: {rate_per_second: 100}
+    duration_seconds: 3
+    recovery_seconds: 10
+    expect: {violation: [stale read, lost write, value from nowhere]}
+    until_violation: true
+  - systems: etcd
+    workloads: *written_once
+    faults: {bits flip in the log: [corrupt: {file: "wal/*.wal", bits: 3, at_seconds: [2], for_seconds: 0.5}]}
+    clients: {rate_per_second: 100}
+    duration_seconds: 3
