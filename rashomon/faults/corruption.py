@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import PurePosixPath
 from typing import Any, Literal, Self
 
-from pydantic import Field, field_validator, model_validator
+from pydantic import Field, model_validator
 
 from rashomon.faults.claims import ReplicaClaim
 from rashomon.faults.cluster import ClusterError
@@ -54,13 +54,12 @@ class CorruptOptions(TargetOptions):
         description="what happens to a damaged replica that exits: it stays down, or it is erased and restarted",
     )
 
-    @field_validator("file")
-    @classmethod
-    def _stays_inside(cls, pattern: str) -> str:
-        path = PurePosixPath(pattern)
+    @model_validator(mode="after")
+    def _file_stays_inside(self) -> Self:
+        path = PurePosixPath(self.file)
         if path.is_absolute() or not path.parts or ".." in path.parts or path.parts[0] == "~":
-            raise ValueError("the pattern must name files inside the replica's directory, such as `data/*.log`")
-        return pattern
+            raise ValueError(f"`file` must be inside the replica's directory, as in `data/*.log`, not {self.file!r}")
+        return self
 
     @model_validator(mode="after")
     def _amount_suits_damage(self) -> Self:

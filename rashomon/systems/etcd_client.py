@@ -19,7 +19,7 @@ class Etcd:
 
     def read(self, key: str) -> Any:
         entries = self.call("kv/range", key=text(key), serializable=self.options["serializable"]).get("kvs")
-        return json.loads(base64.b64decode(entries[0]["value"])) if entries else None
+        return stored_value(base64.b64decode(entries[0]["value"])) if entries else None
 
     def write(self, key: str, value: Any) -> None:
         self.call("kv/put", key=text(key), value=text(json.dumps(value)))
@@ -81,6 +81,14 @@ class Etcd:
         if response.status != 200:
             raise RuntimeError(content.get("message", response.status))
         return content
+
+
+def stored_value(data: bytes) -> Any:
+    """Parse a value. A corrupted value is returned as text, so that the checker sees a value that nobody wrote."""
+    try:
+        return json.loads(data)
+    except ValueError:
+        return data.decode(errors="backslashreplace")
 
 
 def text(value: str) -> str:

@@ -172,6 +172,11 @@ class LocalDisks:
                 f"{', '.join(untested)} kept running after disk errors and never had to recover from disk, which may "
                 "hide lost writes: add a `kill` after the disk fault"
             )
+        if unaware := [name for name, disk in self._disks.items() if disk.damaged_file and not disk.is_left_out]:
+            notes.append(
+                f"{', '.join(unaware)} kept running with a damaged file; a value that the client cannot parse may be "
+                "corrupted data, which counts as a violation if the client returns it as text"
+            )
         names_by_reason: dict[str, list[str]] = {}
         for name, reason in sorted(self._kept.items()):
             names_by_reason.setdefault(reason, []).append(name)
