@@ -17,7 +17,7 @@ import random
 from collections.abc import Iterator, Sequence
 from itertools import count, islice
 
-from rashomon.harness.explore.option_values import log_uniform, run_rng
+from rashomon.harness.explore.option_values import log_uniform, override_options, run_rng
 from rashomon.harness.explore.targeted_faults import aimable_outages
 from rashomon.harness.failover_spec import (
     AwaitedEvent,
@@ -52,7 +52,10 @@ _MAX_FINAL_KEYS = 12
 _MAX_READS_IN_A_ROW = 100
 _SLOW_ELECTION_SECONDS = 5.0
 _RESTART_SECONDS = 0.03
-_WORKLOAD_OPTIONS = {"shared_keys": (1, 3, 12, 12, 12, 12), "values": (1000,), "write": (4.0,), "cas": (0.5, 0.5, 4.0)}
+_MAX_BURSTS = 2
+DISTINCT_VALUES = {"values": (1_000_000,)}
+"""Failovers leave many unknown outcomes, and checking them can take minutes if written values repeat."""
+_WORKLOAD_OPTIONS = {"shared_keys": (1, 3, 12, 12, 12, 12), **DISTINCT_VALUES, "write": (4.0,), "cas": (0.5, 0.5, 4.0)}
 
 
 def with_failover_plan(run: RunSpec, faults: Sequence[FaultChoice], allowed: ExploreSpec) -> RunSpec | None:
@@ -61,9 +64,9 @@ def with_failover_plan(run: RunSpec, faults: Sequence[FaultChoice], allowed: Exp
     Returns None if the program has no known leader, or the campaign leaves no room for a plan.
     """
     leader_messages = [event.removeprefix("send ") for event in allowed.leader_events if event.startswith("send ")]
-    workload = WORKLOADS[run.workload.name]
+    is_eventual = WORKLOADS[run.workload.name].is_eventual
     has_free_clients = run.clients.concurrency > 1 and run.clients.replica is None and not run.clients.idle
-    if not (leader_messages and aimable_outages(faults) and has_free_clients) or workload.is_eventual:
+    if not (leader_messages and aimable_outages(faults) and has_free_clients) or is_eventual:
         return None
     rng, unit, simulation = run_rng(run.seed, "plan"), allowed.election_seconds, run.simulation
     if allowed.network:
@@ -72,11 +75,9 @@ def with_failover_plan(run: RunSpec, faults: Sequence[FaultChoice], allowed: Exp
         simulation = simulation.model_copy(update={"delay_ms": delay_ms, "jitter_ms": jitter_ms, "overtaking": 1.0})
     timeout = max(run.clients.timeout_seconds, round(unit * _CLIENT_TIMEOUT, 2))
     clients = {"concurrency": _MAX_CLIENTS, "timeout_seconds": timeout, "mode": "pinned"}
-    free = [name for name in _WORKLOAD_OPTIONS if name in run.workload.options and name not in run.workload.stated]
-    options = run.workload.options | {name: rng.choice(_WORKLOAD_OPTIONS[name]) for name in free}
     run = run.model_copy(
         update={
-            "workload": run.workload.model_copy(update={"options": options}),
+            "workload": override_options(run.workload, _WORKLOAD_OPTIONS, rng),
             "clients": run.clients.model_copy(update=clients),
             "simulation": simulation,
             "minimum_operations": 0,
@@ -118,7 +119,7 @@ class _Planner:
         self._share_served = rng.choice((0.2, 0.5, 0.9))
         self._share_rejoined = rng.choice((0.0, 0.0, 0.3, 0.7))
         self._share_forwarded = rng.choice((0.0, 0.0, 0.3))
-        self._share_of_bursts = rng.choice((0.0, 0.0, 0.0, 0.3))
+        self._bursts_left = rng.choice((0, 0, 0, _MAX_BURSTS))
 
     def rounds(self) -> Iterator[list[PlanStep]]:
         for number in range(self._rng.choice(_ROUNDS)):
@@ -224,7 +225,10 @@ class _Planner:
         return FaultStep(node=node, fault=fault.fault, options=options)
 
     def _updates(self, counts: Sequence[int]) -> Iterator[RequestStep]:
-        for _ in range(self._rng.choice(_BURSTS if self._chance(self._share_of_bursts) else counts)):
+        if self._bursts_left and self._chance(0.3):
+            self._bursts_left -= 1
+            counts = _BURSTS
+        for _ in range(self._rng.choice(counts)):
             yield RequestStep(
                 node="follower" if self._chance(self._share_forwarded) else "leader", **self._next_update()
             )

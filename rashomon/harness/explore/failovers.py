@@ -18,14 +18,14 @@ from collections.abc import Iterator, Sequence
 from typing import cast
 
 from rashomon.faults.fault import RunContext
-from rashomon.harness.explore.failover_plans import with_failover_plan
-from rashomon.harness.explore.option_values import is_free, log_uniform, run_rng
+from rashomon.harness.explore.failover_plans import DISTINCT_VALUES, with_failover_plan
+from rashomon.harness.explore.option_values import is_free, log_uniform, override_options, run_rng
 from rashomon.harness.explore.targeted_faults import aimable_outages
 from rashomon.harness.fault_catalog import FAULTS, fault_problem, fault_traits
 from rashomon.harness.spec import ExploreSpec, FaultChoice, FaultStream, Named, RunSpec, Trigger, TriggerEvent
 
-SHARE_WITH_FAILOVERS = 0.9
-SHARE_WITH_PLAN = 0.8  # of the runs with failovers
+SHARE_WITH_FAILOVERS = 0.95
+SHARE_WITH_PLAN = 0.85  # of the runs with failovers
 
 # Times are multiples of `ExploreSpec.election_seconds`.
 _RUN_LENGTHS = (10.0, 18.0)
@@ -74,6 +74,7 @@ def add_failovers(
         update={
             "duration_seconds": seconds,
             "nemesis": run.nemesis.model_copy(update={"name": name, "streams": streams}),
+            "workload": override_options(run.workload, DISTINCT_VALUES, rng),
             "simulation": simulation,
             "clients": run.clients.model_copy(update=clients),
         }

@@ -151,7 +151,7 @@ def generate_run(case: RunSpec, seed: int) -> RunSpec:
 
 
 def _generate_program_run(case: RunSpec, allowed: ExploreSpec, replicas: int, seed: int) -> RunSpec:
-    if allowed.leader_events and not allowed.replicas and run_rng(seed, "few nodes").random() < 0.5:
+    if allowed.leader_events and not allowed.replicas and run_rng(seed, "few nodes").random() < 0.6:
         replicas = min(case.replicas, MIN_REPLICAS)  # the cheapest cluster that can fail over
     if case.clients.replica is not None:
         replicas = max(replicas, case.replica_names.index(case.clients.replica) + 1)

@@ -92,6 +92,12 @@ def is_free(named: Named, option: str, model: type[BaseModel]) -> bool:
     return option not in named.stated and named.options.get(option, default) == default
 
 
+def override_options(named: Named, values: OptionValues, rng: random.Random) -> Named:
+    """Like `randomize_options`, but also replace earlier random values. Only the campaign's own values are kept."""
+    chosen = {name: rng.choice(values[name]) for name in values if name in named.options and name not in named.stated}
+    return named.model_copy(update={"options": named.options | chosen})
+
+
 def randomize_options(named: Named, model: type[BaseModel], values: OptionValues, rng: random.Random) -> Named:
     """Give each unset option a random value from `values`. `model` is the options class, which supplies the defaults."""
     options = dict(named.options)
