@@ -77,6 +77,8 @@ def test_without_strace_no_replica_starts(tmp_path: Path, monkeypatch: pytest.Mo
     monkeypatch.setattr("rashomon.harness.clusters.power.why_no_tracing", lambda: "strace is not installed")
     with pytest.raises(
         RunFailed,
-        check=message_contains(snapshot("`power: true` needs strace for this system, but strace is not installed")),
+        check=message_contains(
+            snapshot("`power: true` and `sync-fails` need strace for this system, but strace is not installed")
+        ),
     ):
         run_until(tmp_path, bool, faults=POWER)
