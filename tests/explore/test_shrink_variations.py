@@ -237,9 +237,9 @@ def test_a_run_that_loses_its_finding_as_a_scenario_is_replaced_by_a_similar_one
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     original, kind = spec(1, "majority-off-by-one"), None
-    same_finding, calls = shrink_module._same_finding, itertools.count()
+    same_finding, calls = shrink_module.same_finding, itertools.count()
     monkeypatch.setattr(
-        shrink_module, "_same_finding", lambda *arguments: same_finding(*arguments) if next(calls) else None
+        shrink_module, "same_finding", lambda *arguments: same_finding(*arguments) if next(calls) else None
     )
     shrunk = shrink(original, kind, limit_seconds=600, max_attempts=300)
     assert (

@@ -36,6 +36,8 @@ _JITTERS = (0.02, 0.12)
 _REQUESTS_PER_ELECTION = (12.0, 36.0)
 
 _MAX_JITTER_PER_TIMEOUT = 0.04  # a request takes several hops, and must be able to succeed within the clients' timeout
+# Without shared keys, a compare-and-set of distinct values never succeeds, so its acknowledgment would trigger nothing.
+_WORKLOAD_OPTIONS = {**DISTINCT_VALUES, "shared_keys": (4, 12, 12, 30)}
 _CHOICES_PER_STREAM = 6
 _CLIENTS_PER_NODE = (4, 8, 8)  # many clients wait for a node that is cut off
 _SHARE_WITH_MESSAGE_FAULT = 0.35
@@ -74,7 +76,7 @@ def add_failovers(
         update={
             "duration_seconds": seconds,
             "nemesis": run.nemesis.model_copy(update={"name": name, "streams": streams}),
-            "workload": override_options(run.workload, DISTINCT_VALUES, rng),
+            "workload": override_options(run.workload, _WORKLOAD_OPTIONS, rng),
             "simulation": simulation,
             "clients": run.clients.model_copy(update=clients),
         }
