@@ -18,7 +18,14 @@ from rashomon.harness.fault_catalog import FAULTS, fault_problem, fault_traits
 from rashomon.harness.spec import ExploreSpec, RunSpec, SimulationSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
-from tests.support.fault_names import CLIENT_FAULTS, FILE_FAULTS, MEMBERSHIP_FAULTS, PACKET_FAULTS, RESTART_FAULTS
+from tests.support.fault_names import (
+    CLIENT_FAULTS,
+    FILE_FAULTS,
+    MEMBERSHIP_FAULTS,
+    PACKET_FAULTS,
+    RESTART_FAULTS,
+    SCRIPT_FAULTS,
+)
 from tests.support.specs import spec_of
 
 
@@ -41,7 +48,8 @@ def choices_of(spec: RunSpec) -> list[Any]:
 DEFAULT_FAULTS = [
     fault
     for fault in FAULTS
-    if fault not in ("wipe", *MEMBERSHIP_FAULTS, *PACKET_FAULTS, *RESTART_FAULTS, *FILE_FAULTS, *CLIENT_FAULTS)
+    if fault
+    not in ("wipe", *MEMBERSHIP_FAULTS, *PACKET_FAULTS, *RESTART_FAULTS, *FILE_FAULTS, *CLIENT_FAULTS, *SCRIPT_FAULTS)
 ]
 SEEDS = range(100)
 

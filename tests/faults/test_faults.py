@@ -22,7 +22,14 @@ from rashomon.harness.history.faults import find_injections
 from rashomon.node.clock import SkewableClock
 from rashomon.node.registry import UnknownName
 from tests.support.fake_cluster import FakeCluster
-from tests.support.fault_names import CLIENT_FAULTS, FILE_FAULTS, MEMBERSHIP_FAULTS, PACKET_FAULTS, RESTART_FAULTS
+from tests.support.fault_names import (
+    CLIENT_FAULTS,
+    FILE_FAULTS,
+    MEMBERSHIP_FAULTS,
+    PACKET_FAULTS,
+    RESTART_FAULTS,
+    SCRIPT_FAULTS,
+)
 from tests.support.snapshots import wording
 
 SETTING = RunContext("local", ("n1", "n2", "n3", "n4", "n5"), "multi-paxos", "leader")
@@ -153,7 +160,7 @@ def test_the_same_seed_makes_the_same_injection(name: str, options: dict[str, An
     [
         name
         for name in FAULTS
-        if name not in (*MEMBERSHIP_FAULTS, *RESTART_FAULTS, *FILE_FAULTS, *CLIENT_FAULTS, "script")
+        if name not in (*MEMBERSHIP_FAULTS, *RESTART_FAULTS, *FILE_FAULTS, *CLIENT_FAULTS, *SCRIPT_FAULTS)
     ],
 )
 def test_a_partly_failed_injection_can_be_healed(name: str) -> None:
@@ -728,7 +735,7 @@ def test_names_and_summaries() -> None:
         *MEMBERSHIP_FAULTS,
         *PACKET_FAULTS,
         *CLIENT_FAULTS,
-        "script",
+        *SCRIPT_FAULTS,
     )
     for name, fault in FAULTS.items():
         assert fault.name == name

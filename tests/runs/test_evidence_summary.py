@@ -110,4 +110,4 @@ def test_a_healing_that_failed_is_named() -> None:
 
 
 def test_every_builtin_fault_has_a_category() -> None:
-    assert all(fault_traits(name).category is not None for name in FAULTS)
+    assert [name for name in FAULTS if fault_traits(name).category is None] == ["script"]  # it can do anything

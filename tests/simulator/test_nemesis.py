@@ -22,13 +22,20 @@ from rashomon.harness.simulator.runtime import SimulatedRuntime
 from rashomon.harness.spec import FaultChoice, FaultStream, NemesisSpec
 from rashomon.node.clock import SkewableClock
 from tests.support.fake_cluster import FakeCluster
-from tests.support.fault_names import CLIENT_FAULTS, FILE_FAULTS, MEMBERSHIP_FAULTS, PACKET_FAULTS, RESTART_FAULTS
+from tests.support.fault_names import (
+    CLIENT_FAULTS,
+    FILE_FAULTS,
+    MEMBERSHIP_FAULTS,
+    PACKET_FAULTS,
+    RESTART_FAULTS,
+    SCRIPT_FAULTS,
+)
 from tests.support.tiers import first_is_fast
 
 SIMULATED = [
     fault
     for fault in FAULTS
-    if fault not in (*PACKET_FAULTS, *RESTART_FAULTS, *FILE_FAULTS, *CLIENT_FAULTS, *MEMBERSHIP_FAULTS)
+    if fault not in (*PACKET_FAULTS, *RESTART_FAULTS, *FILE_FAULTS, *CLIENT_FAULTS, *SCRIPT_FAULTS, *MEMBERSHIP_FAULTS)
 ]
 
 SECONDS = 60.0

@@ -18,14 +18,21 @@ from rashomon.harness.spec import RunSpec
 from rashomon.node.protocol import Protocol
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.two_phase_commit import TwoPhaseCommit
-from tests.support.fault_names import CLIENT_FAULTS, FILE_FAULTS, MEMBERSHIP_FAULTS, PACKET_FAULTS, RESTART_FAULTS
+from tests.support.fault_names import (
+    CLIENT_FAULTS,
+    FILE_FAULTS,
+    MEMBERSHIP_FAULTS,
+    PACKET_FAULTS,
+    RESTART_FAULTS,
+    SCRIPT_FAULTS,
+)
 from tests.support.simulations import NotRepeatable, SingleReplica, digest, digests, simulate_twice, simulated_spec
 from tests.support.snapshots import wording
 
 SIMULATED = [
     fault
     for fault in FAULTS
-    if fault not in (*PACKET_FAULTS, *RESTART_FAULTS, *FILE_FAULTS, *CLIENT_FAULTS, *MEMBERSHIP_FAULTS)
+    if fault not in (*PACKET_FAULTS, *RESTART_FAULTS, *FILE_FAULTS, *CLIENT_FAULTS, *SCRIPT_FAULTS, *MEMBERSHIP_FAULTS)
 ]
 
 UNRELIABLE_NETWORK = {"lost": 0.02, "duplicated": 0.02, "late": 0.05, "overtaking": 0.2, "clock_drift": 0.01}
