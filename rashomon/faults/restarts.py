@@ -18,6 +18,7 @@ from rashomon.faults.fault import Evidence, Injection, RunContext
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.probing import Measurements, measure_replicas, other_fault
 from rashomon.faults.processes import ProcessFault
+from rashomon.faults.real_disks import is_left_out
 from rashomon.faults.scripts import wait_until_whole
 from rashomon.faults.targets import TARGET_DESCRIPTION, TargetOptions, candidates_of, choose_targets
 from rashomon.faults.traits import FaultTraits
@@ -141,6 +142,9 @@ class Restart(ProcessFault):
     def _restart(self, context: FaultContext, injection: Injection, replica: str) -> Iterator[float]:
         """Perform one step of a rolling restart. Raises `ClusterError` if an operator could not continue after it."""
         cluster = _cluster_of(context)
+        if is_left_out(cluster, replica):
+            injection.details["skipped"][replica] = f"{replica} is left out, because its data is damaged"
+            return
         yield from _wait(cluster, lambda: _why_not_up(context, replica))
         self._stop(context, injection, replica)
         started_at = time.monotonic()

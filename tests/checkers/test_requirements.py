@@ -85,6 +85,14 @@ RESTART = fault(1.95, 3.9), steady(2, 4, "fail")
 """Writes fail at n2 until the old leader n1 is restarted."""
 
 
+def test_the_failover_of_a_rolling_restart_is_its_longest_wait():
+    roll = fault(1, 6, "restart")
+    roll[1] |= {"completed": ns(5), "time": ns(5)}
+    parts = roll, steady(0, 4), steady(4, 6, "fail"), steady(6, 8), steady(8, 12, "fail"), steady(12, 13)
+    assert availability(*parts)["failover"] == snapshot("2.100 s, the longest outage during restart #1 of n1 (leader)")
+    assert [check({"failover_seconds": limit}, *parts).verdict for limit in (1, 3)] == ["violation", "valid"]
+
+
 def test_a_slow_failover_is_a_finding_with_its_fault_and_operations():
     result = check({"failover_seconds": 3}, *FAILOVER)
     (finding,) = result.findings

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from itertools import islice
+from types import SimpleNamespace
 
 import pytest
 from inline_snapshot import snapshot
@@ -118,6 +119,12 @@ def test_a_kill_during_the_shutdown_is_not_taken_for_a_clean_exit(cluster, conte
     assert restart.advance().effective is None
     restart.heal()
     assert cluster.states["n2"] == "down"
+
+
+def test_a_rolling_restart_skips_a_replica_that_is_left_out(cluster, context):
+    cluster.states["n2"], cluster.real_disks = "down", SimpleNamespace(is_left_out=lambda replica: replica == "n2")
+    evidence = Injected(context, rolling=True).advance()
+    assert evidence.effective and "1 skipped: n2 is left out" in evidence.detail
 
 
 def test_an_unusual_exit_code_is_reported(cluster, context):

@@ -113,7 +113,8 @@ class ClusterClient:
 
         def send(phases: InteractivePhases) -> Result:
             self._validate(call.operation, phases)
-            phases.clients.submit(call, phases.cluster.replicas, self._replica)
+            replicas = phases.cluster.replicas if self._replica else tuple(phases.serving_replicas)
+            phases.clients.submit(call, replicas, self._replica)
             return wait_for(call.result)
 
         return Reply(call.operation, self._session.use(send))

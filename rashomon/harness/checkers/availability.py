@@ -75,7 +75,8 @@ def _measure_failovers(history: Sequence[Event], options: CheckOptions) -> dict[
     if not failovers:
         return {}
     fault, longest = max(failovers, key=lambda pair: pair[1].length)
-    text = f"{_seconds(longest.length):.3f} s after {describe_fault(fault)}"
+    relation = " after" if fault.completed_at is None else ", the longest outage during"
+    text = f"{_seconds(longest.length):.3f} s{relation} {describe_fault(fault)}"
     if overlapping := [other for other in faults if other is not fault and longest.begin <= other.began < longest.end]:
         more = f" and {len(overlapping) - 1} more" if len(overlapping) > 1 else ""
         text += f", followed by {describe_fault(overlapping[0])}{more}"

@@ -117,7 +117,7 @@ class Phases:
         self._leaders = leaders
         self._healing_seconds = HEALING_SECONDS + _POWER_SECONDS * is_traced
         self._cluster = cluster
-        self._serving_replicas: Sequence[str] = getattr(cluster, "serving_replicas", cluster.replicas)
+        self.serving_replicas: Sequence[str] = getattr(cluster, "serving_replicas", cluster.replicas)
         self._unhealed: list[str] = []
         """An error message for each fault that could not be healed."""
         self._stall: tuple[int, LinkPings] | None = None
@@ -127,7 +127,7 @@ class Phases:
         self.clients = self.clients_class(
             workload,
             spec.clients,
-            self._serving_replicas,
+            self.serving_replicas,
             spec.seed,
             history.append,
             runtime,
@@ -332,7 +332,7 @@ class Phases:
             return "no client request completed in the second half of the recovery period: raise `recovery_seconds`"
         if self._leaders is not None and (replica := self._leaders.possible_hidden_leader()):
             return f"clients use only the leader, which may be {replica}, but its role is unknown: try `mode: pinned`"
-        if not clients.reach_all_replicas(len(self._serving_replicas)):
+        if not clients.reach_all_replicas(len(self.serving_replicas)):
             advice = "raise `clients.concurrency`" if clients.replica is None else "choose another `clients.mode`"
             return f"no client sent requests to the other replicas: {advice}"
         return None

@@ -147,7 +147,8 @@ class ExternalSystem(System):
             return advice.removeprefix("; ")
         old, new = ({**system.option_variables, "HERE": str(self.path.parent)} for system in (self, upgraded))
         for kind in map(self._kind_of, self.parts or ["n1"]):
-            if program := missing_program("\n".join(kind.programs.values()), kind.prepare, old, new):
+            run, preparation = "\n".join(kind.programs.values()), f"{self.description.setup}\n{kind.prepare}"
+            if program := missing_program(run, preparation, old, new):
                 return f"not installed: {program} (for {self.path.name}). Install that version, or change `to`"
         return None
 
