@@ -55,8 +55,9 @@ def test_a_finding_is_tried_first_in_a_fresh_checkout_and_after_a_fix(explore, t
     for path in map(Path, ("mine.yaml", "client.py", "serve.sh", "plan.yaml")):
         path.write_bytes(path.read_bytes().replace(b"\n", b"\r\n"))
     moved = {**failed.entry, "systems": str(Path("mine.yaml").resolve())}
-    trials, document, output = explore(LOST, "--runs", "2")
-    assert [trial.purpose for trial in trials] == ["regression", "shape"] and trials[0].entry == moved
+    trials, document, output = explore(LOST, "--runs", "5")
+    assert [trial.purpose for trial in trials] == ["regression", *["shape"] * 2, *["repetition"] * 2]
+    assert trials[0].entry == moved
     assert "resuming after 1 run" in output and len(document["findings"]) == 1
 
     Path("serve.sh").write_text("sleep 600")
