@@ -16,6 +16,7 @@ SPECIAL_CASES = {
     ("fault", "harness/campaign/validate.py"): 1,  # `join` and `leave` as methods of a client
     ("fault", "harness/explore/selftest/attribution.py"): 1,  # the liveness check kills replicas
     ("fault", "harness/explore/shrink/to_scenario.py"): 1,  # `kill` as a step of a trace
+    ("fault", "harness/runs/earlier_formats.py"): 2,  # `script` as the earlier name of `scenario`
     # These decide by a system's name, before it is loaded or where it must not be loaded.
     ("system", "harness/campaign/load.py"): 1,
     ("system", "harness/report/page.py"): 1,
