@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 
 @dataclass(eq=False)
-class Holder:
+class LockHolder:
     """A client that holds a lock. The client itself records how a pause affected it. Times are in seconds."""
 
     client: str
@@ -32,19 +32,19 @@ class LockHolders:
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
         self._changed = threading.Condition()
-        self._holders: list[Holder] = []
-        self.chosen_by_injection: dict[int, Holder] = {}
+        self._holders: list[LockHolder] = []
+        self.chosen_by_injection: dict[int, LockHolder] = {}
 
-    def add(self, holder: Holder) -> None:
+    def add(self, holder: LockHolder) -> None:
         with self._changed:
             self._holders.append(holder)
             self._changed.notify_all()
 
-    def remove(self, holder: Holder) -> None:
+    def remove(self, holder: LockHolder) -> None:
         with self._changed:
             self._holders = [other for other in self._holders if other is not holder]
 
-    def remove_unless_chosen(self, holder: Holder) -> bool:
+    def remove_unless_chosen(self, holder: LockHolder) -> bool:
         """Remove a holder and return True, unless a fault has chosen it."""
         with self._changed:
             if not holder.was_chosen:
@@ -55,7 +55,7 @@ class LockHolders:
         with self._changed:
             return any(holder.key == key for holder in self._holders)
 
-    def pause(self, injection: int, rng: random.Random, timeout_seconds: float) -> Holder | None:
+    def pause(self, injection: int, rng: random.Random, timeout_seconds: float) -> LockHolder | None:
         """Tell a random holder with a valid lease to pause. Returns None if there is none within the timeout."""
         with self._changed:
             if not (candidates := self._changed.wait_for(self._candidates, timeout_seconds)):
@@ -68,5 +68,5 @@ class LockHolders:
         if holder := self.chosen_by_injection.get(injection):
             holder.must_pause = False
 
-    def _candidates(self) -> list[Holder]:
+    def _candidates(self) -> list[LockHolder]:
         return [holder for holder in self._holders if not holder.was_chosen and self._now() < holder.lease_ends_at]

@@ -15,7 +15,7 @@ import threading
 from collections import Counter
 from typing import Any
 
-from rashomon.faults.lock_holders import Holder, LockHolders
+from rashomon.faults.lock_holders import LockHolder, LockHolders
 from rashomon.harness.checkers.models.lock.terms import is_number
 from rashomon.harness.history.events import RESOURCE
 from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, Task, Wait
@@ -74,7 +74,7 @@ class SharedLocks:
             self._requests_by_group[group] += not self.holders.is_held(self._key(group))
             return self._key(group)
 
-    def register(self, group: int, holder: Holder) -> None:
+    def register(self, group: int, holder: LockHolder) -> None:
         """Let faults choose a holder, unless its rivals have already moved on to another lock."""
         with self._mutex:
             if holder.key == self._key(group):
@@ -114,7 +114,7 @@ class LeaseClient(ClientProcess):
                 continue
             if outcome.type == "ok":
                 yield from self._hold(
-                    request, outcome.result, Holder(f"p{self.process}", request["key"], lease_ends_at)
+                    request, outcome.result, LockHolder(f"p{self.process}", request["key"], lease_ends_at)
                 )
             if (yield Wait(0.0)):
                 return
@@ -122,7 +122,7 @@ class LeaseClient(ClientProcess):
                 {**request, "f": "release"}
             )  # an acquire with an unknown outcome may hold the lock too
 
-    def _hold(self, acquire: Operation, token: Any, holder: Holder) -> Task[None]:
+    def _hold(self, acquire: Operation, token: Any, holder: LockHolder) -> Task[None]:
         locks, now = self._locks, self.context.now
         locks.resource.write(self.process, acquire, token, holder.lease_ends_at)
         locks.register(self._group, holder)
@@ -136,7 +136,7 @@ class LeaseClient(ClientProcess):
             yield from self._pause_and_write(acquire, token, holder)
             locks.holders.remove(holder)
 
-    def _pause_and_write(self, acquire: Operation, token: Any, holder: Holder) -> Task[None]:
+    def _pause_and_write(self, acquire: Operation, token: Any, holder: LockHolder) -> Task[None]:
         resource = self._locks.resource
         writes_before, holder.paused_at = resource.accepted_by_key[holder.key], self.context.now()
         is_stopped = False

@@ -24,7 +24,7 @@ from rashomon.harness.checkers.models.shared.wording import fact, timeline
 from rashomon.harness.history.operations import HistoryOperation, end_of
 
 
-class Violation(NamedTuple):
+class LeaseViolation(NamedTuple):
     anomaly: Anomaly
     lines: list[str]
     proof: list[HistoryOperation | None]
@@ -61,7 +61,7 @@ class LeaseRules:
         self._grants = find_grants(operations)
         self.grant_by_write = dict(self._attribute_writes())
 
-    def violations(self) -> Iterator[Violation]:
+    def violations(self) -> Iterator[LeaseViolation]:
         yield from self._two_holders()
         yield from self._stale_writes()
         yield from self._wrong_tokens()
@@ -81,7 +81,7 @@ class LeaseRules:
                     if again is None or again.began > end_of(operation):
                         yield operation, grant
 
-    def _two_holders(self) -> Iterator[Violation]:
+    def _two_holders(self) -> Iterator[LeaseViolation]:
         for second in self._grants.values():
             first = second.successor
             if first is None or not first.overlaps(second):
@@ -96,11 +96,13 @@ class LeaseRules:
                 lines.append(_describe_end(second))
                 proof.append(second.first_release)
             if owner_of(first.acquire) == owner_of(second.acquire):
-                yield Violation("acquired twice", ["A client acquired a lock that it already held.", *lines], proof)
+                yield LeaseViolation(
+                    "acquired twice", ["A client acquired a lock that it already held.", *lines], proof
+                )
             else:
-                yield Violation("two holders", ["Two clients held the lock at the same time.", *lines], proof)
+                yield LeaseViolation("two holders", ["Two clients held the lock at the same time.", *lines], proof)
 
-    def _stale_writes(self) -> Iterator[Violation]:
+    def _stale_writes(self) -> Iterator[LeaseViolation]:
         accepted = {write: grant for write, grant in self.grant_by_write.items() if write.result is not False}
         newest = SuffixMinimum(accepted, lambda write: -end_of(write), lambda write: -accepted[write].held_until)
         for write, former in accepted.items():
@@ -116,9 +118,9 @@ class LeaseRules:
                     "" if is_number(former.acquire.result) else "The lock has no fencing tokens to prevent this.",
                 ]
                 proof = [former.acquire, former.first_release, successor.acquire, overwritten, write]
-                yield Violation("stale write", lines, proof)
+                yield LeaseViolation("stale write", lines, proof)
 
-    def _wrong_tokens(self) -> Iterator[Violation]:
+    def _wrong_tokens(self) -> Iterator[LeaseViolation]:
         fenced = [grant for grant in self._grants.values() if is_number(grant.acquire.result)]
         smallest = SuffixMinimum(fenced, lambda grant: grant.held_until, lambda grant: grant.acquire.result)
         acquire_by_token: dict[float, HistoryOperation] = {}
@@ -127,7 +129,7 @@ class LeaseRules:
             acquire = grant.acquire
             if (twin := acquire_by_token.setdefault(acquire.result, acquire)) is not acquire:
                 lines = ["The same fencing token was issued twice.", *timeline([twin, acquire])]
-                yield Violation("fencing token given twice", lines, [twin, acquire])
+                yield LeaseViolation("fencing token given twice", lines, [twin, acquire])
             later = smallest.after(grant.held_from, other_than=grant)
             if later is None or later in reported or later.overlaps(grant) or later.acquire.result >= acquire.result:
                 continue
@@ -137,9 +139,9 @@ class LeaseRules:
             if later.acquire.began < grant.held_from:
                 lines.append(_describe_end(later))
                 proof.append(later.first_release)
-            yield Violation("fencing token went back", lines, proof)
+            yield LeaseViolation("fencing token went back", lines, proof)
 
-    def _wrong_refusals(self) -> Iterator[Violation]:
+    def _wrong_refusals(self) -> Iterator[LeaseViolation]:
         acquires = [operation for operation in self._operations if operation.f == "acquire"]
         holders = self._possible_holders(acquires)
         contenders = _Claims({acquire: self._end_of_contention(acquire) for acquire in acquires})
@@ -151,7 +153,7 @@ class LeaseRules:
             proof = [*claims.last_before(refusal), refusal]
             lines = ["An acquire was rejected although the lock was free.", *timeline(proof)]
             lines.append(f"No other client {'held or requested' if may_contend else 'held'} the lock at that time.")
-            yield Violation("acquire refused wrongly", lines, [*proof])
+            yield LeaseViolation("acquire refused wrongly", lines, [*proof])
 
     def _end_of_contention(self, acquire: HistoryOperation) -> HistoryOperation | None:
         """Return the operation after which `acquire` occupies no server. A successor proves that only for a majority."""
@@ -168,7 +170,7 @@ class LeaseRules:
             }
         )
 
-    def _wrong_releases(self, owned: Sequence[HistoryOperation]) -> Iterator[Violation]:
+    def _wrong_releases(self, owned: Sequence[HistoryOperation]) -> Iterator[LeaseViolation]:
         if not (releases := [operation for operation in owned if operation.f == "release"]):
             return
         possible = self._possible_holders(owned)
@@ -179,7 +181,7 @@ class LeaseRules:
                 earlier = possible.last_before(release)
                 lines = ["A client released a lock that it did not hold.", *timeline([*earlier, release])]
                 lines.append("" if earlier else "This owner had not acquired the lock.")
-                yield Violation("released without holding", lines, [*earlier, release])
+                yield LeaseViolation("released without holding", lines, [*earlier, release])
             grant = certain.after(end_of(release))
             if release.result is False and grant is not None and grant.held_from < release.began:
                 lines = [
@@ -188,7 +190,7 @@ class LeaseRules:
                     _describe_lease(grant),
                     fact(release),
                 ]
-                yield Violation("release refused wrongly", lines, [grant.acquire, release])
+                yield LeaseViolation("release refused wrongly", lines, [grant.acquire, release])
 
 
 def _describe_order(first: Grant, second: Grant) -> list[str]:

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.models.lock.grants import expiry_ns, is_granted
-from rashomon.harness.checkers.models.lock.lease_rules import LeaseRules, Violation
+from rashomon.harness.checkers.models.lock.lease_rules import LeaseRules, LeaseViolation
 from rashomon.harness.checkers.models.lock.model import Lock
 from rashomon.harness.checkers.models.lock.terms import owner_in, states_terms, terms_problem
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel, operations_by_key
@@ -69,7 +69,7 @@ class LeasedLock(RuleModel, Lock):
             )
         return CheckResult(self.name, "valid", sentence, statistics=counts)
 
-    def _explain(self, violation: Violation) -> Finding:
+    def _explain(self, violation: LeaseViolation) -> Finding:
         """Return a finding whose operations show only their owners. Its text states the leases."""
         proof = [replace(shown, value=owner_in(shown.value)) for shown in set(violation.proof) if shown is not None]
         return self.finding(violation.anomaly, violation.lines, proof)
