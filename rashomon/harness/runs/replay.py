@@ -132,9 +132,8 @@ def check_replayable(directory: Path, trust: bool) -> None:
         check_case(spec)
     except ValidationError as error:
         raise BadInput(f"{directory / 'run.yaml'}: {explain(error, RunSpec)[0]}") from error
-    if not trust and (
-        script := unknown_script(spec)
-    ):  # `check_case` has imported the faults, whose traits name scripts
+    # `check_case` has imported the faults, whose traits name the options that are scripts.
+    if not trust and (script := unknown_script(spec)):
         raise BadInput(
             f"{directory}: a fault of the run executes the script {script!r}, which you have not tested on this machine: "
             "review the scripts in run.yaml, then add --trust"

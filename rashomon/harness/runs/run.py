@@ -155,7 +155,7 @@ class _Run:
         simulated: SimulatedRun | None = None
         with self._keep_failure():
             workload = self._workload()
-            checkers, options = self._checkers()
+            checkers, options = make_checkers(self.spec), check_options(self.spec)
             if self.spec.cluster_kind.is_simulated:
                 steps = ProgramRun if self.spec.cluster_kind.runs_programs else SimulatedRun
                 simulated = steps(self._record, self.progress, self.interrupt, self._simulate)
@@ -186,6 +186,8 @@ class _Run:
             yield
         except RashomonError as error:
             self._fail(error)
+        except UnknownName as error:
+            self._fail(BadInput(str(error)))
         except (ClusterError, NetworkError) as error:
             self._fail(RunFailed(str(error)))
         except OSError as error:
@@ -209,18 +211,10 @@ class _Run:
     def _workload(self) -> Workload:
         try:
             return make_workload(self.spec)
-        except UnknownName as error:
-            raise BadInput(str(error)) from error
         except ValidationError as error:
             name = self.spec.workload.name
             sentence, _ = explain(error, WORKLOADS[name].Options)
             raise BadInput(f"workload {name!r}: {sentence}") from error
-
-    def _checkers(self) -> tuple[list[Checker], CheckOptions]:
-        try:
-            return make_checkers(self.spec), check_options(self.spec)
-        except UnknownName as error:
-            raise BadInput(str(error)) from error
 
     # ---- checking and reporting
 
