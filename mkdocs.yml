@@ -58,8 +58,8 @@ nav:
       - how-to/test-a-maelstrom-program.md
       - how-to/test-crash-recovery.md
       - how-to/test-disk-faults.md
-      - how-to/use-scripts.md
       - how-to/test-restarts-and-upgrades.md
+      - how-to/use-scripts.md
       - how-to/check-a-history.md
       - how-to/check-transactions.md
       - how-to/explore.md
