@@ -1,5 +1,6 @@
 # Every target sets up what it needs: a virtual environment in .venv, with the project in it.
 # `make PYTHON=/path/to/python3` chooses the interpreter for a new environment.
+PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 FAST_TIER := -q -n auto --maxprocesses 4 --dist worksteal -m "not slow and not long and not docker"
