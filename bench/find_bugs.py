@@ -2,9 +2,11 @@
 
     python bench/find_bugs.py './raft' './raft votes-twice' './raft no-op always-truncates'
 
-Each argument is the command line of a node; `go build -o raft ./raft` in tests/programs/go builds this one. The real commands
-run with one job and otherwise with their default settings, on a campaign that names only the program and the workload. The
-CPU times include the nodes. The commands' time limits are in real time, so use an idle core.
+Each argument is the command line of a node; `go build -o raft ./raft` in tests/programs/go builds this one. Without
+arguments, two bugs of that node are measured.
+
+The real commands run with one job and otherwise with their default settings, on a campaign that names only the program and the
+workload. The CPU times include the nodes. The commands' time limits are in real time, so use an idle core.
 """
 
 from __future__ import annotations
@@ -20,6 +22,12 @@ from pathlib import Path
 from typing import Any
 
 import yaml
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+
+from tests.support import programs
+
+DEFAULT_BUGS = ("votes-twice", "votes-for-longer")
 
 
 def rashomon(directory: Path, *arguments: object) -> tuple[int, dict[str, Any], float]:
@@ -75,16 +83,17 @@ def measure(command: str, directory: Path, options: argparse.Namespace) -> str:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("commands", nargs="+", metavar="COMMAND")
+    parser.add_argument("commands", nargs="*", metavar="COMMAND")
     parser.add_argument("--minutes", type=float, default=5, help="the time limit of each exploration")
     parser.add_argument("--shrink-seconds", type=float, default=60, help="the time limit of shrinking")
     parser.add_argument("--seed", type=int, default=1, help="the first seed of each exploration")
     parser.add_argument("--replays", type=int, default=10)
     parser.add_argument("--campaign", type=yaml.safe_load, default={}, help="more keys, such as '{faults: kill}'")
     options = parser.parse_args()
+    commands = options.commands or [shlex.join(programs.program("go/raft", bug)) for bug in DEFAULT_BUGS]
     root = Path(tempfile.mkdtemp(prefix="find-bugs-"))
     print(f"runs and logs: {root}", flush=True)
-    for number, command in enumerate(options.commands, 1):
+    for number, command in enumerate(commands, 1):
         (root / str(number)).mkdir()
         print(f"{number}. {command}: {measure(command, root / str(number), options)}", flush=True)
 

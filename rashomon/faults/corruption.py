@@ -75,7 +75,7 @@ class Corrupt(Fault):
     file when the fault is healed. Needs a local cluster.
 
     A replica that detects the damage and exits is correct, and is left out or wiped. Serving wrong data is a violation.
-    Lost writes, stalls and crashes of other replicas are judged as after `wipe`.
+    Lost writes, stalls and crashes of other replicas are treated as after `wipe`.
 
     Damage is permanent, so the targets `minority` and `one` choose replicas that are already damaged, if there are any.
     The fault is verified by reading the file again.
