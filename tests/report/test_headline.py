@@ -104,6 +104,25 @@ def test_of_two_primaries_the_one_that_was_cut_off_may_stay():
     assert title("violation", lost, roles=roles[:1], faults=cut, lost_keys=keys) == snapshot("A write was lost")
 
 
+@pytest.mark.parametrize(("old", "new"), [("n1", "n2"), ("n2", "n1")])
+def test_two_primaries_remain_for_a_moment_after_the_partition_has_healed(old, new):
+    def title_of(anomaly, roles, faults):
+        late = finding(anomaly)
+        late["operations"][0] |= {"call": 5, "return": 6}
+        return title("violation", read(late), roles=roles, faults=faults)
+
+    cut = [cut_off(old, 1, 3)]
+    roles = [leads(old, 0, 4, "1"), leads(old, 4, 7, "3"), leads(new, 2, 7, "2"), leads("n2", 7, 10, "4")]
+    assert title_of("lost write", roles, cut) == snapshot("A write was lost: n1 and n2 were both leaders")
+    assert title_of("stale read", roles, cut) == snapshot("Stale read: n1 and n2 were both leaders")
+
+    shards = [leads(old, 0, 10), leads(new, 0, 10)]
+    stepped_down = [leads(old, 0, 4, "1"), leads(new, 2, 10, "2")]
+    for unrelated in (shards, stepped_down, [*stepped_down, leads(old, 5, 10, "3")]):
+        assert title_of("stale read", unrelated, cut) == "Stale read"
+    assert title_of("stale read", roles, []) == "Stale read"
+
+
 def test_a_replica_that_still_reaches_a_majority_was_not_cut_off():
     pair = RecordedInjection(1, "partition", 1, 1, healed_at=9, targets=["n1", "n2", "n3"], links=["n1->n2", "n2->n1"])
     roles = [leads("n3", 0, 10)]

@@ -20,7 +20,7 @@ from rashomon.harness.checkers.finding_lines import is_invariant
 from rashomon.harness.checkers.requirements.assessment import REQUIREMENTS
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection, find_injections
-from rashomon.harness.report.fault_timeline import RoleInterval, read_roles
+from rashomon.harness.report.fault_timeline import RoleInterval, read_roles, replica_order
 from rashomon.harness.report.finding_picture import FindingView, read_findings
 from rashomon.harness.report.narration.point import CheckedPoint
 from rashomon.harness.report.operations import DisplayedOperation, last_time, read_operations
@@ -87,6 +87,9 @@ class Causes:
                 return f"Stale read: {last.replica} {outage}"
             if finding.anomaly in _LOST and write and (leader := self._stayed_leader(write, last)):
                 return f"{_LOST[finding.anomaly]} was lost: {leader} stayed leader without it"
+            if write and (leaders := self._rival_leaders(write, last)):
+                symptom = f"{_LOST[finding.anomaly]} was lost" if finding.anomaly in _LOST else "Stale read"
+                return f"{symptom}: {' and '.join(leaders)} were both leaders"
         return ""
 
     def group_by_cause(self) -> list[FindingGroup]:
@@ -169,6 +172,28 @@ class Causes:
         times = (lost.returned or 0, last.returned or 0)
         has_led = all(any(interval.began <= time <= interval.ended for interval in leading) for time in times)
         return last.replica if has_led and self._describe_outage(last.replica, lost.returned) else None
+
+    def _rival_leaders(self, write: DisplayedOperation, last: DisplayedOperation) -> list[str]:
+        """Return the replicas that served the two operations, if both were leaders when `write` was acknowledged.
+
+        Two leaders continue for a moment after a partition has healed, so no fault needs to be active then. But one of them
+        must have been isolated when they began to lead together, because otherwise each may lead a different shard.
+        """
+        if write.replica is None or last.replica is None or write.replica == last.replica or write.returned is None:
+            return []
+        replicas = sorted((write.replica, last.replica), key=replica_order)
+        first, second = (self._leader_since(replica, write.returned) for replica in replicas)
+        if first is None or second is None:
+            return []
+        return replicas if any(self._describe_outage(replica, max(first, second)) for replica in replicas) else []
+
+    def _leader_since(self, replica: str, time: int) -> int | None:
+        """Return since when the replica had led without interruption at `time`, or None if it was not a leader then."""
+        since = None
+        for role in reversed(self.intervals):  # each new term starts another interval
+            if role.replica == replica and role.is_leader and role.began <= time <= role.ended:
+                since = time = role.began
+        return since
 
     def _successor(self, operations: Sequence[DisplayedOperation], last: DisplayedOperation) -> str | None:
         """Return the new leader that took over without the write that was lost, or None if there was no such failover.
