@@ -1,8 +1,9 @@
-"""Tests the error messages of real clusters that fail to start."""
+"""Tests the startup timeout of real clusters, and the error messages of clusters that fail to start."""
 
 from __future__ import annotations
 
 import time
+from types import SimpleNamespace
 
 import pytest
 from inline_snapshot import snapshot
@@ -57,3 +58,25 @@ def test_many_replicas_get_more_time_and_a_hint(monkeypatch: pytest.MonkeyPatch,
     monkeypatch.setattr(cluster._replicas, "deaths", list)
     with pytest.raises(ClusterError, check=message_matches(sentence)):
         wait_until_healthy(cluster._replicas, time.monotonic())
+
+
+def test_slow_restarts_do_not_use_up_the_time_for_the_election(monkeypatch: pytest.MonkeyPatch) -> None:
+    clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
+    clock.sleep = lambda seconds: setattr(clock, "now", clock.now + seconds)
+    for module in ("cluster", "health"):
+        monkeypatch.setattr(f"rashomon.harness.clusters.{module}.time", clock)
+
+    class ElectsInThreeSeconds(NeverLed):
+        def begin_run(self, *arguments) -> None:
+            self.elected_at = clock.now + 3
+
+        def status(self, place: Place) -> dict[str, str]:
+            return {"role": "leader" if clock.now >= self.elected_at else "follower"}
+
+    cluster = processes_behind_proxies(1, ElectsInThreeSeconds("raft"))
+    cluster._replicas.places = {"n1": Place("n1", "127.0.0.1", 1, 2)}
+    cluster._replicas.has_run = True
+    monkeypatch.setattr(cluster._replicas, "deaths", list)
+    monkeypatch.setattr(cluster, "_repair", lambda: clock.sleep(cluster.ready_seconds - 1))
+    cluster.begin_run("second", seed=1)
+    assert cluster.status("n1") == {"role": "leader"}

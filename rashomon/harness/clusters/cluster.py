@@ -206,7 +206,6 @@ class RealCluster:
         failed_starts.forget()
 
     def _begin_run(self, run: str, seed: int) -> None:
-        deadline = time.monotonic() + self.ready_seconds
         self._replicas.forget_changed_options()
         self._repair()
         self._replicas.forget_deaths()  # they belong to an earlier run
@@ -215,6 +214,7 @@ class RealCluster:
             self.system.found_again()
             in_parallel(self._replicas.start_empty, self.replicas)
         self._replicas.has_run = True
+        deadline = time.monotonic() + self.ready_seconds  # the restarts above have their own timeout
         health.assemble(self._replicas, deadline)
         places = [self._replicas.places[replica] for replica in self.replicas]
         self.system.begin_run(places, run, seed, deadline - time.monotonic())
