@@ -7,6 +7,7 @@ import os
 import signal
 import sys
 from collections.abc import Generator
+from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -14,6 +15,27 @@ from hypothesis import HealthCheck, settings
 # A busy machine may take long for one example, and that proves nothing.
 settings.register_profile("rashomon", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("rashomon")
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--containers", choices=["only", "none"], help="run only the tests with containers, or all others")
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Only end-to-end tests can use containers, so `--containers only` needs to import no other test module."""
+    is_other_file = collection_path.is_file() and collection_path.parent.name != "end_to_end"
+    return True if is_other_file and config.option.containers == "only" else None
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if config.option.containers:
+        wanted = config.option.containers == "only"
+        config.hook.pytest_deselected(items=[item for item in items if uses_containers(item) != wanted])
+        items[:] = [item for item in items if uses_containers(item) == wanted]
+
+
+def uses_containers(item: pytest.Item) -> bool:
+    return item.path.parent.name == "end_to_end" and item.get_closest_marker("docker") is not None
 
 
 def pytest_configure(config: pytest.Config) -> None:
