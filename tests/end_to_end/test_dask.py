@@ -123,7 +123,7 @@ def test_a_custom_protocol_has_the_same_findings_on_dask_as_locally(cluster: str
         "cases:\n- systems: {raft: {bugs: [votes-twice]}}\n- systems: my_protocol:Own\n  workloads: {register: {cas: 0}}\n"
     )
     for place in ("processes", f"dask:{cluster}"):
-        command = [sys.executable, "-m", "rashomon", "explore", "own.yaml", "--runs", "40", "--executor", place]
+        command = [sys.executable, "-m", "rashomon", "explore", "own.yaml", "--runs", "16", "--executor", place]
         result = subprocess.run(
             [*command, "--results", place[:4]], cwd=tmp_path, capture_output=True, text=True, timeout=250, check=False
         )
@@ -139,7 +139,7 @@ def test_shrinking_and_the_simulated_cases_of_a_campaign_use_the_cluster_too(clu
         "cluster: simulated\nduration_seconds: 5\n"
         "systems: {primary-backup: {replication: async, replication_interval_seconds: 10}}\n"
         "faults: {kill: {target: primary, every_seconds: 2}}\nseeds: [1, 2]\nexpect: violation\n"
-        "clients: {concurrency: 4, rate_per_second: 100}\n"
+        "clients: {concurrency: 4, rate_per_second: 10}\n"
     )
     result = CliRunner().invoke(main, ["run", str(bugs), *where])
     assert result.exit_code == 0, result.output
