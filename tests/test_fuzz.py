@@ -131,7 +131,7 @@ def test_damaged_histories() -> None:
 # Campaigns
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_damaged_campaigns() -> None:
     texts = [path.read_bytes() for path in sorted(BUILTIN_CAMPAIGNS.glob("*.yaml"))]
 

@@ -37,7 +37,7 @@ def completions(history: History) -> History:
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("model", ["isolation", "strict-serializable", "serializable", "snapshot-isolation"])
 def test_blind_writes_of_a_serial_database_are_valid(serial: History, model: str) -> None:
     result = check(serial, model)
@@ -50,7 +50,7 @@ def test_the_order_of_rows_stands_in_for_missing_times(serial: History) -> None:
     assert check(completions(serial)).statistics["strongest"] == ["strong-session-serializable"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("age", [200, 5000])
 def test_one_stale_read_breaks_only_the_models_with_real_time(serial: History, age: int) -> None:
     history = with_stale_read(serial, age)
@@ -108,7 +108,7 @@ def test_a_share_of_the_time_limit_ends_only_the_enclosed_work() -> None:
     budget.check()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_pruning_by_time_changes_no_verdict(monkeypatch: pytest.MonkeyPatch) -> None:
     """Histories that are too long for brute force are compared with the search among all pairs of writes."""
     seed = 1

@@ -12,7 +12,7 @@ from tests.support.kafka_logs import as_events, brute_force_verdict, random_call
 from tests.support.soundness import history_count, report
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("notation", ["rashomon", "jepsen"])
 def test_small_histories_agree_with_brute_force(notation: str) -> None:
     is_jepsen, count = notation == "jepsen", history_count(600)

@@ -22,7 +22,7 @@ def may_hide_a_violation(calls: list[Call], lease: float) -> bool:
     return any(is_uncertain if call.result is False else call.end - call.begin > lease for call in acquires)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_rules_agree_with_brute_force() -> None:
     count, anomalies, explained = history_count(3000), Counter[str](), 0
     for seed in range(count):

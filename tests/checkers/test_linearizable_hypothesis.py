@@ -109,7 +109,7 @@ def operations_of(draw: st.DrawFn, name: str) -> list[HistoryOperation]:
     return set_positions_by_time(made)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", ALPHABETS)
 def test_the_verdict_is_right_and_can_be_shown(name: str) -> None:
     model = MODELS[name]()

@@ -174,7 +174,7 @@ def by_definition(history):
     return skips, misses_own
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_search_agrees_with_the_definition_on_random_histories():
     seen = set()
     for seed in range(history_count(300)):

@@ -39,7 +39,7 @@ def test_a_huge_yaml_file_is_rejected_by_its_size(tmp_path: Path) -> None:
         read_document(file)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_dry_run_prints_each_run_as_it_is_planned(tmp_path: Path) -> None:
     program = "from rashomon.harness.cli.main import main; main()"
     command = [sys.executable, "-c", program, "explore", "etcd", "--dry-run", "--runs", "100000000"]

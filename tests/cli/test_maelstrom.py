@@ -233,7 +233,7 @@ def test_the_terminal_the_report_and_json_have_the_same_figures() -> None:
     assert [case.case for case in load_campaign(Path(document["campaign_file"]))] == [run["case"]]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @needs_tracer
 def test_a_violation_is_shrunk_and_its_replay_command_can_be_pasted() -> None:
     line = (
@@ -276,7 +276,7 @@ def test_the_campaign_of_the_manual_runs_from_python() -> None:
     assert [run.system.options["clock"] for run in results.runs] == ["virtual"] * 2
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_missed_goal_fails_the_challenge_at_the_first_seed() -> None:
     result = maelstrom("challenge 3e --time-limit 1 --quiet-seconds 1.5 --bin", *program("go/flood"))
     assert result.exit_code == 1

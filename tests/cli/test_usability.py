@@ -114,7 +114,7 @@ def test_serve_takes_its_directory_as_an_argument_or_as_an_option(arguments: lis
     assert result.exit_code == 3 and message in result.output
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_log_has_one_line_before_the_verdict_of_a_case() -> None:
     Path("campaign.yaml").write_text("{cluster: simulated, systems: raft, replicas: 3, duration_seconds: 1}")
     start, verdict, *_ = rashomon("run", "campaign.yaml").output.splitlines()

@@ -75,6 +75,7 @@ def url(admin, credentials=f"app:{PASSWORD}"):
     return f"postgresql://{credentials}@127.0.0.1:{admin.info.port}/postgres"
 
 
+@pytest.mark.long
 def test_postgresql_prevents_what_is_published(postgresql, tmp_path, monkeypatch):
     monkeypatch.setenv("PGPASSWORD", PASSWORD)
     code, output = Trial(tmp_path).run("isolation", url(postgresql, "app"), "--json")
@@ -83,6 +84,7 @@ def test_postgresql_prevents_what_is_published(postgresql, tmp_path, monkeypatch
     assert tables(postgresql) == ["kv"]
 
 
+@pytest.mark.long
 def test_a_run_that_is_terminated_during_a_partition_leaves_no_table_and_no_password(postgresql, tmp_path):
     trial = Trial(tmp_path)
     campaign = f"""

@@ -306,6 +306,7 @@ REMEMBERING = """
 """
 
 
+@pytest.mark.long
 def test_shared_client_state_and_multiple_leaders_are_noted(trial: Trial) -> None:
     (trial.folder / "client.py").write_text(f"ATTEMPTS = 1\n{CLIENT}{REMEMBERING}")
     (trial.folder / "dictionary.yaml").write_text(
@@ -566,6 +567,7 @@ def test_a_client_that_cannot_work_says_why(trial: Trial, first_line: str, code:
     trial.assert_nothing_left({})
 
 
+@pytest.mark.long
 def test_passwords_of_the_environment_are_in_no_file_of_a_run(trial: Trial, monkeypatch: pytest.MonkeyPatch) -> None:
     secrets = {"STORE_PASSWORD": "correct horse", "API_KEY": "battery-7", "STORE_URL": "http://me:staple@n1:8000/"}
     for name, value in secrets.items():

@@ -109,6 +109,7 @@ def running_server() -> Iterator[str]:
             server.kill()
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("web_proxy")
 def test_clients_of_a_running_cluster_do_not_use_the_web_proxy(trial: Trial) -> None:
     with running_server() as address:
@@ -154,6 +155,7 @@ def test_replica_names_resolve_with_any_resolver_configuration(trial: Trial) -> 
     assert found == ["passwd: files", "10.77.0.2       n2"]
 
 
+@pytest.mark.long
 def test_variables_of_the_caller_do_not_lead_another_user_to_inaccessible_directories(
     trial: Trial, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -177,6 +179,7 @@ def test_another_user_finds_the_files_next_to_the_description(trial: Trial) -> N
     assert run_script(trial, "n1", "cat $HERE/settings") == ["mode: strict"]
 
 
+@pytest.mark.long
 def test_scripts_need_no_quotes_if_directories_have_blanks(directory: Path) -> None:
     place = directory / "my work [1]"
     place.mkdir()

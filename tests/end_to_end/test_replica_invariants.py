@@ -33,6 +33,7 @@ def verdicts(system: str, directory: Path, monkeypatch: pytest.MonkeyPatch) -> d
     return {check["checker"]: (check["verdict"], check["sentence"]) for check in results["checks"]}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("system", ["multi-paxos", "raft"])
 def test_a_correct_protocol_keeps_its_invariants(system: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert verdicts(system, tmp_path, monkeypatch)["invariants"] == ("valid", f"no invariant of {system} was broken")

@@ -79,6 +79,7 @@ def test_a_version_that_never_starts_ends_the_upgrade_and_is_no_violation(tmp_pa
     assert any("check that the new version is installed" in event.get("doubt", "") for event in history)
 
 
+@pytest.mark.long
 def test_each_kind_runs_its_own_script_and_can_be_a_target(tmp_path):
     kinds = {
         "storage": {"run": f"test $KIND = storage; STORAGE=nowhere exec {STORE}", "clients": False},

@@ -75,6 +75,7 @@ def test_a_store_is_held_to_its_level(trial: Trial, isolation: str, workload: st
             )
 
 
+@pytest.mark.long
 def test_a_run_is_checked_again_replayed_and_exported(trial: Trial) -> None:
     results = run(trial, "read committed", "list-append", DEMAND)
     directory = trial.results / "latest"

@@ -219,7 +219,7 @@ def test_values_near_those_that_were_seen_are_tried(machine: type[KeyValue]) -> 
     assert first_finding(case.spec.model_copy(update={"machine": f"{__name__}:{machine.__name__}"}), 60)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("workload", "machine"), [("log", OnceEach), ("write-once", SameWriteWins)])
 def test_equal_values_are_written_again(workload: str, machine: type[Machine]) -> None:
     case = with_workload(next(case for case in cases(["raft"]) if case.sort == "correct"), workload)
@@ -294,7 +294,7 @@ class FullTable(Raft):
             self.io.reply(request, Outcome.ok(None))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_leader_that_is_cut_off_has_many_requests() -> None:
     case = promise_of(FullTable)
     bursts = [seed for seed in range(1, 200) if generate_run(case, seed).clients.bursts_at]

@@ -83,7 +83,7 @@ def test_ctrl_c_does_not_reach_a_process_that_is_starting() -> None:
         assert signal.SIGINT not in before, "this process still receives it"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_exploration_whose_processes_all_die_is_ended() -> None:
     exploration = Exploration([spec_of()], ExplorationBudget(runs=20), jobs=1, run_function=fake_runs.process_dies)
     with pytest.raises(

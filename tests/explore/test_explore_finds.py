@@ -58,7 +58,7 @@ def test_every_seeded_bug_is_found_within_a_thousand_runs(case: RunSpec) -> None
     assert _first_finding(case, 1000) is not None
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     "case", load_simulated_cases(CAMPAIGNS / "explore.yaml"), ids=lambda case: str(case.system.name)
 )

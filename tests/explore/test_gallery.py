@@ -32,7 +32,7 @@ COSTS: list[tuple[str, dict[str, Any], str, str, int]] = [
 ]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("protocol", "options", "function", "messages", "delays"), COSTS, ids=str)
 def test_an_operation_costs_what_the_lectures_say(
     protocol: str, options: dict[str, Any], function: str, messages: str, delays: int

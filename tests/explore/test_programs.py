@@ -143,6 +143,7 @@ def test_a_stall_keeps_its_recovery_phase(tmp_path: Path) -> None:
     assert shrunk.finding.kind.is_stall and shrunk.after.operations < shrunk.before.operations
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("bug", "fault"),
     [("duplicates", {"duplicate": {"share": 0.5}}), ("clock", {"clock": {"target": "all"}})],

@@ -371,10 +371,10 @@ def test_every_message_has_a_format(protocol: str) -> None:
     "bug",
     [
         "majority-off-by-one",
-        pytest.param("promise-not-persisted", marks=pytest.mark.slow),
-        pytest.param("new-leader-ignores-accepted", marks=pytest.mark.slow),
-        pytest.param("replies-before-sync", marks=pytest.mark.slow),
-        pytest.param("retries-applied-twice", marks=pytest.mark.slow),
+        pytest.param("promise-not-persisted", marks=pytest.mark.long),
+        pytest.param("new-leader-ignores-accepted", marks=pytest.mark.long),
+        pytest.param("replies-before-sync", marks=pytest.mark.long),
+        pytest.param("retries-applied-twice", marks=pytest.mark.long),
     ],
 )
 def test_a_seeded_bug_shrinks_to_a_few_faults_and_operations(bug: str) -> None:
@@ -524,7 +524,7 @@ def test_what_an_interrupted_search_has_found_is_saved_whole(tmp_path: Path, mon
 # The command
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_command_prints_the_narrative_and_saves_a_run_that_can_be_replayed(tmp_path: Path) -> None:
     original, kind = first_finding("majority-off-by-one", seeds=60)
     directory = tmp_path / "run"

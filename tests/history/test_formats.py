@@ -603,7 +603,7 @@ JSON_VALUES = st.recursive(
 )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @settings(max_examples=40)
 @given(JSON_VALUES)
 def test_json_values_survive_edn(value: Any) -> None:

@@ -113,7 +113,7 @@ KEYED = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("shape", ["history.edn", "history.txt", "jepsen.log"])
 @pytest.mark.parametrize("name", KEYED)
 def test_values_with_keys_are_recognized(tmp_path: Path, name: str, shape: str) -> None:
@@ -140,7 +140,7 @@ WITHOUT_KEYS = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("shape", ["history.edn", "history.txt"])
 @pytest.mark.parametrize("name", WITHOUT_KEYS)
 def test_values_that_are_pairs_have_no_keys(tmp_path: Path, name: str, shape: str) -> None:
@@ -235,7 +235,7 @@ def varied(value: object, chance: random.Random) -> object:
     return chance.choice([value, [value, None], [value, 7], [[value]], str(value)])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["register", "kv", "set", "queue", "lock", "log", "counter"])
 def test_keys_that_are_converted_to_operation_maps_are_read_and_separated_by_knossos(tmp_path: Path, name: str) -> None:
     """Knossos sees process, type, f and value. It treats rejected operations as failures, so the histories contain none."""

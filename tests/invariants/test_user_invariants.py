@@ -87,7 +87,7 @@ def test_invariants_cannot_change_the_run() -> None:
     assert digest(simulate_with(Destructive)) == digest(simulate_with(None))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("error", [KeyError("term"), AssertionError(), SystemExit(1)], ids=repr)
 @pytest.mark.parametrize(
     "method", ["setup", "on_start", "on_record", "on_message", "on_receive", "on_request", "on_reply", "executed"]
@@ -221,7 +221,7 @@ def test_the_example_finds_the_bug_of_the_protocol(example: Path) -> None:
     assert RULE in rashomon("explore copies.yaml --runs 4 --jobs 2", example, 1)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_example_accepts_the_fixed_protocol(example: Path) -> None:
     edit(example / "copies.py", "in self.machine.queries:", 'in self.machine.queries and self.io.id == "n1":')
     rashomon("explore copies.yaml --runs 10 --jobs 1", example, 0)

@@ -49,7 +49,7 @@ def options_of(protocol: type[Protocol], workload: str) -> dict[str, Any]:
     return {f: 0 for f in machine.functions if f in weights and protocol.unsupported_reason(machine, [f]) is not None}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(("name", "workload"), list(carried()))
 def test_a_run_without_faults_meets_the_guarantees_of_the_protocol(name: str, workload: str) -> None:
     protocol: type[Protocol] = PROTOCOLS[name]

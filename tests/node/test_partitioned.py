@@ -344,7 +344,7 @@ def test_random_faults(seed: int, replicas: int) -> None:
     assert stress(seed, replicas, groups=groups, coordinator=coordinator)["ok"] > 15
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("bug", sorted(BUGS["partitioned"].keys() - {"named-too-early"}))
 def test_random_faults_find_the_seeded_bugs(bug: str) -> None:
     assert_bug_is_found(bug, 40, lambda seed: stress(seed, protocol=with_bugs("partitioned", [bug])))

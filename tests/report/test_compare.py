@@ -107,7 +107,7 @@ def test_an_operation_that_was_cut_off_has_no_outcome():
     assert compared.kind == "same" and snapshot("The rest are not compared") in wording(compared.sentence)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("systems", ["primary-backup,raft", "raft,multi-paxos"])
 def test_protocols_that_give_the_same_results_do_not_diverge(tmp_path, systems):
     printed, page = play(tmp_path, systems)

@@ -216,7 +216,7 @@ def test_a_trace_may_have_numbers_as_message_types(run: ScriptedTraffic, tmp_pat
     assert why_n3_lacks_it(run).startswith("n3 never received 157: n1 sent it once")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @both_clocks
 def test_a_run_explains_its_finding_everywhere(tmp_path: Path, clock: str) -> None:
     options = (

@@ -228,7 +228,7 @@ def test_a_report_is_written_whatever_is_missing(violation: Path, tmp_path: Path
     assert f"{missing} is missing" in read_page(directory).text
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("torn", FILES)
 def test_a_report_is_written_whatever_is_cut_short(violation: Path, tmp_path: Path, torn: str) -> None:
     directory = Path(shutil.copytree(violation, tmp_path / "run"))

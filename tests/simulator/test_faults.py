@@ -69,7 +69,7 @@ def run(seed: int, *streams: FaultStream, duration_seconds: float, **simulation:
     return [event for event in simulated.events if event["process"] == "nemesis" and event["type"] != "invoke"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("simulation", [{}, ROUGH], ids=["no other faults", "rough"])
 @pytest.mark.parametrize("fault", SIMULATED)
 def test_every_fault_is_verified_and_healed(fault: str, simulation: dict[str, Any]) -> None:

@@ -82,7 +82,7 @@ def test_a_polling_program_sees_input_at_once(start: Start) -> None:
     assert node.run(0) == ["hello"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("activity", "limit_ms"),
     [("idle", 1), ("one-processor", 1), ("garbage", 1), ("children", 2), ("yield", 25), ("clock-loops", 75)],

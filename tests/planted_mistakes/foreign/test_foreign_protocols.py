@@ -46,7 +46,7 @@ def verdicts(spec: RunSpec) -> set[str]:
     return {run_checker(CHECKERS[name](), events, options).verdict for name in ("linearizable", "liveness")}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("bug", BUGS)
 def test_only_the_bug_breaks_the_promise(bug: str) -> None:
     (spec,) = load_campaign(DIRECTORY / f"{bug}.scenario.yaml")

@@ -13,7 +13,7 @@ from rashomon.harness.simulator.programs.mistakes import ProgramMistake
 from tests.simulator.programs.support import both_clocks, run_node, write_program
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("mode", "sentence", "line"),
     [

@@ -42,7 +42,7 @@ def endless_run(directory: Path, clock: str) -> Iterator[subprocess.Popen[bytes]
             harness.kill()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.skipif(sys.platform != "linux", reason="needs /proc and setsid")
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
 @both_clocks
