@@ -17,7 +17,7 @@ jobs:
   test:
     # The image comes with Python 3.12, Docker, Compose and Chromium.
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     env:
       # With an explicit image, scripts/build-images fails instead of substituting the embedded proxy.
       TOXIPROXY_IMAGE: ghcr.io/shopify/toxiproxy:2.12.0
