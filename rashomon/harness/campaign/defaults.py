@@ -6,6 +6,8 @@ Because all defaults are stored with a run, a later change to a default does not
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
+from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Any, TypeVar
 
 from pydantic import BaseModel, ValidationError
@@ -20,6 +22,7 @@ from rashomon.harness.spec import ChecksSpec, ClientsSpec, FaultChoice, Named, R
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads import WORKLOADS, default_candidates
 from rashomon.harness.workloads.workload import Workload
+from rashomon.node.machine import Operation
 from rashomon.node.machines import MACHINES
 from rashomon.node.registry import UnknownName
 
@@ -130,26 +133,36 @@ def can_serve(system: System, workload: str, methods: Set[str]) -> bool:
 
 def called_functions(
     workload: str, options: Mapping[str, Any], concurrency: int = 3, seed: int = 0
-) -> set[tuple[str, int]]:
+) -> frozenset[tuple[str, int]]:
     """Sample a workload's operations, and return the functions that they call as pairs of name and argument count.
 
     The count is that of the client's method. For example, `write` has two arguments: the key and the value.
+    Samples are cached, because they take most of the time of validating a case, and many cases share a workload.
     """
-    workload_class: type[Workload] = WORKLOADS[workload]
-    instance = workload_class(workload_class.Options.model_validate(options), concurrency, seed)
-    planned = [instance.plan(process, number) for process in range(3) for number in range(100)]
-    return {
-        (
-            operation["f"],
-            3
-            if operation["f"] == "cas"
-            else 1
-            if operation["value"] is None or workload_class.has_transactions()
-            else 2,
-        )
-        for plan in planned
-        for operation in (plan, instance.bind(plan, {}))
-    }
+    return _sample_functions(WORKLOADS[workload], _HashableOptions(repr(options), options), concurrency, seed)
+
+
+@dataclass(frozen=True)
+class _HashableOptions:
+    """Options as part of a cache key. They can contain lists and dicts, so only their text is compared."""
+
+    text: str
+    values: Mapping[str, Any] = field(compare=False)
+
+
+@lru_cache(maxsize=256)
+def _sample_functions(
+    workload_class: type[Workload], options: _HashableOptions, concurrency: int, seed: int
+) -> frozenset[tuple[str, int]]:
+    def argument_count(operation: Operation) -> int:
+        if operation["f"] == "cas":
+            return 3
+        return 1 if operation["value"] is None or workload_class.has_transactions() else 2
+
+    workload = workload_class(workload_class.Options.model_validate(options.values), concurrency, seed)
+    planned = [workload.plan(process, number) for process in range(3) for number in range(100)]
+    operations = (operation for plan in planned for operation in (plan, workload.bind(plan, {})))
+    return frozenset((operation["f"], argument_count(operation)) for operation in operations)
 
 
 def workload_options(system: System, workload: Named) -> dict[str, Any]:
