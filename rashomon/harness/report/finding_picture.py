@@ -197,7 +197,12 @@ def _with_attempts(
     proof: Sequence[DisplayedOperation], operations: Sequence[DisplayedOperation]
 ) -> list[DisplayedOperation]:
     """Add the retries from the history to the operations of a finding, which records only the last attempt."""
-    retried = {(operation.process, operation.call): operation for operation in operations if operation.retries}
+    calls = {operation.call for operation in proof}
+    retried = {
+        (operation.process, operation.call): operation
+        for operation in operations
+        if operation.call in calls and operation.retries
+    }
     return [
         replace(operation, attempts=recorded.attempts, first_replica=recorded.first_replica)
         if (recorded := retried.get((operation.process, operation.call)))
