@@ -56,6 +56,7 @@ def hasty(monkeypatch: pytest.MonkeyPatch) -> None:
     """For tests that are not about the waits between attempts."""
     monkeypatch.setattr("rashomon.harness.workloads.client_process._FIRST_BACKOFF_SECONDS", 0.001)
     monkeypatch.setattr("rashomon.harness.workloads.client_process._MAX_BACKOFF_SECONDS", 0.005)
+    monkeypatch.setattr("rashomon.harness.workloads.client_process._LATE_SECONDS", (0.005, 0.03))
 
 
 def wait_until(condition: Callable[[], bool]) -> None:
@@ -260,7 +261,7 @@ def test_a_lost_attempt_stays_unknown_after_a_later_failure(service: FakeService
     assert perform(service)[0].type == "info"
 
 
-@pytest.mark.slow
+@pytest.mark.usefixtures("hasty")
 def test_a_later_success_settles_a_lost_attempt_and_nothing_is_done_twice(service: FakeService) -> None:
     service.modes["n1"] = "close"
     outcome, replica, attempts = perform(service)
