@@ -22,13 +22,13 @@ $(VENV)/.dev: pyproject.toml scripts/setup
 demo: $(VENV)/.base  ## show how a write is lost or kept: first in the simulator, then on real processes
 	@$(BIN)/rashomon demo
 
-test-fast: $(VENV)/.dev  ## unit tests: about two minutes on two cores
+test-fast: $(VENV)/.dev  ## unit tests: one to three minutes on two cores
 	@$(BIN)/pytest $(FAST_TIER) --durations 10
 
-test: $(VENV)/.dev  ## unit tests, and tests with real processes, a browser and containers: 10 to 15 minutes
+test: $(VENV)/.dev  ## unit tests, and tests with real processes, a browser and containers: 7 to 15 minutes
 	@scripts/test -m "not long"
 
-test-long: $(VENV)/.dev  ## all other tests: long randomized and end-to-end tests, every protocol in containers: 30 to 40 minutes
+test-long: $(VENV)/.dev  ## all other tests: long randomized and end-to-end tests, every protocol in containers: 25 to 40 minutes
 	@scripts/test -m long
 
 coverage: $(VENV)/.dev  ## branch coverage of the unit tests; htmlcov/index.html shows the lines
