@@ -18,6 +18,7 @@ from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import LogWarning, RunResult, SurvivingWrite
+from rashomon.harness.runs.campaign import CampaignRunner
 from rashomon.harness.runs.run import NoProgress, run
 
 STORED_KEYS = """
@@ -25,7 +26,7 @@ format campaign case seed cluster replicas system machine workload nemesis expec
 tolerated_anomalies anomalies mismatch silent_replicas failover_seconds failover reason rests_on caveats headline question client_checked kept gone
 interrupted error tainted started seconds operations messages client_errors log_warnings checks findings_total faults audit notes
 replay
-    replayable divergence interactive proxy versions
+    replayable divergence interactive proxy versions client_bug
 """
 CAMPAIGN = """
 cluster: simulated
@@ -48,6 +49,16 @@ def test_a_result_has_its_verdict_findings_and_report(result: RunResult) -> None
     assert len(result.findings) == result.findings_total == 2
     assert result.statistics("linearizable") and result.statistics("no such checker") == {}
     assert result.report.is_file()
+
+
+@pytest.mark.parametrize(("system", "verdict"), [("raft", "unknown"), ("other", "valid")])
+def test_a_run_with_a_client_that_failed_its_check_is_not_valid(tmp_path: Path, system: str, verdict: str) -> None:
+    cases = parse_campaign({**yaml.safe_load(CAMPAIGN), "checks": {}, "minimum_operations": 1}, Path("campaign.yaml"))
+    runner = CampaignRunner(cases, tmp_path, threading.Event())
+    runner.client_bugs = {system: "it caches"}
+    runner.run()
+    stored = read_results(runner.directories[0], [])
+    assert (stored.verdict, stored.client_bug) == (verdict, runner.client_bugs.get("raft"))
 
 
 def test_the_stored_keys_keep_their_order(result: RunResult) -> None:

@@ -6,7 +6,7 @@ produces it, and `rashomon.harness.report.run_directory.read_results` reads it.
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass, field, fields, is_dataclass
+from dataclasses import KW_ONLY, asdict, dataclass, field, fields, is_dataclass
 from pathlib import Path
 from typing import Any
 
@@ -217,6 +217,11 @@ class RunResult:
     """The injected faults. They are stored only in the history, so this list is empty in a result read from
     `results.json`.
     """
+
+    # Newer fields are keyword-only, so that the positional parameters of this class and its subclasses keep their order.
+    _: KW_ONLY
+    client_bug: str | None = None
+    """The bug that `rashomon check-client` found in the system's client. If set, the verdict is not `valid`."""
 
     @property
     def expectation(self) -> Expectation:

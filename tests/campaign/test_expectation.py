@@ -203,4 +203,4 @@ def test_explore_on_real_replicas_counts_the_anomalies_of_repetitions(
         trial = search.shape(0) if not search.state.runs else search.next_trial()
         assert trial is not None
         search.record(trial, RunOutcome("violation", "so", "folder", anomalies))
-    assert explore_real._exit_code(search, False, {}) == code
+    assert explore_real._exit_code(search, False) == code

@@ -40,7 +40,6 @@ from rashomon.harness.report import make_report
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs import checked_clients, client_check
-from rashomon.harness.runs.campaign_results import CampaignResults
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.client import Client, Connections, RequestId
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
@@ -801,47 +800,6 @@ def test_the_client_check_says_that_it_uses_a_single_replica(
     (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
     check_client.check_client(console(), str(tmp_path / "mine.yaml"), tmp_path, threading.Event())
     assert ("starts a single replica, with $COUNT = 1" in " ".join(capsys.readouterr().out.split())) == is_reported
-
-
-@pytest.mark.parametrize(
-    ("verdict", "expect", "failed", "code"),
-    [
-        ("valid", "valid", ["mine"], 2),
-        ("valid", "valid", [], 0),
-        ("valid", "valid", ["other"], 0),
-        ("valid", "valid", ["other/mine"], 0),
-        ("violation", "violation", ["mine"], 0),
-        ("violation", "valid", ["mine"], 1),
-    ],
-)
-def test_valid_proves_nothing_if_the_client_has_failed_its_check(
-    tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
-    verdict: str,
-    expect: str,
-    failed: list[str],
-    code: int,
-) -> None:
-    directory = tmp_path / "results" / "campaign" / "run"
-    directory.mkdir(parents=True)
-    result = {
-        **checked(verdict=verdict, expect=expect, as_expected=verdict == expect),
-        "system": {"name": str(tmp_path / "mine.yaml")},
-        "case": "mine",
-        "faults": {},
-        "operations": {"ok": 30, "fail": 0, "info": 0},
-    }
-    monkeypatch.setattr(campaign_command, "run_case", lambda *_, **__: (parse_results(directory, result), directory))
-    bugs = {str(tmp_path / f"{name}.yaml"): "it caches" for name in failed}
-    monkeypatch.setattr(check_client, "check_new_clients", lambda *_: (0, bugs))
-    (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
-    (tmp_path / "campaign.yaml").write_text("systems: mine.yaml\n")
-    cases = load_campaign(tmp_path / "campaign.yaml")
-    assert campaign_command.run_campaign(cases, tmp_path / "results", threading.Event()) == code
-    assert ("so `valid` proves nothing" in " ".join(capsys.readouterr().out.split())) == (code == 2)
-    assert ("| valid, but the client has a bug" in (directory.parent / "summary.md").read_text()) == (code == 2)
-    assert bool(CampaignResults([parse_results(directory, result)], bugs)) == (code == 0)
 
 
 @pytest.mark.parametrize(

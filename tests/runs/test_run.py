@@ -442,7 +442,8 @@ def test_an_interruption_ends_the_work_and_everything_is_kept(tmp_path: Path) ->
     watcher = Impatient()
     results = execute(tmp_path / "run", spec, cluster, watcher, interrupt)
     assert results["interrupted"]
-    assert results["verdict"] == "valid", "it is checked as far as it goes"
+    assert results["verdict"] == "unknown"
+    assert results["checks"][0]["verdict"] == "valid", "it is checked as far as it goes"
     assert results["seconds"]["work"] < 30
     assert "final reads" not in watcher.phases
     assert cluster.actions[-1].startswith("restart")
@@ -454,7 +455,7 @@ def test_an_interruption_in_any_phase(tmp_path: Path, phase: str) -> None:
     interrupt = threading.Event()
     results = execute(tmp_path / "run", spec_of(checks=ALWAYS_VALID), None, Watcher(phase, interrupt.set), interrupt)
     assert results["interrupted"]
-    assert results["verdict"] in ("valid", "unknown")
+    assert results["verdict"] == "unknown"
     assert results == saved(tmp_path / "run")
 
 
@@ -504,7 +505,7 @@ def test_control_c_in_the_main_thread(tmp_path: Path, presses: int) -> None:
     checks = {"checkers": [f"tests.support.made_up_checkers:{checker}"], "time_limit_seconds": 60}
     spec = spec_of(checks=checks, duration_seconds=60, nemesis=lasting_kill())
     if presses == 1:
-        assert execute(tmp_path / "run", spec, cluster, Keyboard())["verdict"] == "valid"
+        assert execute(tmp_path / "run", spec, cluster, Keyboard())["checks"][0]["verdict"] == "valid"
     else:
         helper = threading.Thread(target=press_again)
         helper.start()

@@ -195,8 +195,8 @@ def run_cases(cases: Sequence[RunSpec], directory: Path, results: Path) -> Campa
     with public_errors(), importable(directory), only_to_files():
         results = results.absolute()
         require_abilities(cases)
-        client_bugs = check_clients(cases, results)
         runner = _StoppingRunner(cases, results, interrupt)
+        runner.client_bugs = client_bugs = check_clients(cases, results)
         runner.run()
     if interrupt.is_set():
         raise KeyboardInterrupt

@@ -90,7 +90,14 @@ class ClusterSession:
     def _run(self, directory: Path, resources: ExitStack) -> None:
         try:
             with resources:
-                result = run(self.spec, directory, NoProgress(), self._interrupt, make_phases=self._make_phases)
+                result = run(
+                    self.spec,
+                    directory,
+                    NoProgress(),
+                    self._interrupt,
+                    make_phases=self._make_phases,
+                    client_bug=self.client_bugs.get(self.spec.system.name),
+                )
                 _try_to_write_index(directory.parent)
         except RashomonError as error:
             self._result.set_exception(run_error(self.spec, error, directory))

@@ -16,14 +16,12 @@ from rashomon.harness.cli.story import has_few_scenarios
 from rashomon.harness.cli.terminal import console, counted, plain_table, verdict_cell
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
-    EXIT_UNKNOWN,
     RashomonError,
 )
 from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.explore.simulate_ahead import SimulateAhead
 from rashomon.harness.run_result import FaultCounts, RunResult
 from rashomon.harness.runs.campaign import CampaignRunner
-from rashomon.harness.runs.campaign_results import relies_on_faulty_client
 from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.runs.simulated import Simulate, simulate_here
 from rashomon.harness.sources import short_name
@@ -65,7 +63,7 @@ def run_campaign(
         return code
     whole_stories = has_few_scenarios(cases) if stories is None else stories
     runner = _PrintedRunner(out, cases, results, interrupt, simulate, whole_stories)
-    runner.stops_at_unexpected = stops_at_unexpected
+    runner.stops_at_unexpected, runner.client_bugs = stops_at_unexpected, client_bugs
     try:
         runner.run()
     finally:
@@ -73,7 +71,7 @@ def run_campaign(
         fields.update(
             run_fields(runs), campaign=campaign, failed_clients=failed_clients, interrupted=interrupt.is_set()
         )
-    summary = summarize_runs(title, runs, rerun, client_bugs)
+    summary = summarize_runs(title, runs, rerun)
     if runner.finished:
         _print_table(out, runner.finished)
     if stories is None and not whole_stories:
@@ -82,17 +80,9 @@ def run_campaign(
         runner.finished, interrupt.is_set()
     )
     if failed_clients:
-        proves_nothing = any(
-            relies_on_faulty_client(run.verdict, run.system.name, client_bugs) for run in runner.finished
-        )
-        advice = (
-            f" of {', '.join(failed_clients)} first: it failed `rashomon check-client`"
-            f"{', so `valid` proves nothing' if proves_nothing else ''}."
-        )
+        advice = f" of {', '.join(failed_clients)} first: it failed `rashomon check-client`."
         out.print(f"[yellow]Check the client[/]{escape(advice)}")
         summary.notes.append(f"Check the client{advice}")
-        if proves_nothing and code == EXIT_AS_EXPECTED:
-            code = EXIT_UNKNOWN
     _write_overview(out, runner)
     publish(summary, code, directory, fields)
     return code
@@ -118,7 +108,14 @@ class _PrintedRunner(CampaignRunner):
     def run_case(self, case: RunSpec, number: int) -> tuple[RunResult | RashomonError, Path]:
         title = f"{case.campaign} {number}/{len(self.cases)}"
         outcome, directory = run_case(
-            self._out, title, case, self.results, self.interrupt, self._simulate, whole_story=self._whole_stories
+            self._out,
+            title,
+            case,
+            self.results,
+            self.interrupt,
+            self._simulate,
+            whole_story=self._whole_stories,
+            client_bug=self.client_bugs.get(case.system.name),
         )
         self.result_by_directory[directory] = result_of(case, outcome, directory)
         return outcome, directory

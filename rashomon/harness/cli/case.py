@@ -72,6 +72,7 @@ def run_case(
     simulate: Simulate = simulate_here,
     show: Callable[[Console, RunResult], None] | None = None,
     whole_story: bool = False,
+    client_bug: str | None = None,
 ) -> tuple[RunResult | RashomonError, Path]:
     """Run one case and print its verdict. Return its result, or the error that ended it, together with the run
     directory.
@@ -88,7 +89,7 @@ def run_case(
     )
     try:
         with RunProgress(out, case.duration_seconds, interrupt) as progress:
-            outcome = run(case, directory, progress, interrupt, simulate=simulate)
+            outcome = run(case, directory, progress, interrupt, simulate=simulate, client_bug=client_bug)
     except RashomonError as error:
         out.print(f"  [bold red]failed[/]: {escape(str(error))}")
         out.print(f"    recorded files: {directory}", markup=False, soft_wrap=True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -30,7 +30,7 @@ from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.report.summary import summarize
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.runs.campaign_results import VALID_WITH_FAULTY_CLIENT, explain_run, relies_on_faulty_client
+from rashomon.harness.runs.campaign_results import explain_run
 from rashomon.harness.spec import RunSpec
 
 CLIENT_CHECK_BLOCKED = "nothing was run, because the check of the client did not pass"
@@ -90,20 +90,15 @@ def summarize_runs(
     title: str,
     runs: Sequence[RunResult],
     rerun: Callable[[RunResult], str] | None = None,
-    client_bugs: Mapping[str, str] | None = None,
 ) -> JobSummary:
     """Return a summary with a row for each run, and a section for each run that is not simply valid.
 
-    `rerun` returns the command that runs a case again without its run directory. `client_bugs` has the bug of each
-    faulty client by its system.
+    `rerun` returns the command that runs a case again without its run directory.
     """
     summary = JobSummary(title, ("Case", "Verdict", "Faults verified", "Failover", "What happened"))
-    client_bugs = client_bugs or {}
     for run in runs:
         verdict = "failed" if run.error else verdict_text(run.verdict, run.as_expected, str(run.expectation))
         passes = run.as_expected
-        if passes and relies_on_faulty_client(run.verdict, run.system.name, client_bugs):
-            verdict, passes = VALID_WITH_FAULTY_CLIENT, False
         faults = (
             f"{run.faults.verified} of {run.faults.injected}" if run.faults and run.faults.injected else "none injected"
         )
@@ -114,7 +109,7 @@ def summarize_runs(
         if run.verdict != "valid" or not passes:
             lines = [run.mismatch] if run.mismatch else []
             lines += [run.error] if run.error and run.error not in run.reason else []
-            lines += explain_run(run, client_bugs.get(run.system.name))
+            lines += explain_run(run)
             lines += [f"run again: {rerun(run)}"] if rerun else []
             summary.sections.append(SummarySection(f"{run.case}: {verdict}", lines, passes))
     return summary

@@ -44,7 +44,6 @@ from rashomon.harness.explore.real.subject import Subject, load_entry, subjects_
 from rashomon.harness.explore.real.trigger_events import TriggerEventCounter
 from rashomon.harness.files import locked
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
-from rashomon.harness.runs.campaign_results import relies_on_faulty_client
 from rashomon.harness.runs.directories import campaign_directory, make_results_directory, make_run_directory
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.sources import short_name, source_of
@@ -92,7 +91,7 @@ def explore_real(
             _print_plan(out, search, budget, notes)
             _print_estimate(out, search, budget, "estimate")
             try:
-                has_failed = _explore(out, search, budget, directory, results, interrupt)
+                has_failed = _explore(out, search, budget, directory, results, interrupt, client_bugs)
             finally:
                 fields.update(_json_fields(search, directory, notes), interrupted=interrupt.is_set())
     remarks = [*_describe_regressions(search, runs_before), *_describe_coverage(search)]
@@ -106,7 +105,7 @@ def explore_real(
     if has_failed:
         fields["error"] = f"{_MAX_CONSECUTIVE_FAILURES} runs in a row have failed: {search.state.runs[-1].reason}"
         summary.sections.append(SummarySection("The search failed", fields["error"].splitlines()))
-    code = EXIT_RUN_FAILED if has_failed else _exit_code(search, interrupt.is_set(), client_bugs)
+    code = EXIT_RUN_FAILED if has_failed else _exit_code(search, interrupt.is_set())
     publish(summary, code, directory, fields)
     return code
 
@@ -172,7 +171,13 @@ def _subjects(out: Console, campaign: Path, only: str | None) -> list[Subject]:
 
 
 def _explore(
-    out: Console, search: Search, budget: ExplorationBudget, directory: Path, results: Path, interrupt: threading.Event
+    out: Console,
+    search: Search,
+    budget: ExplorationBudget,
+    directory: Path,
+    results: Path,
+    interrupt: threading.Event,
+    client_bugs: Mapping[str, str],
 ) -> bool:
     """Execute runs until the budget is used up. Return whether the search was abandoned because runs kept failing.
 
@@ -186,7 +191,7 @@ def _explore(
         if is_time_up or new_runs == budget.runs or (trial := search.next_trial()) is None:
             break
         print_indented(out, f"[bold]run {len(state.runs) + 1}[/]  {escape(_describe(trial))}", "  ")
-        outcome = _run(out, trial, results, interrupt)
+        outcome = _run(out, trial, results, interrupt, client_bugs)
         if interrupt.is_set() and (outcome.verdict != "violation" or trial.purpose == "first try"):
             out.print("[yellow]Interrupted[/]: the next invocation will repeat this run.")
             break
@@ -209,13 +214,16 @@ def _explore(
     return failures >= _MAX_CONSECUTIVE_FAILURES
 
 
-def _run(out: Console, trial: Trial, results: Path, interrupt: threading.Event) -> RunOutcome:
+def _run(
+    out: Console, trial: Trial, results: Path, interrupt: threading.Event, client_bugs: Mapping[str, str]
+) -> RunOutcome:
     (case,) = load_entry(trial.entry)
     directory, trigger_events = make_run_directory(results, case), TriggerEventCounter()
     observe = trigger_events.observe if trial.purpose == "shape" or case.replicas == 1 else None
     try:
         with RunProgress(out, case.duration_seconds, interrupt) as progress:
-            result = run(case, directory, progress if out.is_terminal else NoProgress(), interrupt, observe=observe)
+            shown, client_bug = progress if out.is_terminal else NoProgress(), client_bugs.get(case.system.name)
+            result = run(case, directory, shown, interrupt, observe=observe, client_bug=client_bug)
     except RashomonError as error:
         return RunOutcome("failed", str(error), str(directory))
     overhead = round(max(0.0, (result.seconds.total or 0.0) - case.duration_seconds), 1)
@@ -388,7 +396,7 @@ def _undecided(search: Search) -> list[int]:
     return [number for number in range(len(search.plans)) if search.state.is_undecided(number)]
 
 
-def _exit_code(search: Search, is_interrupted: bool, client_bugs: Mapping[str, str]) -> int:
+def _exit_code(search: Search, is_interrupted: bool) -> int:
     expectations = dict(enumerate(Expectation.from_spec(plan.subject.cases[0]) for plan in search.plans))
     expected = {number for number, expectation in expectations.items() if expectation.verdict == "violation"}
     found = {finding.subject for finding in search.state.findings}
@@ -396,8 +404,7 @@ def _exit_code(search: Search, is_interrupted: bool, client_bugs: Mapping[str, s
         return EXIT_VIOLATION
     if is_interrupted:
         return EXIT_INTERRUPTED
-    clean = [plan.subject.cases[0].system.name for number, plan in enumerate(search.plans) if number not in found]
-    if _undecided(search) or any(relies_on_faulty_client("valid", system, client_bugs) for system in clean):
+    if _undecided(search):
         return EXIT_UNKNOWN
     met = {number for number in found if expectations[number].is_met("violation", search.anomalies(number))}
     return EXIT_VIOLATION if expected - met else EXIT_AS_EXPECTED

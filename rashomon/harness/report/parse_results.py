@@ -82,6 +82,7 @@ def parse_results(directory: Path, stored: Mapping[str, Any], spec: Mapping[str,
         interactive=stored.get("interactive") is True,
         proxy=_optional_text(stored.get("proxy")),
         versions={name: _text(version) for name, version in as_dictionary(stored.get("versions")).items()},
+        client_bug=_optional_text(stored.get("client_bug")),
     )
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from rashomon.harness.campaign.expectation import Expectation
@@ -24,6 +24,8 @@ class CampaignRunner:
         self.interrupt = interrupt
         self.stops_at_unexpected = False
         """Whether the remaining cases are skipped after a case that fails or does not end as expected."""
+        self.client_bugs: Mapping[str, str] = {}
+        """The bug that the client check found in each faulty client, by system."""
         self.finished: list[RunResult] = []
         self.errors: list[RashomonError] = []
         """The errors that ended the other runs."""
@@ -32,7 +34,7 @@ class CampaignRunner:
 
     def run_case(self, case: RunSpec, number: int) -> tuple[RunResult | RashomonError, Path]:
         """Run a case, which is at position `number` counted from 1. Return its result or error, and its directory."""
-        return run_quietly(case, self.results, self.interrupt)
+        return run_quietly(case, self.results, self.interrupt, client_bug=self.client_bugs.get(case.system.name))
 
     def show_start(self) -> None:
         """Show that the first case is about to run."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from rashomon.harness.checkers.finding_lines import split_finding
@@ -12,7 +12,6 @@ from rashomon.harness.errors import UnexpectedVerdict
 from rashomon.harness.history.values import visible
 from rashomon.harness.run_result import RunResult
 
-VALID_WITH_FAULTY_CLIENT = "valid, but the client has a bug, so this proves nothing"
 _MAX_SHOWN_OPERATIONS = 12
 
 
@@ -25,7 +24,7 @@ class CampaignResults:
     client_bugs: dict[str, str] = field(default_factory=dict)
     """The bug that `rashomon check-client` found in the client of a system, by the path of the system's description.
 
-    A `valid` verdict that relies on such a client proves nothing.
+    A run that uses such a client is never `valid`.
     """
 
     @property
@@ -56,21 +55,13 @@ class CampaignResults:
         if not self.runs:
             return ["no case was run, so nothing was tested"]
         return [
-            visible("\n  ".join([f"{run.case}: {problem}", *explain_run(run, self.client_bugs.get(run.system.name))]))
+            visible("\n  ".join([f"{run.case}: {problem}", *explain_run(run)]))
             for run in self.runs
-            if (problem := _problem(run, self.client_bugs))
+            if (problem := _problem(run))
         ]
 
 
-def relies_on_faulty_client(verdict: str, system: str, client_bugs: Mapping[str, str]) -> bool:
-    """Return whether a verdict proves nothing, because it is `valid` and the system's client failed its check.
-
-    Such a verdict fails the assertions of the Python API, and gives the commands the exit code of `unknown`.
-    """
-    return verdict == "valid" and system in client_bugs
-
-
-def _problem(run: RunResult, client_bugs: Mapping[str, str]) -> str | None:
+def _problem(run: RunResult) -> str | None:
     """Return a few words that say why a run fails a test, or None if it passes."""
     if not run.as_expected:
         return f"{run.verdict} ({run.mismatch or f'expected: {run.expectation}'})"
@@ -78,21 +69,18 @@ def _problem(run: RunResult, client_bugs: Mapping[str, str]) -> str | None:
         return "unknown, which never passes a test"
     if not run.operations.ok and (run.verdict == "valid" or not run.operations.unsuccessful):
         return "no operation succeeded, so nothing was tested"
-    if run.verdict == "valid" and run.interrupted:
-        return "valid, but the run was stopped early, so it may have missed a lost write"
-    if relies_on_faulty_client(run.verdict, run.system.name, client_bugs):
-        return VALID_WITH_FAULTY_CLIENT
     return None
 
 
-def explain_run(run: RunResult, client_bug: str | None = None) -> Iterator[str]:
+def explain_run(run: RunResult) -> Iterator[str]:
     """Yield the lines that show a run's first finding with its proof, its report, and the command that repeats it."""
     if run.verdict == "violation" and run.findings:
         yield from _first_finding(run)
     else:
         yield from run.reason.splitlines()
-    if client_bug:
-        yield f"the client failed its check: {client_bug}"
+    if run.client_bug:
+        if run.client_bug not in run.reason:
+            yield f"the client failed its check: {run.client_bug}"
         yield f"check it again: rashomon check-client {shlex.quote(run.system.name)}"
     yield f"report: {run.report}" if run.report.exists() else f"recorded files: {run.directory}"
     if not run.interactive:

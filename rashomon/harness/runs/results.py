@@ -75,6 +75,8 @@ class RunRecord:
     notes: list[str] = field(default_factory=list)
     seconds: dict[str, float | None] = field(default_factory=lambda: dict.fromkeys(SECONDS))
     interrupted: bool = False
+    client_bug: str | None = None
+    """The bug that the client check found in the system's client."""
     has_final_reads: bool = False
     """Whether the history shows that the final reads began."""
     error: str | None = None
@@ -187,6 +189,7 @@ class RunRecord:
             proxy=self.proxy,
             versions=versions(),
             injections=self.injections,
+            client_bug=self.client_bug,
         )
 
     def _describe_interruption(self) -> list[str]:
@@ -238,6 +241,10 @@ class RunRecord:
                 return "unknown", f"none of {tried:,} {f} operations succeeded{why}, so the run proves little"
         if not decisive:
             return "unknown", "no checker was run"
+        if verdict == "valid" and self.interrupted:
+            return "unknown", "the run was interrupted, so it may have missed a violation"
+        if verdict == "valid" and self.client_bug:
+            return "unknown", f"the client failed its check, so the run proves nothing: {self.client_bug}"
         return verdict, decisive[0].sentence
 
 

@@ -81,6 +81,7 @@ def run(
     simulate: Simulate = simulate_here,
     observe: Observe | None = None,
     make_phases: MakePhases = Phases,
+    client_bug: str | None = None,
 ) -> RunResult:
     """Execute a run and return its result, which is also saved as `results.json`.
 
@@ -88,6 +89,8 @@ def run(
     If `interrupt` is set while the checkers are running, it cancels them. A `KeyboardInterrupt` in the calling thread
     sets `interrupt`. A second one also cancels the checkers, and is re-raised after the cleanup. Any other
     exception from a signal handler, such as the timeout of a test, acts like the second `KeyboardInterrupt`.
+
+    `client_bug` is the bug that the client check found in the system's client.
 
     If the run itself fails, this function writes as many files as it can, and then raises `RunFailed` or `BadInput`.
     """
@@ -101,7 +104,8 @@ def run(
             raise RunFailed(
                 f"cannot write in {directory} ({error.strerror}): free some space, or choose another directory"
             ) from error
-        execution = _Run(spec, directory, progress, interrupt, create, simulate, observe, make_phases)
+        record = RunRecord(spec, directory, datetime.now(UTC), client_bug=client_bug)
+        execution = _Run(record, progress, interrupt, create, simulate, observe, make_phases)
         with logging_to(directory / "harness.log"):
             _execute_in_thread(execution, interrupt)
     if execution.failure is not None:
@@ -110,12 +114,16 @@ def run(
 
 
 def run_quietly(
-    spec: RunSpec, results: Path, interrupt: threading.Event, simulate: Simulate = simulate_here
+    spec: RunSpec,
+    results: Path,
+    interrupt: threading.Event,
+    simulate: Simulate = simulate_here,
+    client_bug: str | None = None,
 ) -> tuple[RunResult | RashomonError, Path]:
     """Execute a run in a new directory under `results`. Return its result, or the error that ended it, and the directory."""
     directory = make_run_directory(results, spec)
     try:
-        return run(spec, directory, NoProgress(), interrupt, simulate=simulate), directory
+        return run(spec, directory, NoProgress(), interrupt, simulate=simulate, client_bug=client_bug), directory
     except RashomonError as error:
         return error, directory
 
@@ -125,8 +133,7 @@ class _Run:
 
     def __init__(
         self,
-        spec: RunSpec,
-        directory: Path,
+        record: RunRecord,
         progress: ProgressDisplay,
         interrupt: threading.Event,
         create: CreateCluster,
@@ -134,18 +141,18 @@ class _Run:
         observe: Observe | None,
         make_phases: MakePhases,
     ) -> None:
-        self.spec = spec
-        self.directory = directory
+        self.spec = record.spec
+        self.directory = record.directory
         self.progress = progress
         self.interrupt = interrupt
         self.cancel_checks = threading.Event()
         self.failure: RashomonError | None = None
-        self.results = RunResult(directory)
+        self.results = RunResult(record.directory)
         self._create = create
         self._simulate = simulate
         self._observe = observe
         self._make_phases = make_phases
-        self._record = RunRecord(spec, directory, datetime.now(UTC))
+        self._record = record
         self._history: HistoryWriter | None = None
 
     def execute(self) -> None:
