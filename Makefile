@@ -64,7 +64,6 @@ docs: $(VENV)/.dev  ## build the manual as a searchable site in site/; a broken 
 
 reference: $(VENV)/.dev  ## regenerate the pages in docs/reference/ from the code
 	@$(BIN)/python -m docs.tools.reference
-	@$(BIN)/python -m docs.tools.gallery
 
 bench: $(VENV)/.dev  ## run the benchmarks, each compared with a peer or baseline
 	@for file in bench/*.py; do echo "== $$file"; $(BIN)/python $$file || exit 1; done

@@ -104,9 +104,6 @@ nav:
       - reference/faults.md
       - reference/workloads.md
       - reference/protocols.md
-      - reference/gallery.md
-      - reference/state-machines.md
-      - reference/bugs.md
       - reference/models.md
       - reference/checkers.md
       - reference/files.md

@@ -9,9 +9,10 @@ import pytest
 from inline_snapshot import snapshot
 from pydantic import BaseModel, Field
 
-from docs.tools import reference
+from docs.tools import parts, python_api, reference
 from docs.tools.examples import Step, activated_environment, execute, matches, steps_of
 from docs.tools.markdown import from_docstring, options_table
+from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.report.markdown import markdown_table
 
 
@@ -25,6 +26,7 @@ def test_options_are_listed_with_type_default_and_description() -> None:
     class Options(BaseModel):
         mode: Literal["sync", "async"] = Field(default="sync", description="when to reply")
         share: float | None = Field(default=None, gt=0, le=1, description="`null` means all")
+        count: int = Field(default=3, ge=1, le=10**9, description="how many")
         keys: list[str] = Field(description="the keys")
 
     assert options_table(Options).splitlines() == snapshot(
@@ -32,10 +34,38 @@ def test_options_are_listed_with_type_default_and_description() -> None:
             "| Option | Type | Default | Description |",
             "| --- | --- | --- | --- |",
             "| `mode` | `sync`, `async` | `sync` | When to reply. |",
-            "| `share` | number or null (> 0, ≤ 1) | `null` | `null` means all. |",
+            "| `share` | number (≤ 1) | `null` | `null` means all. |",
+            "| `count` | integer | `3` | How many. |",
             "| `keys` | list | required | The keys. |",
         ]
     )
+
+
+def test_a_shared_option_is_described_once_and_each_part_has_its_own_default() -> None:
+    page = parts.shared_options(FAULTS) + parts.sections(FAULTS)
+    assert page.count("| `links` |") == 1
+    defaults_by_fault = {section.split("`")[0]: section for section in page.split("## `")}
+    assert "`target: all`, `links: replicas`" in defaults_by_fault["latency"]
+    assert "`target: one`, `links: replicas`" in defaults_by_fault["slow"]
+
+
+class Base:
+    """A base class."""
+
+    def step(self, state: int, *, twice: bool = False) -> int:
+        """Users implement this."""
+        return state + twice
+
+    def hook(self) -> None:
+        """Only the harness calls this."""
+
+
+def test_only_the_listed_members_of_a_class_are_published() -> None:
+    assert list(python_api.describe(Base, ["step"])) == snapshot(
+        ["A base class.", "- `step(state, *, twice=False) -> int`: Users implement this."]
+    )
+    with pytest.raises(ValueError, match="Base has no documented member stepp"):
+        list(python_api.describe(Base, ["stepp"]))
 
 
 def test_an_option_without_a_description_is_an_error() -> None:

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Collection, Iterator
 
 import click
 
 from docs.tools.markdown import code_block, escape, sentence
 from rashomon.harness.cli.main import COMMAND_GROUPS, COMMANDS, main
 from rashomon.harness.report.markdown import markdown_table
+
+_MIN_SHARING_COMMANDS = 3
 
 
 def command_overview() -> str:
@@ -20,32 +23,55 @@ def command_overview() -> str:
     )
 
 
+def shared_options() -> str:
+    """Format the options that `command_sections` only names, because they mean the same in several commands."""
+    return markdown_table(("Option", "Description"), _shared_rows())
+
+
 def command_sections() -> str:
-    """Format the usage, the help text and the options of every command."""
+    """Format the usage, the help text and the options of every command. The examples are left to `--help`."""
+    shared = _shared_rows()
+    return "\n\n".join(block for context in _contexts() for block in _section(context, shared))
+
+
+def _contexts() -> Iterator[click.Context]:
+    """Yield a context for each command and subcommand, in the order of `rashomon --help`."""
     root = click.Context(main, info_name="rashomon")
-    blocks: list[str] = []
     for names in COMMAND_GROUPS.values():
         for name in names:
             command = main.get_command(root, name)
             assert command is not None
-            blocks += _section(command, click.Context(command, info_name=name, parent=root))
-    return "\n\n".join(blocks)
+            context = click.Context(command, info_name=name, parent=root)
+            yield context
+            if isinstance(command, click.Group):
+                for subname, subcommand in command.commands.items():
+                    yield click.Context(subcommand, info_name=subname, parent=context)
 
 
-def _section(command: click.Command, context: click.Context) -> Iterator[str]:
+def _shared_rows() -> list[tuple[str, str]]:
+    counts = Counter(row for context in _contexts() for row in _option_rows(context))
+    return sorted(row for row, count in counts.items() if count >= _MIN_SHARING_COMMANDS)
+
+
+def _section(context: click.Context, shared: Collection[tuple[str, str]]) -> Iterator[str]:
     yield f"## `{context.command_path}`"
-    yield code_block([" ".join([context.command_path, *command.collect_usage_pieces(context)])])
-    for paragraph in inspect.cleandoc(command.help or "").split("\n\n"):
-        # In a help text, \b marks a paragraph that is printed as it is.
-        yield code_block(paragraph.splitlines()[1:]) if paragraph.startswith("\b") else escape(paragraph)
-    records = [option.get_help_record(context) for option in command.params if isinstance(option, click.Option)]
-    if rows := [(f"`{record[0]}`", _option_help(record[1])) for record in records if record]:
-        yield markdown_table(("Option", "Description"), rows)
-    if isinstance(command, click.Group):
-        for name, subcommand in command.commands.items():
-            yield from _section(subcommand, click.Context(subcommand, info_name=name, parent=context))
+    yield code_block([" ".join([context.command_path, *context.command.collect_usage_pieces(context)])])
+    for paragraph in inspect.cleandoc(context.command.help or "").split("\n\n"):
+        if not paragraph.startswith(("Example", "\b")):  # in a help text, \b marks the lines of the examples
+            yield escape(paragraph)
+    rows = _option_rows(context)
+    if own := [row for row in rows if row not in shared]:
+        yield markdown_table(("Option", "Description"), own)
+    if names := [row[0] for row in rows if row in shared]:
+        yield f"[Shared options](#shared-options): {', '.join(names)}."
+
+
+def _option_rows(context: click.Context) -> list[tuple[str, str]]:
+    records = [option.get_help_record(context) for option in context.command.params if isinstance(option, click.Option)]
+    return [(f"`{record[0]}`", _option_help(record[1])) for record in records if record]
 
 
 def _option_help(text: str) -> str:
     description, _, details = text.partition("  [")  # click appends the default and the range in brackets
-    return sentence(description) + (f" ({details.removesuffix(']')})" if details else "")
+    facts = [fact for fact in details.removesuffix("]").split("; ") if fact.startswith(("default", "required"))]
+    return sentence(description) + (f" ({'; '.join(facts)})" if facts else "")

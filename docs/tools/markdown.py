@@ -11,7 +11,7 @@ import textwrap
 import types
 import typing
 from collections.abc import Collection, Iterable, Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
@@ -21,6 +21,7 @@ from rashomon.harness.report.markdown import markdown_table
 
 _TYPE_NAMES = {bool: "boolean", int: "integer", float: "number", str: "string", type(None): "null"}
 _BOUNDS = {"ge": "≥", "gt": ">", "le": "≤", "lt": "<"}
+_SANITY_BOUND = 10_000
 
 
 def escape(text: str) -> str:
@@ -44,8 +45,8 @@ def code_block(lines: Iterable[str], language: str = "text") -> str:
 def from_docstring(docstring: str | None) -> str:
     """Convert a docstring to Markdown.
 
-    Indented text becomes a code block. The exception is prose that is indented below a title, as in the protocols' modules.
-    Fenced code blocks are kept as they are.
+    Indented text becomes a code block. The exception is prose that is indented below a title. Fenced code blocks are kept as
+    they are.
     """
     return "\n\n".join(_blocks(inspect.cleandoc(docstring or "").splitlines()))
 
@@ -59,9 +60,6 @@ def _blocks(lines: list[str]) -> Iterator[str]:
             end = lines.index("```", position + 1)
             yield code_block(lines[position + 1 : end], lines[position].removeprefix("```") or "text")
             position = end + 1
-        elif lines[position].startswith("## "):
-            yield f"#{lines[position]}"  # one level below the heading of the section that contains the docstring
-            position += 1
         elif lines[position].startswith(" "):
             indented = _indented_lines(lines[position:])
             yield code_block(indented)
@@ -100,22 +98,44 @@ def options_table(
     heading: str = "Option",
     only: Collection[str] | None = None,
     described_by: type[BaseModel] | None = None,
+    without: Collection[str] = (),
 ) -> str:
-    """Format the fields of a pydantic model with their types, defaults and descriptions.
+    """Format the fields of a pydantic model with their types, defaults and descriptions."""
+    rows = [row for row in option_rows(model, described_by) if row.name not in without]
+    return rows_table([row for row in rows if only is None or row.name in only], heading)
+
+
+class OptionRow(NamedTuple):
+    """An option, with its other fields formatted as Markdown."""
+
+    name: str
+    kind: str
+    default: str
+    description: str
+
+
+def option_rows(model: type[BaseModel], described_by: type[BaseModel] | None = None) -> list[OptionRow]:
+    """Describe the fields of a pydantic model.
 
     A field without a description takes that of the field with the same name in `described_by`. If there is none, this raises
     `ValueError`, so that no option can be missing from the manual.
     """
     rows = []
     for name, field in model.model_fields.items():
-        if only is not None and name not in only:
-            continue
         description = field.description or (described_by or model).model_fields.get(name, field).description
         if not description:
             raise ValueError(f"{model.__module__}.{model.__qualname__}.{name} needs a Field(description=...)")
-        kind = type_name(field.annotation) + _bounds(field)
-        rows.append((f"`{field.alias or name}`", kind, _default(field), sentence(description)))
-    return markdown_table((heading, "Type", "Default", "Description"), rows) if rows else ""
+        kind = type_name(field.annotation)
+        if field.default is None:
+            kind = kind.removesuffix(" or null")
+        rows.append(OptionRow(field.alias or name, kind + _bounds(field), _default(field), sentence(description)))
+    return rows
+
+
+def rows_table(rows: Iterable[OptionRow], heading: str = "Option") -> str:
+    """Format options as a table, or as an empty string if there are none."""
+    cells = [(f"`{row.name}`", row.kind, row.default, row.description) for row in rows]
+    return markdown_table((heading, "Type", "Default", "Description"), cells) if cells else ""
 
 
 def type_name(annotation: Any) -> str:
@@ -135,11 +155,14 @@ def type_name(annotation: Any) -> str:
 
 
 def _bounds(field: FieldInfo) -> str:
+    """Format the bounds of a number, except those that merely reject absurd values."""
     bounds = [
-        f"{sign} {getattr(constraint, name):,.10g}"
+        f"{sign} {bound:,.10g}"
         for name, sign in _BOUNDS.items()
         for constraint in field.metadata
-        if getattr(constraint, name, None) is not None
+        if (bound := getattr(constraint, name, None)) is not None
+        and abs(bound) < _SANITY_BOUND
+        and not (sign in "≥>" and bound in (0, 1))
     ]
     return f" ({', '.join(bounds)})" if bounds else ""
 

@@ -1,20 +1,21 @@
-"""Formats the built-in faults, workloads, protocols, seeded bugs, models and checkers for the reference pages."""
+"""Formats the built-in faults, workloads, protocols, models and checkers for the reference pages."""
 
 from __future__ import annotations
 
 import json
-import sys
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
-from docs.tools.markdown import from_docstring, options_table, sentence
-from rashomon.harness.checkers.isolation.models import describe_models
-from rashomon.harness.explore.selftest.cases import tolerated_faults
+from docs.tools.markdown import OptionRow, from_docstring, option_rows, options_table, rows_table, sentence
 from rashomon.harness.report.markdown import markdown_table
+from rashomon.harness.studies.cost import FUNCTIONS, Variant, formula, measure_cost, variants_of
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.external_loader import load_external_system
-from rashomon.node.bugs import all_bugs
+from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import Registry
+
+_MIN_SHARING_PARTS = 3
 
 
 def overview(registry: Registry, heading: str, summary_attribute: str) -> str:
@@ -24,24 +25,58 @@ def overview(registry: Registry, heading: str, summary_attribute: str) -> str:
 
 
 def sections(registry: Registry, facts: Callable[[Any], Iterable[str]] = lambda kind: ()) -> str:
-    """Format a section for each built-in part, with its facts, its options and its docstrings.
-
-    A module that defines several parts is described in the section of the first. The first paragraph of a module's docstring
-    is omitted, because it repeats the docstring of the class.
-    """
+    """Format a section for each built-in part, with its facts, its docstring and the options that are its own."""
+    shared = _shared_options(registry)
     blocks: list[str] = []
-    first_part_by_module: dict[str, str] = {}
+    first_part_by_table: dict[str, str] = {}
     for name in registry.paths:
         kind = registry[name]
         blocks += [f"## `{name}`", *facts(kind), from_docstring(kind.__doc__)]
-        if options := getattr(kind, "Options", None):
-            blocks.append(options_table(options))
-        first = first_part_by_module.setdefault(kind.__module__, name)
-        notes = from_docstring(sys.modules[kind.__module__].__doc__).partition("\n\n")[2]
-        if first == name:
-            blocks.append(notes)
-        elif notes:
-            blocks.append(f"The notes under [`{first}`](#{first}) also apply.")
+        rows = _rows(kind)
+        if table := rows_table(row for row in rows if _meaning(row) not in shared):
+            first = first_part_by_table.setdefault(table, name)
+            blocks.append(table if first == name else f"It takes the options of [`{first}`](#{first}).")
+        if defaults := [f"`{row.name}: {row.default.strip('`')}`" for row in rows if _meaning(row) in shared]:
+            blocks.append(f"[Shared options](#shared-options): {', '.join(defaults)}.")
+    return "\n\n".join(filter(None, blocks))
+
+
+def shared_options(registry: Registry) -> str:
+    """Format the options that `sections` only names, because they mean the same in several parts."""
+    rows = [(f"`{name}`", kind, description) for name, kind, description in _shared_options(registry)]
+    return markdown_table(("Option", "Type", "Description"), rows)
+
+
+def _shared_options(registry: Registry) -> list[tuple[str, str, str]]:
+    """Return the meanings that several parts give to an option. Of two meanings of one name, the more common is returned."""
+    counts = Counter(_meaning(row) for name in registry.paths for row in _rows(registry[name]))
+    meanings_by_name: dict[str, tuple[str, str, str]] = {}
+    for meaning, count in counts.most_common():
+        if count >= _MIN_SHARING_PARTS:
+            meanings_by_name.setdefault(meaning[0], meaning)
+    return list(meanings_by_name.values())
+
+
+def _rows(kind: Any) -> list[OptionRow]:
+    options = getattr(kind, "Options", None)
+    return option_rows(options) if options else []
+
+
+def _meaning(row: OptionRow) -> tuple[str, str, str]:
+    return row.name, row.kind, row.description
+
+
+def checker_sections(registry: Registry, detailed: Iterable[str]) -> str:
+    """Format a table of all checkers, and a section for each checker that has options or is named in `detailed`."""
+    names = sorted({*detailed, *(name for name in registry.paths if _rows(registry[name]))})
+    rows = [
+        (f"[`{name}`](#{name})" if name in names else f"`{name}`", sentence(registry[name].question))
+        for name in registry.paths
+    ]
+    blocks = [markdown_table(("Checker", "Question"), rows)]
+    for name in names:
+        kind = registry[name]
+        blocks += [f"## `{name}`", from_docstring(kind.__doc__), options_table(kind.Options) if kind.Options else ""]
     return "\n\n".join(filter(None, blocks))
 
 
@@ -51,50 +86,53 @@ def words_table(heading: str, meanings: Mapping[str, str]) -> str:
     )
 
 
-def isolation_levels() -> str:
-    return words_table("Level", {name: text.removeprefix("transactions: ") for name, text, _ in describe_models()})
-
-
-def system_sections() -> str:
-    """Format a section for each built-in system description, with the defaults of its options."""
-    blocks = []
+def systems_table() -> str:
+    """Format the built-in system descriptions, with the defaults of their options."""
+    rows = []
     for path in sorted(BUILTIN_SYSTEMS_DIRECTORY.glob("*.yaml")):
         description = load_external_system(str(path)).description
-        blocks += [f"### `{path.stem}`", sentence(description.description)]
         options = ", ".join(f"`{name}: {json.dumps(default)}`" for name, default in description.options.items())
-        source = f"`rashomon/systems/{path.name}`"
-        blocks.append(f"Options and defaults: {options}. See {source}." if options else f"See {source}.")
-    return "\n\n".join(blocks)
+        rows.append((f"`{path.stem}`", sentence(description.description), options))
+    return markdown_table(("System", "Description", "Options and defaults"), rows)
+
+
+def machines_table(registry: Registry) -> str:
+    rows = [(f"`{name}`", _names(registry[name].functions)) for name in registry.paths]
+    return markdown_table(("State machine", "Functions"), rows)
 
 
 def workload_facts(workload: Any) -> Iterator[str]:
     machine = f"State machine: `{workload.machine}`. " if workload.machine else ""
-    yield f"{machine}Checkers: {', '.join(f'[`{name}`](checkers.md#{name})' for name in workload.checkers)}."
+    yield f"{machine}Checkers: {_names(workload.checkers)}."
 
 
-def function_facts(kind: Any) -> Iterator[str]:
-    """Yield the table of the operations of a model or state machine."""
-    yield words_table("Operation", kind.functions)
+def model_facts(model: Any) -> Iterator[str]:
+    yield words_table("Operation", model.functions)
 
 
 def protocol_facts(protocol: Any) -> Iterator[str]:
     yield sentence(protocol.promises)
-    facts = [f"- **Consistency:** {protocol.consistency}", f"- **Failures that it tolerates:** {protocol.tolerates}"]
-    if faults := tolerated_faults(protocol.name):
-        facts.append(f"- **Faults in the self-test:** {_names(faults)}")
-    facts.append(f"- **State machines:** {'all' if protocol.machines is None else _names(sorted(protocol.machines))}")
-    facts.append(f"- **Source:** `{protocol.__module__.replace('.', '/')}.py`")
-    yield "\n".join(facts)
+    machines = "" if protocol.machines is None else f"State machines: only {_names(sorted(protocol.machines))}. "
+    yield f"{machines}Source: `{protocol.__module__.replace('.', '/')}.py`."
+
+
+def protocols_table() -> str:
+    """Format what each protocol guarantees, and what its operations cost in the simulator."""
+    columns = ("Protocol", "Consistency", "Failures tolerated", "Write: messages, delays", "Read: messages, delays")
+    rows, names = [], set()
+    for variant in variants_of(PROTOCOLS.paths):
+        name = variant.protocol
+        protocol = PROTOCOLS[name]
+        promise = ("", "") if name in names else (protocol.consistency, protocol.tolerates.removesuffix(" replicas"))
+        rows.append((f"[`{variant}`](#{name})", *promise, *(_cost(variant, function) for function in FUNCTIONS)))
+        names.add(name)
+    return markdown_table(columns, rows)
+
+
+def _cost(variant: Variant, function: str) -> str:
+    costs = {replicas: measure_cost(variant, function, replicas) for replicas in (3, 5)}
+    return f"{formula(costs)}, {costs[3].delays}"
 
 
 def _names(names: Iterable[str]) -> str:
     return ", ".join(f"`{name}`" for name in names)
-
-
-def bug_sections() -> str:
-    """Format the seeded bugs, with a section for each protocol."""
-    items_by_protocol: dict[str, list[str]] = {}
-    for protocol, name, bug in all_bugs():
-        description = " ".join(map(sentence, bug.summary().splitlines()))
-        items_by_protocol.setdefault(protocol, []).append(f"- **`{name}`**: {description}")
-    return "\n\n".join(f"## {protocol}\n\n" + "\n".join(items) for protocol, items in items_by_protocol.items())

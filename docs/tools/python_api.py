@@ -4,91 +4,144 @@ from __future__ import annotations
 
 import ast
 import inspect
+import re
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
-from pydantic import BaseModel
-
 import rashomon
-from docs.tools.markdown import (
-    attributes,
-    class_definition,
-    code_block,
-    from_docstring,
-    options_table,
-    sentence,
-)
-from rashomon.harness.report.markdown import markdown_table
+from docs.tools.markdown import attributes, class_definition, code_block, from_docstring, sentence
 
+# Each exported name with the members that users call or implement. Members that only Rashomon uses are left out, so that
+# adding a hook to a base class does not add to the stable API.
 SECTIONS = {
-    "Running campaigns": ("run", "CampaignResults", "RunResult", "CampaignCase"),
-    "Controlling a cluster": (
-        "cluster", "InteractiveCluster", "ClusterClient", "Reply", "ClusterFault", "BackgroundWorkload", "ClusterResult",
+    "Running campaigns": {
+        "run": "",
+        "CampaignResults": "runs client_bugs as_expected assert_as_expected",
+        "RunResult": "directory findings allowed report statistics as_json",
+        "CampaignCase": "name seeds run",
+    },
+    "Controlling a cluster": {
+        "cluster": "",
+        "InteractiveCluster": "replicas directory client fault workload leader wait_for_leader check stop",
+        "ClusterClient": "read write cas transaction call",
+        "Reply": "type ok error replica value assert_ok",
+        "ClusterFault": "targets evidence healing heal",
+        "BackgroundWorkload": "outcomes wait stop",
+        "ClusterResult": "assert_valid",
+    },
+    "Recording histories": {
+        "Recorder": "__init__ operation history check save",
+        "RecordedOperation": "result ok fail unknown",
+    },
+    "Checking histories": {
+        "check": "",
+        "CheckResult": "checker verdict sentence findings statistics linearization allowed assert_valid as_json",
+        "Finding": "anomaly sentence key operations minimal",
+        "Limits": "time_seconds memory_mb",
+        "HistoryOperation": "process f key value result type",
+    },
+    "Exceptions": dict.fromkeys(
+        ("UnexpectedVerdict", "OperationFailed", "RashomonError", "BadInput", "RunFailed", "MissingAbility", "FaultFailed",
+         "NoLeader"),
+        "",
     ),
-    "Recording histories": ("Recorder", "RecordedOperation"),
-    "Checking histories": ("check", "CheckResult", "Finding", "Limits", "HistoryOperation"),
-    "Exceptions": (
-        "UnexpectedVerdict", "OperationFailed", "RashomonError", "BadInput", "RunFailed", "MissingAbility", "FaultFailed",
-        "NoLeader",
-    ),
-    "Models and checkers": ("Model", "Checker", "CheckerOptions", "CheckOptions"),
-    "Protocols": (
-        "Protocol", "Io", "Request", "Outcome", "Status", "ProtocolOptions", "ProtocolTraits", "ProtocolVariant", "Invariants",
-    ),
-    "State machines": ("Machine", "Operation", "Executed"),
-    "Systems and clients": ("System", "SystemOptions", "Place", "Client", "RequestId"),
-    "Workloads": ("Workload", "WorkloadOptions", "WorkloadTraits"),
-    "Faults": (
-        "Fault", "FaultOptions", "FaultContext", "Injection", "Evidence", "Link", "Condition", "Mode", "FaultTraits",
-        "TargetIsolation",
-    ),
+    "Models and checkers": {
+        "Model": "name functions initial step pure partition problem",
+        "Checker": "name question Options check",
+    },
+    "Protocols": {
+        "Protocol": "promises consistency roles leader_role progresses_with recognizes_repetitions Options invariants_class "
+        "changes_members recover on_request on_message on_timer on_change status",
+        "Io": "id peers random replicas majority now send append compact reply set_timer cancel_timer log",
+        "Request": "operation",
+        "Outcome": "ok fail info",
+        "Status": "role leader term log_index commit_index digest members",
+        "ProtocolTraits": "trigger_messages trigger_records option_values",
+        "Invariants": "messages violated setup on_start on_record on_message on_reply",
+    },
+    "State machines": {
+        "Machine": "functions queries problem execute apply_effect snapshot restore apply digest",
+        "Operation": "",
+        "Executed": "result effect",
+    },
+    "Systems and clients": {
+        "System": "Options leader_role command client is_ready status",
+        "Place": "replica host port folder peers",
+        "Client": "open invoke close",
+    },
+    "Workloads": {"Workload": "Options plan bind observe final_operations"},
+    "Faults": {
+        "Fault": "Options inject verify heal verify_healed",
+        "FaultContext": "",
+        "Injection": "fault number targets description links details",
+        "Evidence": "effective detail",
+    },
 }  # fmt: skip
+
+# The exported names that the page describes in one sentence.
+SUPPORTING = (
+    "CheckerOptions", "CheckOptions", "ProtocolOptions", "ProtocolVariant", "SystemOptions", "RequestId", "WorkloadOptions",
+    "WorkloadTraits", "FaultOptions", "FaultTraits", "TargetIsolation", "Link", "Condition", "Mode",
+)  # fmt: skip
 
 
 def public_names() -> str:
-    """Format every name that `rashomon` exports. Raises `ValueError` if `SECTIONS` lacks a name."""
-    if missing := set(vars(rashomon)["__all__"]).difference(*SECTIONS.values()):
+    """Format every name that `rashomon` exports. Raises `ValueError` if this module lacks a name."""
+    if missing := set(vars(rashomon)["__all__"]).difference(SUPPORTING, *SECTIONS.values()):
         raise ValueError(f"add {', '.join(sorted(missing))} to SECTIONS in docs/tools/python_api.py")
     parts = []
-    for title, names in SECTIONS.items():
+    for title, members_by_name in SECTIONS.items():
         parts.append(f"## {title}")
-        for name in names:
-            parts += [f"### `{name}`", *_describe(getattr(rashomon, name))]
-    return "\n\n".join(filter(None, parts))
+        for name, members in members_by_name.items():
+            parts += [f"### `{name}`", *describe(getattr(rashomon, name), members.split())]
+    summaries = [f"- `{name}`: {sentence(_first_sentence(getattr(rashomon, name)))}" for name in SUPPORTING]
+    return "\n\n".join(filter(None, [*parts, "## Supporting classes", "\n".join(summaries)]))
 
 
-def _describe(value: Any) -> Iterator[str]:
+def _first_sentence(kind: type) -> str:
+    return " ".join((kind.__doc__ or "").split()).partition(". ")[0]
+
+
+def describe(value: Any, members: Sequence[str]) -> Iterator[str]:
+    """Format a function, or a class with the named members. Raises `ValueError` if the class lacks a member."""
     if inspect.isfunction(value):
         definition = ast.parse(textwrap.dedent(inspect.getsource(value))).body[0]
         assert isinstance(definition, ast.FunctionDef)
-        yield from _function(definition)
+        yield code_block(textwrap.wrap(_signature(definition), 100, subsequent_indent="    "), "python")
+        yield from_docstring(ast.get_docstring(definition))
         return
     kind = class_definition(value)
     yield from_docstring(ast.get_docstring(kind))
-    if issubclass(value, BaseModel):
-        yield options_table(value)
-    elif rows := [(f"`{_declaration(statement)}`", sentence(text)) for _, statement, text in attributes(value)]:
-        yield markdown_table(("Attribute", "Description"), rows)
-    for member in kind.body:
-        if isinstance(member, ast.FunctionDef) and _is_documented_method(member):
-            yield f"#### `{kind.name}.{member.name}`"
-            yield from _function(member)
+    items = {name: _item(_declaration(statement), text) for name, statement, text in attributes(value)}
+    for method in kind.body:
+        if isinstance(method, ast.FunctionDef) and (docstring := ast.get_docstring(method)):
+            items[method.name] = _item(_signature(method), docstring)
+    if missing := set(members) - set(items):
+        raise ValueError(f"{kind.name} has no documented member {', '.join(sorted(missing))}")
+    yield "\n\n".join(items[name] for name in members)
 
 
-def _is_documented_method(method: ast.FunctionDef) -> bool:
-    return not method.name.startswith("_") or (method.name.endswith("__") and bool(ast.get_docstring(method)))
+def _item(declaration: str, docstring: str) -> str:
+    return f"- `{declaration}`: {textwrap.indent(from_docstring(docstring), '    ').lstrip()}"
 
 
 def _declaration(statement: ast.AnnAssign | ast.Assign) -> str:
-    if isinstance(statement, ast.AnnAssign) and isinstance(statement.value, ast.Call):  # such as `field(...)`
-        return f"{ast.unparse(statement.target)}: {ast.unparse(statement.annotation)}"
-    return ast.unparse(statement)
+    if isinstance(statement, ast.Assign):
+        return ast.unparse(statement)
+    name = ast.unparse(statement.target)
+    if statement.value is None or isinstance(statement.value, ast.Call):  # such as `field(...)`
+        return name
+    return f"{name}={ast.unparse(statement.value)}"
 
 
-def _function(definition: ast.FunctionDef) -> Iterator[str]:
-    decorators = [f"@{ast.unparse(decorator)}" for decorator in definition.decorator_list]
-    result = f" -> {ast.unparse(definition.returns)}" if definition.returns else ""
-    signature = f"def {definition.name}({ast.unparse(definition.args)}){result}"
-    yield code_block([*decorators, *textwrap.wrap(signature, 100, subsequent_indent="    ")], "python")
-    yield from_docstring(ast.get_docstring(definition))
+def _signature(definition: ast.FunctionDef) -> str:
+    """Format a function as it is called, with its result type. A property is only its name."""
+    if any(ast.unparse(decorator).endswith("property") for decorator in definition.decorator_list):
+        return definition.name
+    for argument in ast.walk(definition.args):
+        if isinstance(argument, ast.arg):
+            argument.annotation = None
+    arguments = re.sub(r"^(self|cls)\b(, )?", "", ast.unparse(definition.args))
+    result = ast.unparse(definition.returns) if definition.returns else "None"
+    return f"{definition.name}({arguments})" + ("" if result == "None" else f" -> {result}")

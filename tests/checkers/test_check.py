@@ -568,7 +568,7 @@ def test_operations_of_a_record_are_taken_as_they_are() -> None:
 
 def test_the_model_from_the_manual_checks_histories() -> None:
     names: dict[str, Any] = {}
-    exec(compile(example("how-to/check-a-history.md", "auctions.py"), "model", "exec"), names)
+    exec(compile(example("reference/models.md", "auctions.py"), "model", "exec"), names)
     auction = names["Auction"]()
     assert check(operations(("bid", 3, True), ("bid", 2, False)), auction).verdict == "valid"
     assert check(operations(("bid", 3, True), ("bid", 2, True)), auction).verdict == "violation"

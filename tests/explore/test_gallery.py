@@ -1,4 +1,4 @@
-"""docs/reference/gallery.md is true: operations cost what it says, and the runs of the last self-test have the same findings again."""
+"""Operations cost what the lectures say, and the runs of the last self-test have the same findings again."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from docs.tools import gallery
 from rashomon.harness.explore.selftest.cases import cases
 from rashomon.harness.explore.selftest.selftest import selftest_run
-from rashomon.harness.explore.selftest.table import SelftestRow, SelftestSummary, read
+from rashomon.harness.explore.selftest.table import SelftestRow, read
 from rashomon.harness.studies.cost import Cost, formula, measure_cost, variants_of
 from rashomon.node.protocols import PROTOCOLS
+from tests.support import selftest_results
 
 COSTS: list[tuple[str, dict[str, Any], str, str, int]] = [
     # protocol, options, operation, messages, message delays
@@ -58,45 +58,24 @@ def test_messages_as_a_function_of_the_number_of_replicas(few: int, many: int, t
     assert formula({3: Cost({"a": few}, 4), 5: Cost({"a": many}, 4)}) == text
 
 
-@pytest.mark.slow
-def test_the_gallery_is_up_to_date() -> None:
-    written = gallery.PAGE.read_text("utf-8")
-    assert written == gallery.page(read(gallery.TABLE)), "run `python -m docs.tools.gallery`"
-
-
-def test_the_gallery_has_every_case_of_the_selftest() -> None:
-    rows = [(row.sort, row.title) for row in read(gallery.TABLE).rows]
-    assert rows == [(case.sort, case.title) for case in cases()], "run a new self-test: see docs/tools/gallery.py"
+def test_the_stored_results_have_every_case_of_the_selftest() -> None:
+    rows = [(row.sort, row.title) for row in read(selftest_results.TABLE).rows]
+    assert rows == [(case.sort, case.title) for case in cases()], (
+        "run a new self-test: see tests/support/selftest_results.py"
+    )
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_runs_of_the_last_selftest_have_the_same_findings_again(protocol: str) -> None:
     specs = {(case.sort, case.title): case.spec for case in cases([protocol])}
-    for row in read(gallery.TABLE).rows:
+    for row in read(selftest_results.TABLE).rows:
         if row.protocol == protocol:
             result = selftest_run(specs[row.sort, row.title], row.seed or 1)
             found = {finding.kind.checker for finding in result.findings}
             assert found == set(row.by), (
-                f"{row.title}: run `rashomon selftest --system {protocol}`: see docs/tools/gallery.py"
+                f"{row.title}: run `rashomon selftest --system {protocol}`: see tests/support/selftest_results.py"
             )
-
-
-@pytest.mark.slow
-def test_what_was_not_as_expected_stands_out() -> None:
-    rows = (
-        SelftestRow("raft", "raft", "bug", "votes-twice", "valid", 1000, 81.0),
-        SelftestRow("raft", "raft", "bug", "stale-reads", "violation", 5, 0.5, 5, ("linearizable",)),
-        SelftestRow("raft", "raft", "bug", "sync-skipped", "violation", 3, 0.5, 3, ("invariants",), hinted=True),
-        SelftestRow("raft", "raft", "correct", "", "violation", 9, 0.5, 9, ("linearizable",)),
-    )
-    page = gallery.page(SelftestSummary("2020-01-01T00:00:00+00:00", 2, False, 12.5, rows))
-    saw, inside, runs = (
-        "`votes-twice` 1,000 (**not found**), `stale-reads` 5",
-        "`sync-skipped` 3 †",
-        "9; **raft: false alarm**",
-    )
-    assert f"| `raft` | {saw} | {inside} |  | {runs} |" in page
 
 
 def test_rows_of_a_new_selftest_replace_the_kept_ones() -> None:
@@ -108,4 +87,4 @@ def test_rows_of_a_new_selftest_replace_the_kept_ones() -> None:
     other = SelftestRow("paxos", "paxos", "correct", "", "valid", 30, 1.0)
     removed = SelftestRow("raft", "raft", "bug", "a bug that was removed", "valid", 5, 1.0)
     short = replace(new, by=("linearizable", "invariants"), folder=None)
-    assert gallery.merge_rows([old, removed], [other, new]) == (short, other)
+    assert selftest_results.merge_rows([old, removed], [other, new]) == (short, other)
