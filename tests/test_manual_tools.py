@@ -25,18 +25,18 @@ def test_the_reference_is_current() -> None:
 def test_options_are_listed_with_type_default_and_description() -> None:
     class Options(BaseModel):
         mode: Literal["sync", "async"] = Field(default="sync", description="when to reply")
-        share: float | None = Field(default=None, gt=0, le=1, description="`null` means all")
+        share: float | None = Field(default=None, gt=0, le=0.9, description="`null` means all")
         count: int = Field(default=3, ge=1, le=10**9, description="how many")
         keys: list[str] = Field(description="the keys")
 
     assert options_table(Options).splitlines() == snapshot(
         [
-            "| Option | Type | Default | Description |",
-            "| --- | --- | --- | --- |",
-            "| `mode` | `sync`, `async` | `sync` | When to reply. |",
-            "| `share` | number (≤ 1) | `null` | `null` means all. |",
-            "| `count` | integer | `3` | How many. |",
-            "| `keys` | list | required | The keys. |",
+            "| Option | Default | Description |",
+            "| --- | --- | --- |",
+            "| `mode` | `sync` | When to reply. (`sync`, `async`) |",
+            "| `share` | `null` | `null` means all. (number, ≤ 0.9) |",
+            "| `count` | `3` | How many. |",
+            "| `keys` | required | The keys. (list) |",
         ]
     )
 
@@ -47,6 +47,7 @@ def test_a_shared_option_is_described_once_and_each_part_has_its_own_default() -
     defaults_by_fault = {section.split("`")[0]: section for section in page.split("## `")}
     assert "`target: all`, `links: replicas`" in defaults_by_fault["latency"]
     assert "`target: one`, `links: replicas`" in defaults_by_fault["slow"]
+    assert "As in [`restart`](#restart): `rolling: true`" in defaults_by_fault["upgrade"]
 
 
 class Base:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections import Counter
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 
 import click
 
@@ -30,8 +30,8 @@ def shared_options() -> str:
 
 def command_sections() -> str:
     """Format the usage, the help text and the options of every command. The examples are left to `--help`."""
-    shared = _shared_rows()
-    return "\n\n".join(block for context in _contexts() for block in _section(context, shared))
+    links_by_row = dict.fromkeys(_shared_rows(), "[Shared options](#shared-options)")
+    return "\n\n".join(filter(None, (block for context in _contexts() for block in _section(context, links_by_row))))
 
 
 def _contexts() -> Iterator[click.Context]:
@@ -53,17 +53,24 @@ def _shared_rows() -> list[tuple[str, str]]:
     return sorted(row for row, count in counts.items() if count >= _MIN_SHARING_COMMANDS)
 
 
-def _section(context: click.Context, shared: Collection[tuple[str, str]]) -> Iterator[str]:
+def _section(context: click.Context, links_by_row: dict[tuple[str, str], str]) -> Iterator[str]:
+    """Format a command. `links_by_row` says where options are already described, and gains the command's own options."""
     yield f"## `{context.command_path}`"
     yield code_block([" ".join([context.command_path, *context.command.collect_usage_pieces(context)])])
     for paragraph in inspect.cleandoc(context.command.help or "").split("\n\n"):
         if not paragraph.startswith(("Example", "\b")):  # in a help text, \b marks the lines of the examples
             yield escape(paragraph)
-    rows = _option_rows(context)
-    if own := [row for row in rows if row not in shared]:
-        yield markdown_table(("Option", "Description"), own)
-    if names := [row[0] for row in rows if row in shared]:
-        yield f"[Shared options](#shared-options): {', '.join(names)}."
+    own_rows = []
+    names_by_link: dict[str, list[str]] = {}
+    for row in _option_rows(context):
+        if row in links_by_row:
+            names_by_link.setdefault(links_by_row[row], []).append(row[0])
+        else:
+            own_rows.append(row)
+            links_by_row[row] = f"As for [`{context.info_name}`](#{context.command_path.replace(' ', '-')})"
+    if own_rows:
+        yield markdown_table(("Option", "Description"), own_rows)
+    yield " ".join(f"{link}: {', '.join(names)}." for link, names in names_by_link.items())
 
 
 def _option_rows(context: click.Context) -> list[tuple[str, str]]:

@@ -21,7 +21,8 @@ from rashomon.harness.report.markdown import markdown_table
 
 _TYPE_NAMES = {bool: "boolean", int: "integer", float: "number", str: "string", type(None): "null"}
 _BOUNDS = {"ge": "≥", "gt": ">", "le": "≤", "lt": "<"}
-_SANITY_BOUND = 10_000
+_SANITY_BOUND = 1000
+_UNTYPED_DEFAULTS = ("", "`null`", "required")
 
 
 def escape(text: str) -> str:
@@ -109,13 +110,12 @@ class OptionRow(NamedTuple):
     """An option, with its other fields formatted as Markdown."""
 
     name: str
-    kind: str
     default: str
     description: str
 
 
 def option_rows(model: type[BaseModel], described_by: type[BaseModel] | None = None) -> list[OptionRow]:
-    """Describe the fields of a pydantic model.
+    """Describe the fields of a pydantic model. The type is added if neither the default nor the description shows it.
 
     A field without a description takes that of the field with the same name in `described_by`. If there is none, this raises
     `ValueError`, so that no option can be missing from the manual.
@@ -125,17 +125,20 @@ def option_rows(model: type[BaseModel], described_by: type[BaseModel] | None = N
         description = field.description or (described_by or model).model_fields.get(name, field).description
         if not description:
             raise ValueError(f"{model.__module__}.{model.__qualname__}.{name} needs a Field(description=...)")
-        kind = type_name(field.annotation)
-        if field.default is None:
-            kind = kind.removesuffix(" or null")
-        rows.append(OptionRow(field.alias or name, kind + _bounds(field), _default(field), sentence(description)))
+        default, description = _default(field), sentence(description)
+        kind = type_name(field.annotation).removesuffix(" or null")
+        choices = re.findall(r"`[^`]+`", kind)
+        is_evident = all(choice in description for choice in choices) if choices else default not in _UNTYPED_DEFAULTS
+        if facts := [*([] if is_evident or not kind else [kind]), *_bounds(field)]:
+            description += f" ({', '.join(facts)})"
+        rows.append(OptionRow(field.alias or name, default, description))
     return rows
 
 
 def rows_table(rows: Iterable[OptionRow], heading: str = "Option") -> str:
     """Format options as a table, or as an empty string if there are none."""
-    cells = [(f"`{row.name}`", row.kind, row.default, row.description) for row in rows]
-    return markdown_table((heading, "Type", "Default", "Description"), cells) if cells else ""
+    cells = [(f"`{row.name}`", row.default, row.description) for row in rows]
+    return markdown_table((heading, "Default", "Description"), cells) if cells else ""
 
 
 def type_name(annotation: Any) -> str:
@@ -151,20 +154,17 @@ def type_name(annotation: Any) -> str:
         return "list"
     if origin is dict or (isinstance(origin, type) and issubclass(origin, BaseModel)):
         return "mapping"
-    return _TYPE_NAMES.get(origin, "see description")
+    return _TYPE_NAMES.get(origin, "")
 
 
-def _bounds(field: FieldInfo) -> str:
-    """Format the bounds of a number, except those that merely reject absurd values."""
-    bounds = [
-        f"{sign} {bound:,.10g}"
+def _bounds(field: FieldInfo) -> list[str]:
+    """Format the bounds of a number, except those that merely reject absurd values or that every fraction has."""
+    return [
+        f"{sign} {bound:g}"
         for name, sign in _BOUNDS.items()
         for constraint in field.metadata
-        if (bound := getattr(constraint, name, None)) is not None
-        and abs(bound) < _SANITY_BOUND
-        and not (sign in "≥>" and bound in (0, 1))
+        if (bound := getattr(constraint, name, None)) is not None and bound not in (0, 1) and abs(bound) < _SANITY_BOUND
     ]
-    return f" ({', '.join(bounds)})" if bounds else ""
 
 
 def _default(field: FieldInfo) -> str:

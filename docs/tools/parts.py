@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any
 
 from docs.tools.markdown import OptionRow, from_docstring, option_rows, options_table, rows_table, sentence
@@ -16,6 +16,7 @@ from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import Registry
 
 _MIN_SHARING_PARTS = 3
+_SHARED_LINK = "[Shared options](#shared-options)"
 
 
 def overview(registry: Registry, heading: str, summary_attribute: str) -> str:
@@ -24,46 +25,59 @@ def overview(registry: Registry, heading: str, summary_attribute: str) -> str:
     return markdown_table((heading, "Summary"), rows)
 
 
-def sections(registry: Registry, facts: Callable[[Any], Iterable[str]] = lambda kind: ()) -> str:
-    """Format a section for each built-in part, with its facts, its docstring and the options that are its own."""
-    shared = _shared_options(registry)
+def index(registry: Registry) -> str:
+    return ", ".join(f"[`{name}`](#{name})" for name in registry.paths)
+
+
+def sections(
+    registry: Registry,
+    facts: Callable[[Any], Iterable[str]] = lambda kind: (),
+    general: Collection[str] = (),
+    paragraphs: int | None = None,
+) -> str:
+    """Format a section for each built-in part, with its facts, the first `paragraphs` of its docstring, and its options.
+
+    Each option is described once: under "Shared options", or in the section of the first part that has it. Other sections
+    link there, and give their own default. The options in `general` count as shared although their wording varies.
+    """
+    links_by_meaning = dict.fromkeys(_shared_options(registry, general), _SHARED_LINK)
     blocks: list[str] = []
-    first_part_by_table: dict[str, str] = {}
     for name in registry.paths:
         kind = registry[name]
-        blocks += [f"## `{name}`", *facts(kind), from_docstring(kind.__doc__)]
-        rows = _rows(kind)
-        if table := rows_table(row for row in rows if _meaning(row) not in shared):
-            first = first_part_by_table.setdefault(table, name)
-            blocks.append(table if first == name else f"It takes the options of [`{first}`](#{first}).")
-        if defaults := [f"`{row.name}: {row.default.strip('`')}`" for row in rows if _meaning(row) in shared]:
-            blocks.append(f"[Shared options](#shared-options): {', '.join(defaults)}.")
+        blocks += [f"## `{name}`", *facts(kind), *from_docstring(kind.__doc__).split("\n\n")[:paragraphs]]
+        own_rows = []
+        defaults_by_link: dict[str, list[str]] = {}
+        for row in _rows(kind):
+            meaning = row.name, row.description
+            if link := _SHARED_LINK if row.name in general else links_by_meaning.get(meaning):
+                defaults_by_link.setdefault(link, []).append(f"`{row.name}: {row.default.strip('`')}`")
+            else:
+                own_rows.append(row)
+                links_by_meaning[meaning] = f"As in [`{name}`](#{name})"
+        blocks.append(rows_table(own_rows))
+        blocks.append(" ".join(f"{link}: {', '.join(defaults)}." for link, defaults in defaults_by_link.items()))
     return "\n\n".join(filter(None, blocks))
 
 
-def shared_options(registry: Registry) -> str:
-    """Format the options that `sections` only names, because they mean the same in several parts."""
-    rows = [(f"`{name}`", kind, description) for name, kind, description in _shared_options(registry)]
-    return markdown_table(("Option", "Type", "Description"), rows)
+def shared_options(registry: Registry, general: Collection[str] = ()) -> str:
+    """Format the options that mean the same in several parts."""
+    rows = [(f"`{name}`", description) for name, description in _shared_options(registry, general)]
+    return markdown_table(("Option", "Description"), rows)
 
 
-def _shared_options(registry: Registry) -> list[tuple[str, str, str]]:
-    """Return the meanings that several parts give to an option. Of two meanings of one name, the more common is returned."""
-    counts = Counter(_meaning(row) for name in registry.paths for row in _rows(registry[name]))
-    meanings_by_name: dict[str, tuple[str, str, str]] = {}
-    for meaning, count in counts.most_common():
-        if count >= _MIN_SHARING_PARTS:
-            meanings_by_name.setdefault(meaning[0], meaning)
-    return list(meanings_by_name.values())
+def _shared_options(registry: Registry, general: Collection[str]) -> list[tuple[str, str]]:
+    """Return the name and the most common description of each shared option."""
+    counts = Counter((row.name, row.description) for name in registry.paths for row in _rows(registry[name]))
+    descriptions_by_name: dict[str, str] = {}
+    for (name, description), count in counts.most_common():
+        if count >= _MIN_SHARING_PARTS or name in general:
+            descriptions_by_name.setdefault(name, description)
+    return sorted(descriptions_by_name.items())
 
 
 def _rows(kind: Any) -> list[OptionRow]:
     options = getattr(kind, "Options", None)
     return option_rows(options) if options else []
-
-
-def _meaning(row: OptionRow) -> tuple[str, str, str]:
-    return row.name, row.kind, row.description
 
 
 def checker_sections(registry: Registry, detailed: Iterable[str]) -> str:

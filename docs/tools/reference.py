@@ -21,6 +21,7 @@ from rashomon.harness.files import write_atomically
 TEMPLATES = Path(__file__).with_name("templates")
 REFERENCE = TEMPLATES.parents[1] / "reference"
 
+_BLANK_LINES = re.compile(r"(?P<code>^```.*?^```$)|\n{3,}", re.DOTALL | re.MULTILINE)
 _NOTICE = "<!-- Generated from the code and docs/tools/templates/{name}. Run `make reference` after changing them. -->"
 
 
@@ -36,7 +37,7 @@ def pages() -> dict[Path, str]:
     )
     texts = {}
     for name in environment.list_templates(["md"]):
-        text = re.sub(r"\n{3,}", "\n\n", environment.get_template(name).render()).strip()
+        text = _BLANK_LINES.sub(lambda match: match["code"] or "\n\n", environment.get_template(name).render()).strip()
         title, _, body = text.partition("\n")  # MkDocs finds the title only in the first line
         texts[REFERENCE / name] = f"{title}\n\n{_NOTICE.format(name=name)}\n{body}\n"
     return texts
