@@ -33,16 +33,17 @@ _SQLITE_NEEDS_FILE = (
 _ENCODE = "percent-encode any special characters in the password, such as %40 for @ and %26 for &"
 
 _PASSWORD_NAMES = ("password", "passwd", "pwd")
-_SECRET_NAMES = (*_PASSWORD_NAMES, "sslpassword")
+_SECRET_NAMES = (*_PASSWORD_NAMES, "sslpassword", "oauth_client_secret", "scram_client_key", "scram_server_key")
 _PARAMETERS = {
     "postgresql": (
         "application_name", "channel_binding", "client_encoding", "connect_timeout", "dbname",
         "fallback_application_name", "gssdelegation", "gssencmode", "gsslib", "host", "hostaddr", "keepalives",
-        "keepalives_count", "keepalives_idle", "keepalives_interval", "krbsrvname", "load_balance_hosts", "options",
-        "passfile", "port", "require_auth", "requirepeer", "service", "ssl", "ssl_max_protocol_version",
-        "ssl_min_protocol_version", "sslcert", "sslcertmode", "sslcompression", "sslcrl", "sslcrldir", "sslkey",
-        "sslmode", "sslnegotiation", "sslpassword", "sslrootcert", "sslsni", "target_session_attrs", "tcp_user_timeout",
-        "user",
+        "keepalives_count", "keepalives_idle", "keepalives_interval", "krbsrvname", "load_balance_hosts",
+        "max_protocol_version", "min_protocol_version", "oauth_client_id", "oauth_client_secret", "oauth_issuer",
+        "oauth_scope", "options", "passfile", "port", "replication", "require_auth", "requirepeer", "scram_client_key",
+        "scram_server_key", "service", "ssl", "ssl_max_protocol_version", "ssl_min_protocol_version", "sslcert",
+        "sslcertmode", "sslcompression", "sslcrl", "sslcrldir", "sslkey", "sslkeylogfile", "sslmode", "sslnegotiation",
+        "sslpassword", "sslrootcert", "sslsni", "target_session_attrs", "tcp_user_timeout", "user",
     ),
     "mysql": (
         "charset", "connect_timeout", "host", "port", "ssl", "ssl_ca", "ssl_cert", "ssl_key", "ssl_mode", "unix_socket",
@@ -50,6 +51,17 @@ _PARAMETERS = {
     ),
 }  # fmt: skip
 _SYNONYMS = {"postgresql": {}, "mysql": {"sslmode": "ssl_mode", "socket": "unix_socket", "usessl": "ssl"}}
+_OF_OTHER_DRIVERS = (
+    "allowpublickeyretrieval", "applicationname", "autoreconnect", "characterencoding", "connection_limit",
+    "connecttimeout", "currentschema", "parsetime", "pgbouncer", "pool_timeout", "requiressl", "schema", "servertimezone",
+    "sockettimeout", "sslfactory", "targetservertype", "useunicode", "verifyservercertificate",
+)  # fmt: skip
+"""Common unsupported parameters. An error may quote these names, whereas another name could be part of a password."""
+_JDBC_SSL = {
+    "postgresql": ("sslmode", {"true": "verify-full", "": "verify-full", "false": "prefer"}),
+    "mariadb": ("ssl_mode", {"true": "verify_identity", "": "verify_identity", "false": "disabled"}),
+}
+"""For the JDBC drivers whose `ssl` verifies the certificate: the parameter that overrides `ssl`, and its equivalent values."""
 
 _VARIABLE = re.compile(r"\$(?:(\w+)|\{(\w+)\})")
 _URL = re.compile(r"(?:jdbc:)?([a-z][a-z0-9]*)(?:\+\w+)?://(.*)", re.IGNORECASE | re.DOTALL)
@@ -59,6 +71,7 @@ _QUOTES = ('""', "''", "“”", "``")
 _FREE_TEXT_PARAMETER = re.compile(rf"[?&](?:{'|'.join(_SECRET_NAMES)}|user|options|application_name)=", re.IGNORECASE)
 """The start of a query parameter whose value may contain `@`."""
 _HOST = re.compile(r"(\[[0-9A-Fa-f:.]+(?:%[\w.-]+)?\]|[\w.%~-]*)(?::([0-9]{0,5}))?")
+_HOST_WITH_PORT = re.compile(r"(?:\[[^]]*\]|[^:/]+):[0-9]+")
 _CREDENTIALS = re.compile(r"(\b[a-z][\w+]*:/+[^\s/:\[]*:)(?!(?:\d+|PORT)\b[^\s@]*\s)(?:(?!\s\S*://).)*@", re.IGNORECASE)
 """A URL up to the end of its password, which may contain spaces, but ends before the next URL. A port is not mistaken
 for a password.
@@ -84,7 +97,7 @@ class DatabaseUrl:
     """The host and port of each server. A host that starts with `/` is the location of a Unix socket."""
     parameters: Mapping[str, str] = field(default_factory=dict)
     secrets: Mapping[str, str] = field(default_factory=dict, repr=False)
-    """The `password`, and the `sslpassword` of a key file, if they are given."""
+    """The `password`, and other secrets such as the `sslpassword` of a key file, if they are given."""
 
     def __str__(self) -> str:
         """Return the URL without its secrets."""
@@ -194,7 +207,21 @@ def _parse(text: str, directory: Path) -> DatabaseUrl:
         raise BadInput(f"{scheme}:// is not a supported kind of database URL: write {_FORMS}")
     if mentions_database_url(rest):  # the first URL's password would be sent to the server of the second
         raise BadInput("the database URL contains a second URL: give each URL separately, as an item of a list")
-    return _parse_server(_SCHEMES[scheme], rest)
+    url = _parse_server(_SCHEMES[scheme], rest)
+    return _translate_jdbc_ssl(url, scheme) if text.lower().startswith("jdbc:") and scheme in _JDBC_SSL else url
+
+
+def _translate_jdbc_ssl(url: DatabaseUrl, driver: str) -> DatabaseUrl:
+    """Replace `ssl` with the mode that it stands for in a JDBC driver, so that the URL keeps its meaning without `jdbc:`."""
+    mode_name, modes = _JDBC_SSL[driver]
+    parameters = dict(url.parameters)
+    if mode_name in parameters:
+        parameters[mode_name] = parameters[mode_name].lower()
+    elif (ssl := parameters.pop("ssl", None)) is not None:
+        if ssl.lower() not in modes:
+            raise BadInput(f"`ssl` in a JDBC URL must be true or false: correct it, or use `{mode_name}`")
+        parameters[mode_name] = modes[ssl.lower()]
+    return replace(url, parameters=parameters)
 
 
 def _parse_sqlite(rest: str, directory: Path) -> DatabaseUrl:
@@ -216,9 +243,18 @@ def _parse_server(scheme: str, rest: str) -> DatabaseUrl:
     parsed_servers = tuple(map(_parse_host, servers.split(","))) if servers else ()
     if re.search(r"[;&]\w+=|=.*[;&]", location) or re.search(r"[/?]", user):
         raise BadInput(f"the database URL is malformed: write {scheme}://USER@HOST:PORT/DATABASE?NAME=VALUE")
+    items = _parse_query(scheme, query)
+    parameters = dict(items)
+    hosts = [value for name, value in items if name == "host"]
+    if len(hosts) > 1 or (hosts and _HOST_WITH_PORT.fullmatch(hosts[0])):  # SQLAlchemy's way to list servers
+        if "port" in parameters:
+            raise BadInput(
+                "the database URL mixes two ways to list servers: write host=HOST:PORT for each, without `port`"
+            )
+        del parameters["host"]
+        parsed_servers = tuple((host, "") if host.startswith("/") else _parse_host(host) for host in hosts)
     if scheme == "mysql" and len(parsed_servers) > 1:
         raise BadInput("a MySQL URL can name only one server: remove the other servers")
-    parameters = _parse_query(scheme, query)
     secrets = {"password": _decode(password)} | {
         name: parameters.pop(name) for name in _SECRET_NAMES if name in parameters
     }
@@ -239,21 +275,25 @@ def _parse_host(text: str) -> tuple[str, str]:
     return host, match[2] or ""
 
 
-def _parse_query(scheme: str, query: str) -> dict[str, str]:
-    parameters: dict[str, str] = {}
+def _parse_query(scheme: str, query: str) -> list[tuple[str, str]]:
+    """Return the name and value of each parameter, including repeated parameters."""
+    items: list[tuple[str, str]] = []
     for item in filter(None, query.split("&")):
         given, has_value, value = item.partition("=")
         name = given.lower().replace("-", "_")
         name = "password" if name in _PASSWORD_NAMES else _SYNONYMS[scheme].get(name, name)
-        if not has_value or name not in ("password", *_PARAMETERS[scheme]):
-            if "password" in query.lower() or not parameters.keys().isdisjoint(_SECRET_NAMES):
-                raise BadInput(f"the database URL has a parameter that is not supported: remove it, or {_ENCODE}")
+        if not (has_value or name == "ssl") or name not in ("password", *_PARAMETERS[scheme]):
+            has_secret = "password" in query.lower() or any(earlier in _SECRET_NAMES for earlier, _ in items)
+            if has_secret and name not in _OF_OTHER_DRIVERS:
+                raise BadInput(
+                    f"parameter {len(items) + 1} of the database URL is not supported: remove it, or {_ENCODE}"
+                )
             known = "those of libpq, such as sslmode" if scheme == "postgresql" else ", ".join(_PARAMETERS[scheme])
             raise BadInput(
                 f"the database URL has the unsupported parameter {given!r}: remove it; the supported parameters are {known}"
             )
-        parameters[name] = _decode(value)
-    return parameters
+        items.append((name, _decode(value) if has_value else "true"))
+    return items
 
 
 def _decode(text: str) -> str:

@@ -44,8 +44,8 @@ def log_in(url: DatabaseUrl) -> DatabaseEndpoint:
     hosts, ports = (",".join(server[part] for server in url.servers) for part in (0, 1))
     given = {"host": hosts, "port": ports, "user": url.user, "dbname": url.database, **url.parameters, **url.secrets}
     login: Login = {name: value for name, value in given.items() if value.strip(",")}
-    if ssl := login.pop("ssl", None):  # JDBC's spelling
-        login.setdefault("sslmode", "disable" if ssl in ("false", "disable") else "require")
+    if ssl := login.pop("ssl", None):  # as in libpq; `parse_url` has translated the `ssl` of a JDBC URL
+        login.setdefault("sslmode", "disable" if ssl.lower() in ("false", "disable") else "require")
     login |= url.secrets
     login.setdefault("connect_timeout", os.environ.get("PGCONNECT_TIMEOUT") or CONNECT_SECONDS)
     login.setdefault("fallback_application_name", "rashomon")

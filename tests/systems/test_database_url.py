@@ -44,6 +44,19 @@ def no_remembered_passwords(monkeypatch):
         ("postgresql://", "postgresql://", None),
         ("mariadb+pymysql://root:@db/shop?ssl-mode=REQUIRED", "mysql://root@db/shop?ssl_mode=REQUIRED", None),
         ("mysql://db/shop?passwd=pw&socket=/run/my.sock", "mysql://db/shop?unix_socket=/run/my.sock", "pw"),
+        ("jdbc:postgresql://db/shop?ssl=true", "postgresql://db/shop?sslmode=verify-full", None),
+        ("jdbc:postgresql://db/shop?ssl&password=pw", "postgresql://db/shop?sslmode=verify-full", "pw"),
+        ("jdbc:postgresql://db/shop?ssl=", "postgresql://db/shop?sslmode=verify-full", None),
+        ("jdbc:postgresql://db/shop?ssl=FALSE", "postgresql://db/shop?sslmode=prefer", None),
+        ("jdbc:postgresql://db/shop?ssl=true&sslmode=Require", "postgresql://db/shop?ssl=true&sslmode=require", None),
+        ("jdbc:mariadb://db/shop?useSsl=true", "mysql://db/shop?ssl_mode=verify_identity", None),
+        ("postgresql://db/shop?ssl=true", "postgresql://db/shop?ssl=true", None),
+        ("postgresql+psycopg://app:pw@/shop?host=a:5432&host=b:5433", "postgresql://app@a:5432,b:5433/shop", "pw"),
+        ("postgresql:///shop?host=a&host=/run/pg&host=[::1]:5", "postgresql://a,%2Frun%2Fpg,[::1]:5/shop", None),
+        ("postgresql:///shop?host=a:5433", "postgresql://a:5433/shop", None),
+        ("postgresql:///shop?host=::1&port=5433", "postgresql:///shop?host=::1&port=5433", None),
+        ("postgresql://db/shop?oauth_client_id=a&oauth_client_secret=b@c", "postgresql://db/shop?oauth_client_id=a", None),
+        ("postgresql://db/shop?scram_client_key=a+b=&scram_server_key=c", "postgresql://db/shop", None),
         ("sqlite:///my data.db", "sqlite:////campaigns/my%20data.db", None),
         ("sqlite+pysqlite:////data/50%.db", "sqlite:////data/50%25.db", None),
     ],
@@ -61,6 +74,28 @@ def test_special_characters_in_a_password_work_with_and_without_encoding(passwor
     for spelling in (quote(password, safe=""), *([] if "%11" in password else [password])):
         url = parse_url(f"postgresql://app:{spelling}@db:5432/shop?sslmode=require")
         assert (str(url), url.secrets["password"]) == ("postgresql://app@db:5432/shop?sslmode=require", password)
+
+
+def test_every_parameter_of_libpq_is_accepted():
+    for option in pytest.importorskip("psycopg").pq.Conninfo.get_defaults():
+        name = option.keyword.decode()
+        url = parse_url(f"postgresql://db/shop?{name}=1")
+        assert "1" in (url.user, url.parameters.get(name), url.secrets.get(name))
+        assert option.dispchar != b"*" or name in url.secrets
+
+
+@pytest.mark.parametrize(
+    ("url", "message"),
+    [
+        ("jdbc:mysql://db/shop?user=a&password=b&serverTimezone=UTC", "the unsupported parameter 'serverTimezone'"),
+        ("jdbc:postgresql://db/shop?ssl=yes", "must be true or false"),
+        ("postgresql:///shop?host=a&port=1&host=b&port=2", "write host=HOST:PORT for each"),
+        ("mysql:///shop?host=a&host=b", "only one server"),
+    ],
+)
+def test_a_parameter_that_cannot_be_honored_is_named(url, message):
+    with pytest.raises(BadInput, match=message):
+        parse_url(url)
 
 
 def campaign(tmp_path, text):
@@ -147,7 +182,7 @@ URL = "postgresql://app:SECRET@db/shop"
         (
             "systems: postgresql://db/shop?password=a&SECRET=b",
             snapshot(
-                "c.yaml:1: the database URL has a parameter that is not supported: remove it, or percent-encode any special characters in the password, such as %40 for @ and %26 for &"
+                "c.yaml:1: parameter 2 of the database URL is not supported: remove it, or percent-encode any special characters in the password, such as %40 for @ and %26 for &"
             ),
         ),
         (
