@@ -183,6 +183,8 @@ class Ping:
     outcome: Literal["ok", "timeout", "refused", "closed", "unprobed"]
     seconds: float
     detail: str = ""
+    may_be_refused: bool = False
+    """Whether the outcome is `closed` on a network that shows a refused connection in that way too."""
 
 
 @dataclass

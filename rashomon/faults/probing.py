@@ -103,7 +103,11 @@ def expect_failure(outcome: str, timeout_seconds: float | None = None) -> Expect
     # A busy machine may also be slow to refuse or reset a connection, so only an expected timeout uses the shorter
     # wait.
     default_seconds = BLOCKED_SECONDS if outcome == "timeout" else PING_TIMEOUT_SECONDS
-    return ExpectedPing(outcome, lambda ping: ping.outcome == outcome, timeout_seconds or default_seconds)
+    return ExpectedPing(
+        outcome,
+        lambda ping: ping.outcome == outcome or (outcome == "refused" and ping.may_be_refused),
+        timeout_seconds or default_seconds,
+    )
 
 
 def predict_ping(link: Link, condition: Condition, timeout_seconds: float, busy: bool) -> Ping:

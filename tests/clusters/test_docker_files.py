@@ -4,17 +4,21 @@ from __future__ import annotations
 
 import gc
 import json
+import platform
 import re
 import tempfile
 import tomllib
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import yaml
 from inline_snapshot import snapshot
 
-from rashomon.faults.cluster import ClusterError, Link
+from rashomon.faults.cluster import CLIENT, ClusterError, Link
+from rashomon.faults.probing import expect_failure
 from rashomon.faults.toxiproxy import populate_body
 from rashomon.harness.clusters.cluster import replica_names
 from rashomon.harness.clusters.hosts.docker import compose
@@ -26,6 +30,7 @@ from tests.support.snapshots import message_contains, wording
 
 docker_engine = pytest.importorskip("rashomon.harness.clusters.hosts.docker.engine")
 container_host = pytest.importorskip("rashomon.harness.clusters.hosts.containers")
+compose_services = pytest.importorskip("rashomon.harness.clusters.hosts.compose_services")
 network = pytest.importorskip("rashomon.harness.clusters.networks.proxies_in_container")
 
 SERVICES: dict[str, dict[str, Any]] = yaml.safe_load((ROOT / "docker-compose.yml").read_text("utf-8"))["services"]
@@ -205,3 +210,36 @@ def test_the_workflow_tests_with_the_image_of_the_compose_file() -> None:
     image = workflow["jobs"]["test"]["env"]["TOXIPROXY_IMAGE"]
     assert SERVICES["toxiproxy"]["image"] == f"${{TOXIPROXY_IMAGE:-{image}}}"
     assert f"real_toxiproxy={image}\n" in (ROOT / "scripts" / "build-images").read_text("utf-8")
+
+
+@pytest.mark.parametrize(
+    ("direct_ping", "met"),
+    [
+        (ConnectionRefusedError(), {"refused"}),
+        (TimeoutError(), {"refused", "closed"}),
+        (OSError("No route to host"), {"refused", "closed"}),
+        (None, {"closed"}),
+    ],
+)
+def test_a_closed_client_link_counts_as_refused_if_the_container_is_unreachable(
+    direct_ping: Exception | None, met: set[str]
+) -> None:
+    host = Mock(
+        **{"inspect.return_value.addresses": {"bridge": "container"}, "container.return_value.ports": {28001: 1}}
+    )
+    system = Mock(**{"ping.side_effect": [ConnectionResetError(), direct_ping]})
+    ping = network.ProxiesInContainer(host).ping(Link(CLIENT, "n1"), 1.0, system, None)
+    assert {outcome for outcome in ("refused", "closed", "timeout") if expect_failure(outcome).meets(ping)} == met
+
+
+def test_a_compose_project_rejects_an_engine_on_another_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
+    facts = {"OperatingSystem": "Docker Desktop", "KernelVersion": "6.10.14-linuxkit"}
+    monkeypatch.setenv("DOCKER_HOST", "unix:///nowhere/docker.sock")
+    monkeypatch.setattr(docker_engine.docker, "from_env", lambda **options: SimpleNamespace(info=lambda: facts))
+    with pytest.raises(ClusterError) as caught:
+        compose_services.Services({"n1": "db"}, Mock(), Mock()).open()
+    assert str(caught.value) == snapshot(
+        "a Compose project needs a Docker engine that runs on this machine's own Linux kernel, but this engine (Docker Desktop, Linux 6.10.14-linuxkit) runs in a virtual machine or on another host: install Docker Engine for Linux, or run Rashomon where the engine runs"
+    )
+    facts["KernelVersion"] = platform.release()
+    assert docker_engine.Engine().foreign_system() is None

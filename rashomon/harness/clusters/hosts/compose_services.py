@@ -74,6 +74,12 @@ class Services(Host):
     def open(self) -> None:
         self._children.open()
         self._engine = Engine("start it")
+        if foreign := self._engine.foreign_system():  # the containers mount this Python, and hand over descriptors
+            raise ClusterError(
+                "a Compose project needs a Docker engine that runs on this machine's own Linux kernel, but this engine "
+                f"({foreign}) runs in a virtual machine or on another host: install Docker Engine for Linux, or run "
+                "Rashomon where the engine runs"
+            )
         record = self._children.record
         record.facts |= self.facts()
         record.save()

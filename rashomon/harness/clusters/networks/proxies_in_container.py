@@ -11,6 +11,7 @@ import contextlib
 import json
 import time
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 from rashomon.faults.cluster import CLIENT, ClusterError, Link, NetworkError, Ping, all_links
 from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork, describe_server, wait_for_server
@@ -117,17 +118,17 @@ class ProxiesInContainer(ProxiedLinks):
 
         Docker's port forwarding accepts every connection, and then closes it if the container refuses. If a ping over a
         client link ends as `closed`, this method therefore pings the container directly. That works only where the
-        containers' network is reachable, as on Linux. Elsewhere, a refused connection is reported as `closed`.
+        containers' network is reachable, as on Linux. Elsewhere, the result stays `closed`, and `may_be_refused`.
         """
         result = super().ping(link, timeout_seconds, system, source)
         if result.outcome != "closed" or source is not None:
             return result
         address = next(iter(self._host.inspect(TOXIPROXY).addresses.values()), "")
-        if (
-            not address
-            or ping(system, link, f"{address}:{listen_port(link)}", timeout_seconds=1.0).outcome != "refused"
-        ):
+        if not address:
             return result
+        direct = ping(system, link, f"{address}:{listen_port(link)}", timeout_seconds=1.0)
+        if direct.outcome != "refused":
+            return replace(result, may_be_refused=direct.outcome != "ok")
         return Ping(link, "refused", result.seconds, "seen in the containers' network; clients see a closed connection")
 
 

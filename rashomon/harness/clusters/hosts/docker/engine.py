@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import platform
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime
@@ -76,6 +77,13 @@ class Engine:
 
     def close(self) -> None:
         self._client.close()
+
+    def foreign_system(self) -> str | None:
+        """Return the name of the engine's operating system if its kernel is not the one that runs this process."""
+        with _as_cluster_error("the engine's kernel could not be looked up"):
+            facts = self._client.info()
+        kernel = facts.get("KernelVersion")
+        return None if kernel == platform.release() else f"{facts.get('OperatingSystem')}, Linux {kernel}"
 
     def has_image(self, name: str) -> bool:
         with _as_cluster_error(f"the image {name} could not be looked up"):
