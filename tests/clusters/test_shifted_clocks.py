@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from rashomon.harness.clusters.call_connection import CallConnection
-from rashomon.harness.clusters.shifted_clocks import ShiftedClocks
+from rashomon.harness.clusters.shifted_clocks import ShiftedClocks, why_no_clock_shifts
 from tests.support.clock_shifts import require_clock_shifts
 from tests.support.programs import program
 
@@ -179,3 +179,26 @@ def test_a_program_that_cannot_be_reached_is_named(replica: Replica, tmp_path: P
     replica.evaluate(f"subprocess.Popen({str(tmp_path / 'bare')!r}).pid")
     replica.clocks.set_wall_offset("n1", HOUR)
     assert replica.clocks.observe("n1", "wall").unreached == ("bare",)
+
+
+def test_a_python_without_pidfd_open_can_shift_clocks(monkeypatch: pytest.MonkeyPatch) -> None:
+    require_clock_shifts()
+    monkeypatch.delattr("os.pidfd_open", raising=False)
+    assert why_no_clock_shifts.__wrapped__() is None
+
+
+def test_an_inherited_seccomp_listener_is_named() -> None:
+    """The harness runs under a filter that allows every call and has a listener, as on WSL2 with mirrored networking."""
+    require_clock_shifts()
+    source = """if True:
+        import struct
+        from rashomon.harness.clusters.disks.support import why_no_disk_errors
+        from rashomon.harness.clusters.programs.call_filter import install
+        from rashomon.harness.clusters.shifted_clocks import why_no_clock_shifts
+        RETURN, ALLOW = 0x06, 0x7FFF0000
+        install(struct.pack("HBBI", RETURN, 0, 0, ALLOW))
+        print(why_no_clock_shifts(), why_no_disk_errors(), sep="\\n")
+    """
+    of_clocks, of_disks = subprocess.check_output([sys.executable, "-c", source], text=True).splitlines()
+    assert of_clocks == of_disks
+    assert "networkingMode=mirrored" in of_clocks

@@ -12,7 +12,7 @@ from inline_snapshot import snapshot
 from rashomon.harness.node_processes.process import VirtualTimeUnavailable
 from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.virtual_time import dispatcher, watchdog
+from rashomon.harness.virtual_time import dispatcher, support, watchdog
 from tests.simulator.programs.support import PYTHON, SOURCE, spec_of, write_program
 from tests.support.programs import program
 from tests.virtual_time.support import Start, python, shell
@@ -170,3 +170,8 @@ def test_ptrace_is_forbidden() -> None:
     assert subprocess.check_output([sys.executable, "-c", source], text=True) == snapshot(
         "ptrace is not permitted here (Function not implemented)"
     )
+
+
+def test_a_python_without_pidfd_open_has_virtual_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr("os.pidfd_open", raising=False)
+    assert support.unavailable_reason.__wrapped__() is None

@@ -135,7 +135,7 @@ def _set_timer(call: SuspendedCall, memory: TraceeMemory, offset_ns: int) -> int
         return None
     true_ns = min(max(1, deadline_ns - offset_ns), 2**63 - 1)
     with ExitStack() as descriptors:
-        descriptors.callback(os.close, pidfd := os.pidfd_open(process_id(call.tid)))
+        descriptors.callback(os.close, pidfd := linux.open_process(process_id(call.tid)))
         descriptors.callback(os.close, timer := linux.copy_descriptor(pidfd, descriptor))
         previous = linux.set_timer_file(timer, flags, (*interval, *divmod(true_ns, SECOND)))
     if call.is_pending():

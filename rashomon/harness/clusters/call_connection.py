@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import platform
@@ -29,6 +30,10 @@ SpawnServer = Callable[[Sequence[str], Mapping[str, str], int], subprocess.Popen
 """A function that starts a command with additional environment variables and an inherited descriptor."""
 
 
+class ListenerExists(ClusterError):
+    """The harness has inherited a seccomp filter with a listener, and Linux allows only one."""
+
+
 class CallConnection:
     """The connection to a call server. `clocks` and `disks` choose the calls that it intercepts. Thread-safe."""
 
@@ -54,8 +59,8 @@ class CallConnection:
         return [sys.executable, "-IS", str(_LAUNCHER), str(self.descriptor), replica, self._filter, *command]
 
     def run(self, replica: str, command: Sequence[str]) -> subprocess.CompletedProcess[str]:
-        """Run a short test program with the faults of a replica."""
-        return subprocess.run(
+        """Run a short test program with the faults of a replica. Raises `ListenerExists`."""
+        done = subprocess.run(
             self.wrap(replica, command),
             pass_fds=[self.descriptor],
             capture_output=True,
@@ -63,6 +68,13 @@ class CallConnection:
             timeout=_RESPONSE_SECONDS,
             check=False,
         )
+        if done.returncode == errno.EBUSY:
+            raise ListenerExists(
+                "another program already intercepts this process's system calls with a seccomp listener, and Linux allows "
+                "only one: on WSL2, remove `networkingMode=mirrored` from .wslconfig; elsewhere, run Rashomon outside of "
+                "the sandbox or container that has the listener"
+            )
+        return done
 
     @property
     def failure(self) -> str | None:
@@ -92,10 +104,8 @@ def why_no_call_server() -> str | None:
     if (system, machine) != ("Linux", "x86_64") or sys.maxsize < 2**32:
         return f"this is {system} on {machine}: use Linux on x86-64 with a 64-bit Python"
     version = tuple(map(int, re.findall(r"\d+", platform.release())[:2]))
-    if version < _OLDEST_KERNEL or not hasattr(os, "pidfd_open"):
-        return "the kernel, or the one that Python was built for, is too old: use Linux {}.{} or later".format(
-            *_OLDEST_KERNEL
-        )
+    if version < _OLDEST_KERNEL:
+        return "the kernel is too old: use Linux {}.{} or later".format(*_OLDEST_KERNEL)
     return None
 
 

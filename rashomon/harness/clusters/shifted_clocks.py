@@ -11,7 +11,12 @@ from functools import cache
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.program_clocks import ClockObservation, ShiftedClock
-from rashomon.harness.clusters.call_connection import CallConnection, temporary_call_server, why_no_call_server
+from rashomon.harness.clusters.call_connection import (
+    CallConnection,
+    ListenerExists,
+    temporary_call_server,
+    why_no_call_server,
+)
 from rashomon.harness.systems.death import last_line
 
 _OBSERVATION_DELAYS = (0.02, 0.1, 0.4)
@@ -69,6 +74,8 @@ def why_no_clock_shifts() -> str | None:
         return problem
     try:
         problem = _probe()
+    except ListenerExists as error:
+        return str(error)
     except (OSError, ClusterError, subprocess.TimeoutExpired) as error:
         problem = f"a test program could not be run: {type(error).__name__}"
     return problem and (

@@ -58,7 +58,7 @@ class DescriptorTable:
     """The copies for one process, which are made on first use."""
 
     def __init__(self, pid: int) -> None:
-        self._pidfd = os.pidfd_open(pid)
+        self._pidfd = linux.open_process(pid)
         self._copies: dict[int, DescriptorCopy] = {}
         self._watches: dict[tuple[tuple[int, int], ...], WatchedFiles] = {}
 

@@ -56,6 +56,11 @@ def _call(number: Syscall, *arguments: int) -> int:
     return result
 
 
+def open_process(pid: int) -> int:
+    """Return a descriptor for a process; see pidfd_open(2). Some builds of Python lack `os.pidfd_open`."""
+    return _call(Syscall.PIDFD_OPEN, pid)
+
+
 def copy_descriptor(pidfd: int, descriptor: int) -> int:
     """Duplicate another process's descriptor. The copy shares the file's offset and status flags; see pidfd_getfd(2)."""
     return _call(Syscall.PIDFD_GETFD, pidfd, descriptor)

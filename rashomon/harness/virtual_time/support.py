@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import os
 import platform
 import struct
 from pathlib import Path
@@ -24,8 +23,8 @@ def unavailable_reason() -> str | None:
     system, machine = platform.system(), platform.machine()
     if system != "Linux" or machine != "x86_64" or struct.calcsize("P") != 8:
         return f"this is {system} on {machine}, not Linux on x86-64 with a 64-bit Python"
-    if not hasattr(os, "pidfd_open") or _kernel_version() < _OLDEST_KERNEL:
-        return "the kernel, or the one that Python was built for, is older than Linux {}.{}".format(*_OLDEST_KERNEL)
+    if _kernel_version() < _OLDEST_KERNEL:
+        return "the kernel is older than Linux {}.{}".format(*_OLDEST_KERNEL)
     try:
         return None if _shell_works() else "a test program did not work under the tracer on this kernel"
     except VirtualTimeUnavailable as error:

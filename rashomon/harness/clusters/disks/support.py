@@ -8,7 +8,7 @@ from functools import cache
 from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.clusters.call_connection import temporary_call_server, why_no_call_server
+from rashomon.harness.clusters.call_connection import ListenerExists, temporary_call_server, why_no_call_server
 from rashomon.harness.systems.death import last_line
 
 
@@ -25,6 +25,8 @@ def why_no_disk_errors() -> str | None:
             if done.stdout.endswith("rejected\n"):
                 return None
             problem = last_line(done.stderr) or "a test program could still write"
+    except ListenerExists as error:
+        return str(error)
     except (OSError, ClusterError, subprocess.TimeoutExpired) as error:
         problem = f"a test program could not be run: {type(error).__name__}"
     return f"this machine does not allow it ({problem}): permit seccomp notifications in any enclosing container"

@@ -2,6 +2,7 @@
 
     python call_filter.py SOCKET_DESCRIPTOR REPLICA FILTER_IN_HEX COMMAND...
 
+The exit code is EBUSY if an inherited filter has a listener already.
 This file runs as a script on x86-64, and imports only the standard library.
 """
 
@@ -9,6 +10,7 @@ from __future__ import annotations
 
 import array
 import ctypes
+import errno
 import json
 import os
 import signal
@@ -32,7 +34,9 @@ def install(program: bytes) -> int:
         libc.prctl(_PR_SET_NO_NEW_PRIVS, *map(ctypes.c_ulong, (1, 0, 0, 0)))
         listener = libc.syscall(*arguments)
     if listener < 0:
-        sys.exit(f"cannot install a seccomp filter: {os.strerror(ctypes.get_errno())}")
+        number = ctypes.get_errno()
+        print(f"cannot install a seccomp filter: {os.strerror(number)}", file=sys.stderr)
+        sys.exit(errno.EBUSY if number == errno.EBUSY else 1)
     return listener
 
 
