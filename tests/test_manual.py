@@ -141,7 +141,7 @@ def has_examples(page: Path) -> bool:
 
 
 # tests/end_to_end/ runs the tutorial. The other pages need Docker or a database; end-to-end tests use their example files.
-NOT_RUN_HERE = ("tutorial/*", "use-docker.md", "test-a-*.md", "write-a-client.md")
+NOT_RUN_HERE = ("tutorial/*", "test-a-*.md", "write-a-client.md")
 EXAMPLE_PAGES = [page for page in MANUAL if has_examples(page) and not any(map(page.match, NOT_RUN_HERE))]
 
 

@@ -180,10 +180,9 @@ def test_faults_take_effect(trial: Trial) -> None:
 
 
 @pytest.mark.long
-def test_the_store_of_the_manual_is_broken_by_its_campaign(trial: Trial) -> None:
-    program, description, campaign = (
-        example("how-to/test-a-service.md", title) for title in ("store.py", "store.yaml", "break-store.yaml")
-    )
+def test_the_store_of_the_manual_is_broken_by_partitions_and_kills(trial: Trial) -> None:
+    program, description = (example("tutorial/test-your-service.md", title) for title in ("store.py", "store.yaml"))
+    campaign = "systems: store.yaml\nreplicas: 3\nduration_seconds: 10\nfaults: {both: [partition, kill]}\n"
     (trial.folder / "store.py").write_text(program, "utf-8")
     (trial.folder / "store.yaml").write_text(description, "utf-8")
     results = results_of(trial, with_short_recovery(campaign))
@@ -200,7 +199,7 @@ def test_the_store_of_the_manual_is_broken_by_its_campaign(trial: Trial) -> None
 def test_the_output_of_init_for_the_store_of_the_manual_runs_unchanged(
     trial: Trial, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    (trial.folder / "store.py").write_text(example("how-to/test-a-service.md", "store.py"), "utf-8")
+    (trial.folder / "store.py").write_text(example("tutorial/test-your-service.md", "store.py"), "utf-8")
     monkeypatch.chdir(trial.folder)
     code, output = trial.run("init", "--name", "store", "--run", "python3 store.py $ME $REPLICAS")
     assert code == 0, output

@@ -139,8 +139,8 @@ def test_the_walk_on_a_local_cluster_and_further_faults(local: None, tmp_path: P
 @pytest.mark.skipif(why_no_namespaces() is not None, reason="needs network namespaces")
 def test_an_external_system_and_a_fault_class_of_the_user(local: None, tmp_path: Path) -> None:
     for title in ("store.py", "store.yaml"):
-        (tmp_path / title).write_text(example("how-to/test-a-service.md", title))
-    (tmp_path / "cut_by_hand.py").write_text(example("how-to/extend.md", "cut_clients.py"))
+        (tmp_path / title).write_text(example("tutorial/test-your-service.md", title))
+    (tmp_path / "cut_by_hand.py").write_text(example("how-to/write-a-protocol.md", "cut_clients.py"))
     rashomon("up store.yaml --replicas 2")
     for fault in ("partition --target n1 --block refuse", "cut_by_hand:CutClients", "kill --target n2"):
         assert "\n  verified: " in rashomon(f"fault {fault}")
