@@ -32,7 +32,7 @@ import requests
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from rashomon.harness.campaign.load import Overrides, find_campaign, load_campaign
-from rashomon.harness.report.summary import read_summary
+from rashomon.harness.report.summary import read_listed_run
 from rashomon.harness.runs.run import NoProgress, run
 from tests.support.browser import Browser, find_browser
 from tests.support.ports import free_port
@@ -134,7 +134,7 @@ def main() -> None:
     count = parser.parse_args().runs
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as scratch:
         results = write_results(Path(scratch), count)
-        baseline = seconds_of(lambda: [read_summary(directory) for directory in results.glob("*/*")])
+        baseline = seconds_of(lambda: [read_listed_run(directory) for directory in results.glob("*/*")])
         print(f"{f'{count:,} runs':<48}{'median':>10}{'slowest':>11}{'of baseline':>13}")
         print(f"{'baseline: read every summary':<48}{baseline * 1000:>7.0f} ms")
         for name, times in measure(Path(scratch), results):

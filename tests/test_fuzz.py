@@ -28,7 +28,9 @@ from rashomon.harness.cli.main import COMMANDS, main
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import events_of, write_history
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
-from rashomon.harness.report import write_index, write_junit
+from rashomon.harness.report import write_index
+from rashomon.harness.report.junit import case_of_run, update_junit_file
+from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.report.server import make_app
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.runs.run import NoProgress, run
@@ -215,7 +217,7 @@ def test_damaged_run_directories(run_directory: Path) -> None:
         rashomon("check", directory, "--time-limit", 5)
         rashomon("report", directory)
         write_index(directory.parent)
-        write_junit(directory.parent, [directory])
+        update_junit_file(directory.parent, [case_of_run(read_results(directory, []))])
         with (
             make_app(Path("results"))
             .test_client()

@@ -57,7 +57,7 @@ def test_a_run_with_a_client_that_failed_its_check_is_not_valid(tmp_path: Path, 
     runner = CampaignRunner(cases, tmp_path, threading.Event())
     runner.client_bugs = {system: "it caches"}
     runner.run()
-    stored = read_results(runner.directories[0], [])
+    stored = read_results(runner.runs[0].directory, [])
     assert (stored.verdict, stored.client_bug) == (verdict, runner.client_bugs.get("raft"))
 
 

@@ -20,6 +20,11 @@ from rashomon.harness.spec import Named, SystemSpec
 
 FORMAT = 1
 _NOT_STORED = ("directory", "injections")
+CASE_FIELDS = (
+    *("campaign", "case", "seed", "cluster", "replicas", "system", "machine", "workload", "nemesis"),
+    *("expect", "expected_anomalies", "tolerated_anomalies"),
+)
+"""The fields of `RunResult` that `run.yaml` has too."""
 
 
 @dataclass(frozen=True)
@@ -125,7 +130,10 @@ class RunResult:
     verdict: Verdict = "unknown"
     """The verdict of the run: `valid`, `violation` or `unknown`."""
     as_expected: bool = False
-    """Whether the verdict and the anomalies match the campaign's `expect`. Always false if the run itself failed."""
+    """Whether the case passes: the verdict and the anomalies match the campaign's `expect`. Every output shows this value.
+
+    Always false if the run failed or was interrupted, or if its client failed its check and it has no violation.
+    """
     expected_anomalies: list[str] = field(default_factory=list)
     """The anomalies that the campaign lists under `expect: {violation: ...}`. At least one of them must occur."""
     tolerated_anomalies: list[str] = field(default_factory=list)
@@ -223,6 +231,10 @@ class RunResult:
     client_bug: str | None = None
     """The bug that `rashomon check-client` found in the system's client. If set, the verdict is not `valid`."""
 
+    def __post_init__(self) -> None:
+        if describe_disqualification(self):
+            object.__setattr__(self, "as_expected", False)
+
     @property
     def expectation(self) -> Expectation:
         return Expectation(self.expect, tuple(self.expected_anomalies), tuple(self.tolerated_anomalies))
@@ -250,6 +262,15 @@ class RunResult:
         """Return the content of `results.json`."""
         names = [stored.name for stored in fields(self) if stored.name not in _NOT_STORED]
         return {"format": FORMAT, **{name: _as_json(getattr(self, name)) for name in names}}
+
+
+def describe_disqualification(result: RunResult) -> str | None:
+    """Return why a run does not pass whatever its case expects, or None if only the expectation decides."""
+    if result.error:
+        return "the run failed"
+    if result.interrupted:
+        return "interrupted"
+    return "the client failed its check" if result.client_bug and result.verdict != "violation" else None
 
 
 def _as_json(value: object) -> object:

@@ -56,7 +56,7 @@ def _load(metafunc: pytest.Metafunc, mark: pytest.Mark, results: Path) -> list[C
         options["seed"] = seed
     only = options.pop("only", None)
     base = base_directory(campaigns[0], metafunc.definition.path, metafunc.config)
-    return split_cases(*load_cases(campaigns[0], base, make_overrides(**options), only), results)
+    return split_cases(*load_cases(campaigns[0], base, make_overrides(**options), only, results), results)
 
 
 def base_directory(given: Campaign, test_file: Path, config: pytest.Config) -> Path:

@@ -20,7 +20,6 @@ from rashomon.harness.api import campaigns
 from rashomon.harness.campaign.load import Overrides
 from rashomon.harness.clusters.networks import wire_process
 from rashomon.harness.engine.runtime import ThreadRuntime
-from rashomon.harness.history.operations import OperationCounts
 from rashomon.harness.runs import checked_clients, client_check
 from rashomon.harness.runs.harness_log import logging_to
 
@@ -87,8 +86,7 @@ def test_a_task_writes_to_the_log_of_its_own_run(tmp_path):
             {"verdict": "unknown", "as_expected": False, "reason": "too slow"},
             r"unknown \(expected: valid\)\n  too slow",
         ),
-        ({"verdict": "unknown", "expect": "unknown"}, "never passes"),
-        ({"operations": OperationCounts()}, "no operation succeeded"),
+        ({"verdict": "unknown", "expect": "unknown", "interrupted": True}, r"unknown \(interrupted\)"),
         ({"expect": "violation", "as_expected": False}, r"valid \(expected: violation\)"),
     ],
 )
@@ -104,7 +102,7 @@ def test_no_runs_and_a_faulty_client_do_not_pass(valid):
     with pytest.raises(UnexpectedVerdict, match="no case was run"):
         CampaignResults([]).assert_as_expected()
     with pytest.raises(UnexpectedVerdict, match="the client failed its check: it caches"):
-        CampaignResults(valid.runs, {"raft": "it caches"}).assert_as_expected()
+        CampaignResults([replace(valid.runs[0], client_bug="it caches")]).assert_as_expected()
 
 
 @pytest.mark.slow
@@ -139,7 +137,7 @@ def test_bad_input_is_rejected_before_anything_is_written(campaign, options, mes
 def test_the_seeds_of_a_search_form_a_single_case(tmp_path):
     search = {"systems": "raft", "expect": "violation", "until_violation": True}
     campaign = {**SHORT, "seeds": range(2), "cases": [search, {"systems": "multi-paxos"}]}
-    cases = campaigns.split_cases(*campaigns.load_cases(campaign, tmp_path, Overrides(), None), tmp_path)
+    cases = campaigns.split_cases(*campaigns.load_cases(campaign, tmp_path, Overrides(), None, tmp_path), tmp_path)
     assert [case.seeds for case in cases] == [(0, 1), (0,), (1,)]
 
 

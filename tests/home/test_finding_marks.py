@@ -46,7 +46,6 @@ def test_a_finding_is_new_then_known_then_gone_and_can_return(stored):
         {"verdict": "unknown"},
         {"verdict": "unknown", "error": "n1 did not start"},
         {"interrupted": True},
-        {"faults": {"injected": 2, "verified": 0}},
         {"seed": 2},
         {"cluster": "local"},
         {"system": "zab"},

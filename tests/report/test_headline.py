@@ -13,7 +13,6 @@ from rashomon.harness.report.finding_picture import read_findings
 from rashomon.harness.report.headline import Causes, headline, read_causes
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.report.run_directory import RunDirectory
-from rashomon.harness.report.summary import summarize
 
 
 def finding(anomaly="lost write", key="x", reader="n2"):
@@ -31,7 +30,7 @@ def read(*findings):
 
 def title(verdict, findings, lost_summary="", kept=None, roles=(), faults=(), lost_keys=()):
     results = {"verdict": verdict, "gone": lost_summary, "kept": kept}
-    return headline(summarize(parse_results(Path("run"), results)), Causes(findings, roles, faults, lost_keys))
+    return headline(parse_results(Path("run"), results), Causes(findings, roles, faults, lost_keys))
 
 
 def leads(replica, began, ended, term=""):

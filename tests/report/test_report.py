@@ -21,7 +21,7 @@ from rashomon.harness.report.operations import read_operations
 from rashomon.harness.report.page import report_page
 from rashomon.harness.report.page_data import script_json
 from rashomon.harness.report.run_directory import LOG_LINES, read_run_directory
-from rashomon.harness.report.summary import read_summary
+from rashomon.harness.report.summary import read_listed_run
 from tests.support.sample_run import KINDS, NASTY, SampleRun, some_faults
 from tests.support.snapshots import wording
 
@@ -207,7 +207,7 @@ def test_more_operations_than_a_page_holds_leaves_a_stretch_around_the_finding(v
     html, summary = report_page(run, max_operations=500)
     data = Page(html).data
     assert 450 < len(data["operations"]["call"]) <= 500
-    assert data["total"] == sum(summary.operations.values()) == len(read_operations(run.events))
+    assert data["total"] == summary.operations.total == len(read_operations(run.events))
     first, last = data["covered"]
     assert first < data["findings"][0]["from"] < last
     assert data["findings"][0]["rows"]
@@ -254,8 +254,8 @@ def test_results_with_old_keys_are_read(tmp_path: Path) -> None:
         "faults": {"injected": 3, "proved": 2, "ineffective": 0, "unproved": 1},
     }
     (tmp_path / "results.json").write_text(json.dumps(old), "utf-8")
-    summary = read_summary(tmp_path)
-    assert (summary.case, summary.system, summary.faults_verified) == ("raft, kill", "raft(votes-twice)", 2)
+    summary = read_listed_run(tmp_path).result
+    assert (summary.case, str(summary.system), summary.faults.verified) == ("raft, kill", "raft(votes-twice)", 2)
 
 
 def test_a_run_that_failed_shows_its_error_and_its_log(tmp_path: Path) -> None:

@@ -11,7 +11,9 @@ from xml.etree import ElementTree
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.report import write_index, write_junit, write_report
+from rashomon.harness.report import write_index, write_report
+from rashomon.harness.report.junit import case_of_run, update_junit_file
+from rashomon.harness.report.run_directory import read_results
 from tests.support.sample_run import KINDS, NASTY, SampleRun
 from tests.support.snapshots import wording
 
@@ -20,6 +22,10 @@ def write_results(directory: Path, **results: Any) -> Path:
     directory.mkdir(parents=True, exist_ok=True)
     (directory / "results.json").write_text(json.dumps({"case": directory.name, "expect": "valid", **results}), "utf-8")
     return directory
+
+
+def write_junit(campaign: Path, runs: list[Path] | None = None) -> Path:
+    return update_junit_file(campaign, [case_of_run(read_results(run, [])) for run in runs or campaign.iterdir()])
 
 
 def case_of(path: Path) -> ElementTree.Element:

@@ -25,6 +25,7 @@ from rashomon.harness.errors import EXIT_BAD_INPUT, BadInput, RashomonError, Run
 from rashomon.harness.history.values import json_value
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.campaign import CampaignRunner, seeds_of_search
+from rashomon.harness.runs.campaign_junit import record_load_error, starting
 from rashomon.harness.runs.campaign_results import CampaignResults
 from rashomon.harness.runs.client_check import ClientCheck, ClientVerdict
 from rashomon.harness.runs.harness_log import only_to_files
@@ -65,7 +66,7 @@ def run(
     """
     __tracebackhide__ = True  # for pytest
     overrides = make_overrides(seed, cluster, duration_seconds, replicas)
-    cases, directory = load_cases(campaign, Path(), overrides, only)
+    cases, directory = load_cases(campaign, Path(), overrides, only, Path(results))
     return run_cases(cases, directory, Path(results))
 
 
@@ -119,12 +120,19 @@ def make_overrides(
     return Overrides(cluster=cluster, seed=seed, duration_seconds=duration_seconds, replicas=replicas)
 
 
-def load_cases(campaign: Campaign, base: Path, overrides: Overrides, only: str | None) -> tuple[list[RunSpec], Path]:
-    """Return the cases of a campaign, and the directory that holds its custom classes. Paths are relative to `base`."""
+def load_cases(
+    campaign: Campaign, base: Path, overrides: Overrides, only: str | None, results: Path
+) -> tuple[list[RunSpec], Path]:
+    """Return the cases of a campaign, and the directory that holds its custom classes. Paths are relative to `base`.
+
+    If the campaign is invalid, its JUnit file in `results` is replaced by the error.
+    """
     __tracebackhide__ = True  # for pytest
     try:
         return _load_cases(campaign, base, overrides, only)
     except BadInput as error:
+        if isinstance(campaign, Mapping | str | PathLike):
+            record_load_error(campaign if isinstance(campaign, Mapping) else base / campaign, results, error)
         # The causes and the frames quote the campaign, in which a database URL may have a password.
         raise error.with_traceback(None) from None
 
@@ -194,13 +202,14 @@ def run_cases(cases: Sequence[RunSpec], directory: Path, results: Path) -> Campa
     interrupt = threading.Event()
     with public_errors(), importable(directory), only_to_files():
         results = results.absolute()
-        require_abilities(cases)
         runner = _StoppingRunner(cases, results, interrupt)
-        runner.client_bugs = client_bugs = check_clients(cases, results)
+        with starting(cases, results):
+            require_abilities(cases)
+            runner.client_bugs = client_bugs = check_clients(cases, results)
         runner.run()
     if interrupt.is_set():
         raise KeyboardInterrupt
-    return CampaignResults(runner.finished, client_bugs)
+    return CampaignResults(runner.runs, client_bugs)
 
 
 def check_clients(cases: Sequence[RunSpec], results: Path) -> dict[str, str]:
@@ -227,11 +236,11 @@ class _StoppingRunner(CampaignRunner):
 
     def run_case(self, case: RunSpec, number: int) -> tuple[RunResult | RashomonError, Path]:
         with using_machine(case.cluster):
-            outcome, directory = super().run_case(case, number)
-        if isinstance(outcome, RashomonError) and not self.interrupt.is_set():
-            self.directories.append(directory)
-            raise run_error(case, outcome, directory) from outcome
-        return outcome, directory
+            return super().run_case(case, number)
+
+    def handle_failure(self, case: RunSpec, error: RashomonError, directory: Path) -> None:
+        if not self.interrupt.is_set():
+            raise run_error(case, error, directory) from error
 
     def run(self) -> None:
         try:
@@ -241,7 +250,7 @@ class _StoppingRunner(CampaignRunner):
 
     def _try_to_write_overview(self) -> None:
         try:
-            if self.directories:
+            if self.runs:
                 self.write_overview()
         except Exception:  # the verdicts do not depend on the index page
             _log.exception("the list of all runs could not be written")

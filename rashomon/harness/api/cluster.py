@@ -107,15 +107,14 @@ class ClusterResult(RunResult):
     def assert_valid(self) -> None:
         """Raise `UnexpectedVerdict`, an `AssertionError`, unless the verdict is `valid`.
 
-        The message shows the first finding, the operations that prove it, and the path of the report. The assertion
-        also fails if the verdict is `unknown`, if no operation succeeded, if the cluster was stopped before `check`
-        could complete, or if the system's client failed its check.
+        The message shows the first finding, the operations that prove it, and the path of the report. For the
+        verdict `unknown`, it shows the reason.
         """
         __tracebackhide__ = True  # for pytest
-        CampaignResults([self], self.client_bugs).assert_as_expected()
+        CampaignResults([self]).assert_as_expected()
 
     def __bool__(self) -> bool:
-        return CampaignResults([self], self.client_bugs).as_expected
+        return self.as_expected
 
     def __repr__(self) -> str:
         return f"<ClusterResult {self.case}: {self.verdict}>"

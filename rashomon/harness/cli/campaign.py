@@ -10,10 +10,17 @@ from rich.console import Console
 from rich.markup import escape
 
 from rashomon.harness.cli.case import exit_code, print_network, run_case
-from rashomon.harness.cli.ci_output import publish, publish_blocked, result_of, run_fields, summarize_runs
+from rashomon.harness.cli.ci_output import (
+    CLIENT_CHECK_BLOCKED,
+    publish,
+    publish_blocked,
+    run_cell,
+    run_fields,
+    summarize_runs,
+)
 from rashomon.harness.cli.json_output import JsonFields
 from rashomon.harness.cli.story import has_few_scenarios
-from rashomon.harness.cli.terminal import console, counted, plain_table, verdict_cell
+from rashomon.harness.cli.terminal import console, counted, plain_table
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
     RashomonError,
@@ -22,6 +29,7 @@ from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.explore.simulate_ahead import SimulateAhead
 from rashomon.harness.run_result import FaultCounts, RunResult
 from rashomon.harness.runs.campaign import CampaignRunner
+from rashomon.harness.runs.campaign_junit import record_without_run
 from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.runs.simulated import Simulate, simulate_here
 from rashomon.harness.sources import short_name
@@ -40,7 +48,7 @@ def run_campaign(
     stops_at_unexpected: bool = False,
     out: Console | None = None,
 ) -> int:
-    """Run the cases of a campaign in order, and return the exit code.
+    """Run the cases of a campaign in order, and return the exit code. Call `campaign_junit.starting` first.
 
     A case that fails, or does not end as expected, stops the campaign only if `stops_at_unexpected` is set.
 
@@ -58,27 +66,27 @@ def run_campaign(
         code, client_bugs = check_new_clients(out, cases, results, interrupt)
     failed_clients = [*map(short_name, client_bugs)]
     if code:
+        record_without_run(cases, results, CLIENT_CHECK_BLOCKED)
         fields.update(run_fields([]), campaign=campaign, failed_clients=failed_clients)
         publish_blocked(title, code, directory, fields)
         return code
     whole_stories = has_few_scenarios(cases) if stories is None else stories
     runner = _PrintedRunner(out, cases, results, interrupt, simulate, whole_stories)
     runner.stops_at_unexpected, runner.client_bugs = stops_at_unexpected, client_bugs
+    runs = runner.runs
     try:
         runner.run()
     finally:
-        runs = [runner.result_by_directory[path] for path in runner.directories]
         fields.update(
             run_fields(runs), campaign=campaign, failed_clients=failed_clients, interrupted=interrupt.is_set()
         )
     summary = summarize_runs(title, runs, rerun)
-    if runner.finished:
-        _print_table(out, runner.finished)
+    if runner.not_started:
+        summary.notes.append(f"{len(runner.not_started)} of {len(cases)} cases were not started.")
+    _print_table(out, runs)
     if stories is None and not whole_stories:
         out.print("To see every step of a scenario, select it with --only, or add --story.", style="dim")
-    code = max((error.exit_code for error in runner.errors), default=0) or exit_code(
-        runner.finished, interrupt.is_set()
-    )
+    code = max((error.exit_code for error in runner.errors), default=0) or exit_code(runs, interrupt.is_set())
     if failed_clients:
         advice = f" of {', '.join(failed_clients)} first: it failed `rashomon check-client`."
         out.print(f"[yellow]Check the client[/]{escape(advice)}")
@@ -102,12 +110,10 @@ class _PrintedRunner(CampaignRunner):
     ) -> None:
         super().__init__(cases, results, interrupt)
         self._out, self._simulate, self._whole_stories = out, simulate, whole_stories
-        self.result_by_directory: dict[Path, RunResult] = {}
-        """The result of every run, including the runs that failed."""
 
     def run_case(self, case: RunSpec, number: int) -> tuple[RunResult | RashomonError, Path]:
         title = f"{case.campaign} {number}/{len(self.cases)}"
-        outcome, directory = run_case(
+        return run_case(
             self._out,
             title,
             case,
@@ -117,8 +123,6 @@ class _PrintedRunner(CampaignRunner):
             whole_story=self._whole_stories,
             client_bug=self.client_bugs.get(case.system.name),
         )
-        self.result_by_directory[directory] = result_of(case, outcome, directory)
-        return outcome, directory
 
     def show_start(self) -> None:
         print_network(self._out, self.cases)
@@ -158,7 +162,7 @@ def _print_table(out: Console, results: Sequence[RunResult]) -> None:
         counts = result.operations
         table.add_row(
             escape(result.case),
-            verdict_cell(result.verdict, result.as_expected, str(result.expectation)),
+            run_cell(result),
             f"{counts.ok:,} ok, {counts.fail:,} fail, {counts.info:,} info",
             _format_verified_faults(result.faults),
         )
@@ -179,7 +183,7 @@ def _format_verified_faults(faults: FaultCounts | None) -> str:
 
 
 def _write_overview(out: Console, runner: CampaignRunner) -> None:
-    """Write the campaign's index page, which lists all its runs, and add the runs that just finished to its JUnit file."""
+    """Write the campaign's index page, which lists all its runs."""
     try:
         index = runner.write_overview()
         out.print(f"\nAll runs of this campaign: {index}", markup=False, soft_wrap=True)

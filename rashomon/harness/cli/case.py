@@ -119,7 +119,7 @@ def exit_code(finished: Sequence[RunResult], interrupted: bool = False) -> int:
     """
     unexpected = [result for result in finished if not result.as_expected]
     if interrupted:
-        violated = any(result.verdict == "violation" and not result.mismatch for result in unexpected)
+        violated = any(result.verdict == "violation" and result.expect != "violation" for result in unexpected)
         return EXIT_VIOLATION if violated else EXIT_INTERRUPTED
     if any(result.verdict != "unknown" for result in unexpected):
         return EXIT_VIOLATION

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from pathlib import Path
 
 import click
+from rich.markup import escape
 from rich.text import Text
 
 from rashomon.harness.campaign.load import builtin_campaigns
-from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.checkers.result import worst
 from rashomon.harness.cli.json_output import JsonFields
-from rashomon.harness.cli.terminal import verdict_cell
+from rashomon.harness.cli.terminal import VERDICT_STYLE, verdict_cell
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
     EXIT_BAD_INPUT,
@@ -21,17 +20,21 @@ from rashomon.harness.errors import (
     EXIT_RUN_FAILED,
     EXIT_UNKNOWN,
     EXIT_VIOLATION,
-    RashomonError,
 )
 from rashomon.harness.files import write_atomically
 from rashomon.harness.history.values import visible
 from rashomon.harness.report.job_summary import SUMMARY_FILE, JobSummary, SummaryRow, SummarySection, append_to_job_page
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.run_directory import read_results
-from rashomon.harness.report.summary import summarize
+from rashomon.harness.report.summary import (
+    describe_unexpected,
+    for_display,
+    is_failover_unfinished,
+    outcome_line,
+    verified_faults,
+)
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.campaign_results import explain_run
-from rashomon.harness.spec import RunSpec
 
 CLIENT_CHECK_BLOCKED = "nothing was run, because the check of the client did not pass"
 _OUTCOME_BY_CODE = {
@@ -42,14 +45,6 @@ _OUTCOME_BY_CODE = {
     EXIT_RUN_FAILED: "❌ failed",
     EXIT_INTERRUPTED: "⚠️ interrupted",
 }
-
-
-def result_of(case: RunSpec, outcome: RunResult | RashomonError, directory: Path) -> RunResult:
-    """Return the result of a run. For a run that failed, this is whatever it has stored, together with the error."""
-    if isinstance(outcome, RunResult):
-        return outcome
-    stored = read_results(directory, [], case.model_dump(mode="json"))
-    return replace(stored, error=str(outcome), as_expected=False, reason=stored.reason or str(outcome))
 
 
 def run_fields(runs: Sequence[RunResult]) -> JsonFields:
@@ -86,6 +81,15 @@ def verdict_text(verdict: str, as_expected: bool, expectation: str) -> str:
     return Text.from_markup(verdict_cell(verdict, as_expected, expectation)).plain
 
 
+def run_cell(run: RunResult) -> str:
+    """Return the markup for the outcome of a run in a table, such as `failed` or `violation (interrupted)`."""
+    if run.error:
+        return "[bold red]failed[/]"
+    if run.as_expected:
+        return verdict_cell(run.verdict, True, "")
+    return f"[{VERDICT_STYLE[run.verdict]}]{run.verdict}[/] [bold red]({escape(describe_unexpected(run))})[/]"
+
+
 def summarize_runs(
     title: str,
     runs: Sequence[RunResult],
@@ -97,15 +101,11 @@ def summarize_runs(
     """
     summary = JobSummary(title, ("Case", "Verdict", "Faults verified", "Failover", "What happened"))
     for run in runs:
-        verdict = "failed" if run.error else verdict_text(run.verdict, run.as_expected, str(run.expectation))
-        passes = run.as_expected
-        faults = (
-            f"{run.faults.verified} of {run.faults.injected}" if run.faults and run.faults.injected else "none injected"
-        )
+        verdict, passes = Text.from_markup(run_cell(run)).plain, run.as_expected
         failover = "" if run.failover_seconds is None else f"{run.failover_seconds:.3f} s"
-        shown = summarize(run)
-        failover = f"at least {failover}" if failover and shown.is_failover_unfinished else failover
-        summary.rows.append(SummaryRow((run.case, verdict, faults, failover, first_line(shown.outcome)), passes))
+        failover = f"at least {failover}" if failover and is_failover_unfinished(run) else failover
+        cells = run.case, verdict, verified_faults(run) or "none injected", failover, outcome_line(for_display(run))
+        summary.rows.append(SummaryRow(cells, passes))
         if run.verdict != "valid" or not passes:
             lines = [run.mismatch] if run.mismatch else []
             lines += [run.error] if run.error and run.error not in run.reason else []

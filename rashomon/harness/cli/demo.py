@@ -13,6 +13,7 @@ from rashomon.harness.cli.compare import compare_systems
 from rashomon.harness.cli.options import interruptible, results_option
 from rashomon.harness.cli.terminal import console
 from rashomon.harness.errors import EXIT_INTERRUPTED
+from rashomon.harness.runs.campaign_junit import record_without_run
 
 
 @click.command("demo")
@@ -36,4 +37,5 @@ def demo_command(results: Path) -> None:
             sys.exit(EXIT_INTERRUPTED)
         out.print("\n[bold]The same protocols on real processes, with hundreds of operations[/]\n")
         cases = load_campaign(find_campaign(Path("quickstart")), Overrides(cluster="local"))
+        record_without_run(cases, results)
         sys.exit(run_campaign(cases, results, interrupt))

@@ -19,7 +19,7 @@ from rich.markup import escape
 from rashomon.harness.checkers.finding_lines import describe_kind, is_invariant
 from rashomon.harness.checkers.invariants import ReportedViolations
 from rashomon.harness.cli.case import exit_code, print_network, run_case
-from rashomon.harness.cli.ci_output import publish, result_of, run_fields, summarize_runs
+from rashomon.harness.cli.ci_output import publish, run_fields, summarize_runs
 from rashomon.harness.cli.json_output import JsonFields, json_option, json_output
 from rashomon.harness.cli.options import (
     cluster_option,
@@ -33,11 +33,14 @@ from rashomon.harness.cli.terminal import console
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, EXIT_RUN_FAILED, EXIT_UNKNOWN, RashomonError
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
+from rashomon.harness.runs.campaign import result_of
+from rashomon.harness.runs.checked_clients import known_failure
 from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.ordering_from_simulation import adapt_to_cluster
 from rashomon.harness.runs.replay import check_replayable, compare_runs, describe_changed_program, read_spec
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.simulator.programs.clock_choice import keep_clock
+from rashomon.harness.sources import is_description_path, source_of
 from rashomon.harness.spec import RunSpec
 
 _LABEL_STYLE = {"same": "green", "differs": "red", "note": "yellow"}
@@ -96,7 +99,7 @@ def replay_run(
     is_changed = describe_changed_program(spec) is not None
     spec = keep_clock(adapt_to_cluster(spec, cluster or spec.cluster))
     print_network(out, [spec])
-    outcome, repetition = run_case(out, "replay", spec, results, interrupt)
+    outcome, repetition = run_case(out, "replay", spec, results, interrupt, client_bug=_client_bug(spec))
     runs = [result_of(spec, outcome, repetition)]
     fields.update(_replay_fields(directory, runs, interrupt))
     summary = summarize_runs(f"rashomon replay {spec.campaign}", runs)
@@ -121,6 +124,12 @@ def replay_run(
         code = exit_code([outcome]) if comparison.same else EXIT_RUN_FAILED
     publish(summary, code, repetition, fields)
     return code
+
+
+def _client_bug(spec: RunSpec) -> str | None:
+    """Return the bug that the last check found in the client of the run's system, unless the client has changed since."""
+    has_description = is_description_path(spec.system.name) and source_of(spec.system.name).find() is not None
+    return known_failure(spec.system.name, spec.workload) if has_description else None
 
 
 def _effect_of_change(original: RunResult, replayed: RunResult) -> str:
@@ -177,7 +186,7 @@ def _repeat(out: Console, spec: RunSpec, number: int, results: Path, interrupt: 
     """Execute one of several repetitions, and print a line with its verdict."""
     directory = make_run_directory(results, spec)
     try:
-        outcome = run(spec, directory, NoProgress(), interrupt)
+        outcome = run(spec, directory, NoProgress(), interrupt, client_bug=_client_bug(spec))
     except RashomonError as error:
         out.print(f"  {number:>3}  [red]failed[/]: {escape(str(error))}", soft_wrap=True)
         return result_of(spec, error, directory)

@@ -31,6 +31,7 @@ from rashomon.harness.cli.options import (
 from rashomon.harness.cli.terminal import console, counted
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
+    BadInput,
 )
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.sources import source_of
@@ -92,7 +93,14 @@ def run_command(
     """
     overrides = Overrides(cluster=cluster, seed=seed, duration_seconds=duration, replicas=replicas)
     with json_output("run", print_json) as fields:
-        cases = select_cases(load_campaign(campaign, overrides), only)
+        try:
+            cases = select_cases(load_campaign(campaign, overrides), only)
+        except BadInput as error:
+            if not dry_run:
+                from rashomon.harness.runs.campaign_junit import record_load_error  # slow to import
+
+                record_load_error(campaign, results, error)
+            raise
         if dry_run:
             fields["planned"] = [case.model_dump(mode="json") for case in cases]
             for case in cases:
@@ -100,8 +108,10 @@ def run_command(
                 click.echo(case.as_yaml(), nl=False)
             return
         from rashomon.harness.cli.campaign import run_campaign  # slow to import, and not needed by --dry-run
+        from rashomon.harness.runs.campaign_junit import starting
 
-        check_requirements(cases)
+        with starting(cases, results):
+            check_requirements(cases)
         with interruptible() as interrupt, executor_and_jobs(executor, None) as (workers, _):
             rerun = partial(_rerun_command, campaign, overrides)
             code = run_campaign(cases, results, interrupt, workers, story, fields, rerun)

@@ -17,7 +17,7 @@ from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.narration.story import Story
 from rashomon.harness.report.page import notes_on_client
-from rashomon.harness.report.summary import limits_sentence, silent_sentence
+from rashomon.harness.report.summary import describe_unexpected, limits_sentence, silent_sentence
 from rashomon.harness.run_result import RunResult
 
 _MAX_FIRST_FINDINGS = 3
@@ -30,7 +30,7 @@ def print_verdict(out: Console, result: RunResult, story: Story | None = None, w
     """
     verdict = result.verdict
     findings = result.findings
-    expected = ", as expected" if result.as_expected else f" (expected: {escape(str(result.expectation))})"
+    expected = ", as expected" if result.as_expected else f" ({escape(describe_unexpected(result))})"
     reason, lost = result.reason, result.gone
     if findings and verdict == "violation":  # the reason is the first finding, which is printed below
         count = counted(result.findings_total, "finding")

@@ -65,8 +65,6 @@ class ResultEntry:
     anomalies: tuple[str, ...] = ()
     settings: str = ""
     """A hash of the size and options of a run. It tells a randomized run from an ordinary run of the same name."""
-    is_conclusive: bool = False
-    """Whether the run was valid and complete, and its faults took effect."""
     tries_next_seed: bool = False
     cases: tuple[ExploredCase, ...] = ()
 

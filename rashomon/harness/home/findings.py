@@ -111,7 +111,7 @@ class FindingTracker:
             finding.cleared_by, finding.valid_since = None, 0
             if schedule.variant != "shrunk" or not finding.open_schedules:  # the original run stands for a shrunk run
                 finding.open_schedules.add(schedule)
-        if run.is_conclusive:
+        if run.status == "valid":
             self._clear(case, run, lambda other: other == schedule)
 
     def _add_exploration(self, exploration: ResultEntry) -> None:

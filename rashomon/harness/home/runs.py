@@ -11,8 +11,24 @@ from pathlib import Path
 
 from rashomon.harness.files import is_locked
 from rashomon.harness.home.entry import ResultEntry, start_time
-from rashomon.harness.report.summary import Summary, read_summary
-from rashomon.harness.report.text import as_dictionary, as_integer, format_count, format_seconds, shorten
+from rashomon.harness.report.summary import (
+    longest_outage,
+    outcome_line,
+    read_listed_run,
+    seed_text,
+    silent_sentence,
+    verified_faults,
+)
+from rashomon.harness.report.text import (
+    as_dictionary,
+    as_integer,
+    format_count,
+    format_seconds,
+    name_with_options,
+    plain_text,
+    shorten,
+)
+from rashomon.harness.run_result import RunResult
 
 QUIET_SECONDS = 10.0
 """A run without results and without a lock counts as running until its files have not changed for this long.
@@ -25,58 +41,59 @@ _HISTORY_TAIL_BYTES = 16 * 1024
 def read_run(directory: Path, path: str) -> ResultEntry:
     """Return the entry of a run. `path` is the directory relative to the results directory."""
     is_running = is_locked(directory)  # check this first: if the run ends meanwhile, its results are complete
-    run = read_summary(directory)
-    system, has_workload, _ = run.case.partition(f", {run.workload_name}, ")
+    listed = read_listed_run(directory)
+    run, status = listed.result, listed.status
+    settings = (
+        run.replicas,
+        name_with_options(run.system.name, run.system.options, run.system.bugs),
+        name_with_options(run.workload.name, run.workload.options),
+    )
+    system, has_workload, _ = run.case.partition(f", {plain_text(run.workload.name)}, ")
     entry = ResultEntry(
         path=path,
         started=start_time(directory, run.started),
-        status=run.status,
+        status=status,
         headline=_headline(run),
         case=run.case,
         as_expected=run.as_expected,
-        expected=run.expected,
+        expected=str(run.expectation),
         note=_note(run),
-        system=system if has_workload else run.system_name,
-        workload=run.workload.partition("(")[0],
+        system=system if has_workload else name_with_options(run.system.name, bugs=run.system.bugs),
+        workload=name_with_options(run.workload.name),
         cluster=run.cluster,
         faults=run.nemesis,
-        verified_faults=f"{run.faults_verified or 0} of {run.faults_injected} verified" if run.faults_injected else "",
-        seed=run.seed,
-        figures="" if run.problem else _figures(run),
+        verified_faults=f"{verified} verified" if (verified := verified_faults(run)) else "",
+        seed=seed_text(run),
+        figures="" if status in ("damaged", "incomplete") else _figures(run),
         anomalies=tuple(dict.fromkeys(run.anomalies)),
-        settings=hashlib.sha256(f"{run.replicas} {run.system} {run.workload}".encode()).hexdigest()[:12],
-        is_conclusive=run.status == "valid" and not run.interrupted and _faults_took_effect(run),
-        tries_next_seed=run.tries_next_seed,
+        settings=hashlib.sha256(repr(settings).encode()).hexdigest()[:12],
+        tries_next_seed=listed.tries_next_seed,
     )
-    if is_running or (run.status == "incomplete" and _changed_recently(directory)):
+    if is_running or (status == "incomplete" and _changed_recently(directory)):
         progress = _progress(directory, entry.started)
-        return replace(entry, status="running", headline=progress, note="", anomalies=(), is_conclusive=False)
+        return replace(entry, status="running", headline=progress, note="", anomalies=())
     return entry
 
 
-def _headline(run: Summary) -> str:
+def _headline(run: RunResult) -> str:
     """Return the run's outcome. For a violation of an earlier version, which has no headline, name the first anomaly."""
     text = run.anomalies[0] if run.anomalies and not run.headline else ""
-    return shorten(text[:1].upper() + text[1:] or run.outcome, 240)
+    return shorten(text[:1].upper() + text[1:] or outcome_line(run), 240)
 
 
-def _faults_took_effect(run: Summary) -> bool:
-    return bool(run.faults_verified) or not run.faults_injected
-
-
-def _note(run: Summary) -> str:
+def _note(run: RunResult) -> str:
     notes = (
         run.mismatch,
         "the run was interrupted" if run.interrupted else "",
-        "" if _faults_took_effect(run) else "no fault had a measured effect",
-        run.silent,
+        "no fault had a measured effect" if run.faults and run.faults.injected and not run.faults.verified else "",
+        silent_sentence(run),
     )
     return "; ".join(filter(None, notes))
 
 
-def _figures(run: Summary) -> str:
-    ok, fail, info = (format_count(run.operations[outcome]) for outcome in ("ok", "fail", "info"))
-    outage = run.longest_unavailable_seconds
+def _figures(run: RunResult) -> str:
+    ok, fail, info = map(format_count, run.operations.by_outcome().values())
+    outage = longest_outage(run)
     figures = (
         f"{ok} ok, {fail} fail, {info} unknown outcome",
         "" if outage is None else f"longest outage {format_seconds(outage)}",

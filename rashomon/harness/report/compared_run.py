@@ -13,7 +13,7 @@ from rashomon.harness.report.headline import headline, read_causes, why_lost
 from rashomon.harness.report.narration.narrator import Fields, Line
 from rashomon.harness.report.narration.overview import narrate_overview
 from rashomon.harness.report.run_directory import RunDirectory, read_run_directory
-from rashomon.harness.report.summary import summarize
+from rashomon.harness.report.summary import for_display, reason_lines
 from rashomon.harness.report.text import format_date, format_time, name_with_options, plain_text
 from rashomon.harness.report.trace_file import find_protocol, read_first_steps
 from rashomon.harness.run_result import RunResult
@@ -53,8 +53,8 @@ class ComparedRun:
 def read_compared_run(directory: Path) -> ComparedRun:
     """Read a run directory for a comparison. Raises `BadInput` if the directory contains symbolic links."""
     run = read_run_directory(directory)
-    summary, causes, system = summarize(run.results), read_causes(run), run.results.system
-    warnings = [*run.problems, *["The run was interrupted."] * summary.interrupted]
+    result, causes, system = for_display(run.results), read_causes(run), run.results.system
+    warnings = [*run.problems, *["The run was interrupted."] * result.interrupted]
     operations = read_completed_operations(run.events)
     steps = read_first_steps(directory, _MAX_STEPS) if len(operations) <= _MAX_TRACED_OPERATIONS else []
     if steps and steps[0]["time"] > 0:
@@ -66,20 +66,22 @@ def read_compared_run(directory: Path) -> ComparedRun:
     except _DAMAGED_DATA:
         warnings.append("The events cannot be shown, because the history or the trace is damaged.")
         events, why = [], ""
-    title = summary.headline or headline(summary, causes)
+    title = result.headline or headline(result, causes)
     return ComparedRun(
         directory=directory,
-        case=summary.case,
-        name=_system_name(summary.case, run.results),
-        verdict=summary.verdict,
+        case=result.case,
+        name=_system_name(result.case, run.results),
+        verdict=result.verdict,
         headline=title,
-        reason=summary.kept or why or first_line("\n".join(summary.reason_lines(title))),
+        reason=(result.kept and plain_text(result.kept.sentence, 2000))
+        or why
+        or first_line("\n".join(reason_lines(result, title))),
         events=events,
         operations=operations,
         options={plain_text(option): plain_text(value) for option, value in system.options.items()},
         settings=_settings(run.results),
         is_randomized=bool(run.spec) and not run.spec.get("scenario"),
-        started=format_date(summary.started),
+        started=format_date(result.started),
         warnings=warnings,
     )
 

@@ -26,8 +26,7 @@ from rashomon.harness.report.narration.point import CheckedPoint
 from rashomon.harness.report.operations import DisplayedOperation, last_time, read_operations
 from rashomon.harness.report.persisted_write import stored_before_reply
 from rashomon.harness.report.run_directory import RunDirectory
-from rashomon.harness.report.summary import Summary
-from rashomon.harness.report.text import as_dictionary, as_integer
+from rashomon.harness.report.text import as_dictionary, as_integer, as_sentences
 from rashomon.harness.run_result import RunResult
 
 _MAX_FINDINGS = 50
@@ -230,24 +229,24 @@ def read_causes(run: RunDirectory, operations: Sequence[DisplayedOperation] = ()
     return Causes(findings, read_roles(run.statuses, end, faults), faults, lost_by_key.keys(), end, run.has_programs)
 
 
-def headline(summary: Summary, causes: Causes, point: CheckedPoint | None = None) -> str:
+def headline(result: RunResult, causes: Causes, point: CheckedPoint | None = None) -> str:
     """Return the headline of a run. The `point` of a scenario replaces only the headline of a valid run."""
-    if summary.verdict == "valid" and point is not None:
+    if result.verdict == "valid" and point is not None:
         return point.statement if point.is_shown else f"No violation found, but the run did not show {point.missing}"
-    if summary.verdict == "valid":
-        kept = summary.kept_by
+    if result.verdict == "valid":
+        kept = as_sentences(result.kept.replicas) if result.kept else []
         if kept:
             return f"The write survived: {' and '.join(kept)} had it"
-        return "Only anomalies that the isolation level allows" if summary.has_allowed else "No violation found"
-    if summary.verdict == "unknown":
+        return "Only anomalies that the isolation level allows" if result.allowed else "No violation found"
+    if result.verdict == "unknown":
         return "No verdict"
     if not causes.findings:
         return "A violation was found"
     first = causes.findings[0]  # the report shows this finding below the headline, so the two must agree
     if cause := causes.describe_cause(first):
         return cause
-    if summary.gone:
-        return _first_clause(summary.gone)
+    if result.gone:
+        return _first_clause(result.gone)
     if is_invariant(first.checker):
         # The anomaly's name is the rule that was violated. A finding with a single line is too long for a headline.
         return first.lines.headline.rstrip(".") if "\n" in first.sentence else "A protocol invariant was violated"

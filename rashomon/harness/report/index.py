@@ -14,7 +14,16 @@ from rashomon.harness.campaign.case_names import SHRUNK, without_seed
 from rashomon.harness.files import is_locked
 from rashomon.harness.report.render import policy, render, style
 from rashomon.harness.report.run_directory import is_run_directory
-from rashomon.harness.report.summary import Status, Summary, read_summary
+from rashomon.harness.report.summary import (
+    ListedRun,
+    Status,
+    describe_unexpected,
+    longest_outage,
+    outcome_line,
+    read_listed_run,
+    silent_sentence,
+    verified_faults,
+)
 
 COMPARISON = "compare.html"
 """The name of the page that `rashomon compare` writes into the directory of the campaign."""
@@ -78,15 +87,20 @@ def describe_campaign(cases: int, unexpected: int) -> str:
 
 def index_page(campaign_directory: Path, directories: Sequence[Path]) -> str:
     """Return the HTML page that lists the given runs of a campaign, which must be ordered newest first."""
-    runs = [(_summary(directory), _link(campaign_directory, directory)) for directory in directories]
+    runs = [(_listed_run(directory), _link(campaign_directory, directory)) for directory in directories]
     latest = latest_runs(run for run, _ in runs)
-    unexpected = sum(not run.as_expected for run in latest)
-    latest_folders = {run.folder for run in latest}
-    is_current = [run.folder in latest_folders or run.status == "running" for run, _ in runs]
+    unexpected = sum(not run.result.as_expected for run in latest)
+    latest_directories = {run.result.directory for run in latest}
+    is_current = [run.result.directory in latest_directories or run.status == "running" for run, _ in runs]
     return render(
         "index.html",
         policy=policy(),
         style=style("base.css", "index.css"),
+        describe_unexpected=describe_unexpected,
+        outcome_line=outcome_line,
+        silent_sentence=silent_sentence,
+        longest_outage=longest_outage,
+        verified_faults=verified_faults,
         campaign=campaign_directory.name,
         has_comparison=(campaign_directory / COMPARISON).is_file(),
         state="unknown" if not latest else "violation" if unexpected else "valid",
@@ -97,9 +111,11 @@ def index_page(campaign_directory: Path, directories: Sequence[Path]) -> str:
     )
 
 
-def _summary(directory: Path) -> Summary:
-    summary = read_summary(directory)
-    return replace(summary, status="running", problem="In progress") if is_locked(directory) else summary
+def _listed_run(directory: Path) -> ListedRun:
+    run = read_listed_run(directory)
+    if not is_locked(directory):
+        return run
+    return replace(run, status="running", result=replace(run.result, reason="In progress", headline="", error=None))
 
 
 def _link(campaign_directory: Path, directory: Path) -> str | None:

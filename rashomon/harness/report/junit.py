@@ -1,53 +1,89 @@
-"""Writes JUnit files, in which a CI server shows each run as a test case.
+"""Writes JUnit files, in which a CI server shows each case as a test case.
 
-- A run with the expected verdict passes.
-- A run that failed, or whose verdict is unexpectedly `unknown`, is an error.
-- A run with any other verdict, or with an unexpected anomaly, is a failure. Its text lists the findings.
+- A run that is as expected passes.
+- Any other run is an error if its verdict is `unknown` or it was interrupted. So is a case that has no run.
+- The remaining runs are failures. Their text lists the findings.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from xml.etree import ElementTree
+from xml.etree.ElementTree import Element, SubElement
 
 from rashomon.harness.checkers.finding_lines import split_finding
 from rashomon.harness.checkers.finding_text import first_line
-from rashomon.harness.files import write_atomically
-from rashomon.harness.report.summary import Summary
-from rashomon.harness.report.text import plain_text
+from rashomon.harness.files import locked, write_atomically
+from rashomon.harness.report.summary import (
+    describe_unexpected,
+    for_display,
+    limits_sentence,
+    seed_text,
+    silent_sentence,
+)
+from rashomon.harness.report.text import name_with_options, plain_text
+from rashomon.harness.run_result import RunResult
 
+JUNIT_FILE = "junit.xml"
+_LOCK_SECONDS = 10.0
 # Characters that XML 1.0 (section 2.2) doesn't allow.
 _ILLEGAL = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 
 
-def write_junit_file(path: Path, name: str, runs: Iterable[Summary]) -> Path:
-    """Write a JUnit file with one test case for each run."""
-    runs = list(runs)
-    suite = ElementTree.Element("testsuite", name=valid_xml(name), tests=str(len(runs)))
-    problems = [_case(suite, run) for run in runs]
-    suite.set("failures", str(problems.count("failure")))
-    suite.set("errors", str(problems.count("error")))
+def write_junit_file(directory: Path, name: str, cases: Sequence[Element]) -> Path:
+    """Write the test cases into the JUnit file of a directory, and return its path."""
+    suite = Element("testsuite", name=valid_xml(name), tests=str(len(cases)))
+    suite.extend(cases)
+    suite.set("failures", str(len(suite.findall("testcase/failure"))))
+    suite.set("errors", str(len(suite.findall("testcase/error"))))
     suite.set("skipped", "0")
-    suite.set("time", f"{sum(run.seconds.total or 0.0 for run in runs):.3f}")
-    if started := min((run.started for run in runs if run.started), default=""):
-        suite.set("timestamp", valid_xml(started))
-    suites = ElementTree.Element("testsuites")
+    suite.set("time", f"{sum(float(case.get('time', 0)) for case in cases):.3f}")
+    if started := min(filter(None, (_property(case, "started") for case in cases)), default=""):
+        suite.set("timestamp", started)
+    suites = Element("testsuites")
     suites.append(suite)
     ElementTree.indent(suites)
     text = ElementTree.tostring(suites, encoding="unicode")
-    return write_atomically(path, f'<?xml version="1.0" encoding="UTF-8"?>\n{text}\n')
+    return write_atomically(directory / JUNIT_FILE, f'<?xml version="1.0" encoding="UTF-8"?>\n{text}\n')
 
 
-def read_directory_names(path: Path) -> list[str]:
-    """Return the names of the run directories in a file from `write_junit_file`. Empty if the file is missing or damaged."""
+def update_junit_file(campaign: Path, cases: Iterable[Element], removed: Iterable[Element] = ()) -> Path:
+    """Add test cases to the JUnit file in a campaign's directory, remove the entries for `removed`, and return the path.
+
+    A test case replaces the entry for the same case on the same kind of cluster. Other entries are kept, because several
+    commands may each run a part of the campaign.
+    """
+    with locked(campaign, _LOCK_SECONDS):
+        newest = {_identity(case): case for case in (*_earlier_cases(campaign), *cases)}
+        for case in removed:
+            newest.pop(_identity(case), None)
+        return write_junit_file(campaign, campaign.name, [*newest.values()])
+
+
+def _earlier_cases(campaign: Path) -> list[Element]:
+    """Return the entries of a campaign's file, except those of deleted runs and that of a campaign that could not be loaded."""
     try:
-        properties = ElementTree.parse(path).iter("property")
-        names = [str(entry.get("value")) for entry in properties if entry.get("name") == "folder"]
-    except (OSError, ElementTree.ParseError):
+        cases = ElementTree.parse(campaign / JUNIT_FILE).findall("testsuite/testcase")
+    except (OSError, ValueError, LookupError, ElementTree.ParseError):
         return []
-    return [name for name in names if name == Path(name).name]
+    return [
+        case
+        for case in cases
+        if _property(case, "cluster")
+        and (campaign / _property(case, "folder")).is_dir()
+        and re.fullmatch(r"\d+\.\d+", case.get("time", ""))
+        and case.find("*/*/*") is None  # deep nesting is not ours, and could not be written again
+    ]
+
+
+def _identity(case: Element) -> tuple[str | None, str]:
+    return case.get("name"), _property(case, "cluster")
+
+
+def _property(case: Element, name: str) -> str:
+    return next((entry.get("value", "") for entry in case.iter("property") if entry.get("name") == name), "")
 
 
 def valid_xml(text: str) -> str:
@@ -55,47 +91,60 @@ def valid_xml(text: str) -> str:
     return _ILLEGAL.sub("", text)
 
 
-def _case(suite: ElementTree.Element, run: Summary) -> str | None:
-    """Add the run as a test case. Return `failure`, `error`, or None if it passed."""
-    case = ElementTree.SubElement(
-        suite,
-        "testcase",
-        classname=valid_xml(run.campaign),
-        name=valid_xml(run.case),
-        time=f"{run.seconds.total or 0.0:.3f}",
-    )
-    properties = ElementTree.SubElement(case, "properties")
-    for name in ("seed", "cluster", "system", "workload", "nemesis", "verdict", "expect", "folder"):
-        ElementTree.SubElement(properties, "property", name=name, value=valid_xml(str(getattr(run, name))))
-    if run.expected_anomalies:
-        anomalies = valid_xml(", ".join(run.expected_anomalies))
-        ElementTree.SubElement(properties, "property", name="expected_anomalies", value=anomalies)
-    if run.failover_seconds is not None:
-        ElementTree.SubElement(properties, "property", name="failover_seconds", value=f"{run.failover_seconds:.3f}")
-    kind = _problem(run)
+def case_without_run(campaign: str, name: str, cluster: str, reason: str) -> Element:
+    """Return the test case for a case that has no run. `cluster` is empty if the campaign could not be loaded."""
+    case = _test_case(plain_text(campaign, 2000), plain_text(name, 2000), 0.0, {"cluster": cluster})
+    text = valid_xml(plain_text(reason, 2000))
+    SubElement(case, "error", message=first_line(text), type="unknown").text = text
+    return case
+
+
+def case_of_run(result: RunResult) -> Element:
+    """Return the test case for a run."""
+    run = for_display(result)
+    properties = {
+        "seed": seed_text(run),
+        "cluster": run.cluster,
+        "system": name_with_options(run.system.name, run.system.options, run.system.bugs),
+        "workload": name_with_options(run.workload.name, run.workload.options),
+        "nemesis": run.nemesis,
+        "verdict": run.verdict,
+        "expect": run.expect,
+        "folder": run.directory.name,
+        "started": run.started,
+        "expected_anomalies": ", ".join(run.expected_anomalies),
+        "failover_seconds": "" if run.failover_seconds is None else f"{run.failover_seconds:.3f}",
+    }
+    case = _test_case(run.campaign, run.case, run.seconds.total or 0.0, properties)
     repeat = f"To repeat {'the check' if run.interactive else 'it'}: {run.replay}"
     caveats = [f"Not replayable: {run.divergence}"] if run.divergence else []
     details = valid_xml("\n".join([*_explanation(run), repeat, *caveats]))
-    if kind is None:
-        ElementTree.SubElement(case, "system-out").text = details
+    if run.as_expected:
+        SubElement(case, "system-out").text = details
     else:
-        message = valid_xml(f"{run.verdict} ({run.mismatch or f'expected: {run.expected}'}): {first_line(run.reason)}")
-        problem = ElementTree.SubElement(case, kind, message=message, type=run.verdict)
-        problem.text = details
-    return kind
+        is_cut_short = run.interrupted and run.expect == run.verdict
+        kind = "error" if run.verdict == "unknown" or is_cut_short else "failure"
+        message = valid_xml(f"{run.verdict} ({run.mismatch or describe_unexpected(run)}): {first_line(run.reason)}")
+        SubElement(case, kind, message=message, type=run.verdict).text = details
+    return case
 
 
-def _problem(run: Summary) -> str | None:
-    if run.as_expected and not run.error:
-        return None
-    return "error" if run.error or run.verdict == "unknown" else "failure"
+def _test_case(campaign: str, name: str, seconds: float, properties: dict[str, str]) -> Element:
+    case = Element("testcase", classname=valid_xml(campaign), name=valid_xml(name), time=f"{seconds:.3f}")
+    listed = SubElement(case, "properties")
+    for key, value in properties.items():
+        if value:
+            SubElement(listed, "property", name=key, value=valid_xml(value))
+    return case
 
 
-def _explanation(run: Summary) -> list[str]:
-    is_first_finding = run.sentences[:1] == [run.reason]  # the reason is then listed below, with the other findings
+def _explanation(run: RunResult) -> list[str]:
+    sentences = [plain_text(finding.sentence, 2000) for finding in run.findings]
+    is_first_finding = sentences[:1] == [run.reason]  # the reason is then listed below, with the other findings
     reason = "" if is_first_finding or (run.error and run.error in run.reason and not run.findings) else run.reason
-    lines = [line for line in (run.error, reason, run.gone, run.silent, run.limits) if line]
-    for finding, sentence in zip(run.findings, run.sentences, strict=True):
+    limits = plain_text(limits_sentence(run), 2000)
+    lines = [line for line in (run.error, reason, run.gone, silent_sentence(run), limits) if line]
+    for finding, sentence in zip(run.findings, sentences, strict=True):
         text = split_finding(finding.checker, plain_text(finding.anomaly), sentence)
         lines += [f"- {text.headline}", *(f"  {detail}" for detail in text.details)]
         if finding.explanation and finding.explanation.summary:

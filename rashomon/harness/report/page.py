@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -12,6 +13,7 @@ from rashomon.harness.checkers.client_advice import question_of_client
 from rashomon.harness.checkers.client_errors import ClientErrors
 from rashomon.harness.checkers.requirements.assessment import REQUIREMENTS
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.history.operations import OperationCounts
 from rashomon.harness.report.fault_timeline import read_notes, replica_order
 from rashomon.harness.report.finding_picture import FindingView, read_findings
 from rashomon.harness.report.headline import headline, read_causes, why_lost
@@ -35,7 +37,7 @@ from rashomon.harness.report.page_tables import availability_statistics, check_r
 from rashomon.harness.report.render import policy, render, scripts, style
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.sequence_diagram import lay_out
-from rashomon.harness.report.summary import Summary, summarize
+from rashomon.harness.report.summary import describe_unexpected, for_display, status_of, success_fraction
 from rashomon.harness.report.text import (
     as_integer,
     as_sentences,
@@ -53,16 +55,19 @@ MAX_OPERATIONS = 200_000
 """The maximum number of operations in a report. More would slow the browser down, so a longer run is shown only in part."""
 
 
-def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tuple[str, Summary]:
-    """Return the HTML of a run's report, and the run's summary."""
+def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tuple[str, RunResult]:
+    """Return the HTML of a run's report, and the result that it shows, with its headline and its question."""
     operations = _operations_to_show(run, max_operations)
-    summary = summarize(run.results, operations)
+    result = for_display(run.results)
+    if not result.operations.total:  # the results are missing or damaged
+        counts = Counter(operation.outcome for operation in operations)
+        result = replace(result, operations=OperationCounts(counts["ok"], counts["fail"], counts["info"]))
     notes = read_notes(run.events)
     causes = read_causes(run, operations)
     findings, intervals, faults = causes.findings, causes.intervals, causes.faults
     question = client_advice(run.results, causes.followers_that_acknowledged())
     story = read_story(run)
-    summary = replace(summary, headline=headline(summary, causes, story.point if story else None), question=question)
+    result = replace(result, headline=headline(result, causes, story.point if story else None), question=question)
     log = read_log_lines(run.path, faults)
     replicas = sorted({interval.replica for interval in intervals}, key=replica_order)
     data = page_data(
@@ -73,10 +78,12 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         findings,
         replicas,
         causes.end,
-        max(len(operations), sum(summary.operations.values())),
+        max(len(operations), result.operations.total),
         log.lines,
     )
-    why = summary.kept or (_explain_first(run, findings[0]) if findings else "")
+    why = (result.kept and plain_text(result.kept.sentence, 2000)) or (
+        _explain_first(run, findings[0]) if findings else ""
+    )
     script = scripts()
     html = render(
         "report.html",
@@ -84,9 +91,12 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         style=style("base.css", "report.css", "proof.css", "diagram.css"),
         script=script,
         data=script_json(data | time_axis_data(run)),
-        run=summary,
-        lead=lead_lines(summary, findings, why),
-        lost=loss_line(summary),
+        run=result,
+        status=status_of(result),
+        unexpected=describe_unexpected(result),
+        success_fraction=success_fraction(result),
+        lead=lead_lines(result, findings, why),
+        lost=loss_line(result),
         checked=run.checked,
         is_run=run.is_run,
         has_times=run.has_times,
@@ -94,10 +104,10 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         figures=[
             *strongest_model(run.results),
             *efficiency_figures(run.results),
-            *(key_figures(summary) if run.is_run else file_figures(run)),
+            *(key_figures(result) if run.is_run else file_figures(run)),
         ],
         setup=setup_rows(run.results, faults),
-        warnings=page_warnings(run, summary),
+        warnings=page_warnings(run, result),
         log_warnings=warning_sentences(run.results.log_warnings),
         findings=findings,
         allowed=read_findings(run.results.checks, operations, faults, causes.end, allowed=True),
@@ -125,7 +135,7 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         finding_diagrams=finding_diagrams(run.results.findings[: len(findings)], faults),
         narrative=narrative(run, story),
     )
-    return html, summary
+    return html, result
 
 
 def _explain_first(run: RunDirectory, finding: FindingView) -> str:

@@ -10,7 +10,14 @@ from rashomon.harness.report.finding_picture import FindingView
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.page_tables import error_rows
 from rashomon.harness.report.run_directory import RunDirectory
-from rashomon.harness.report.summary import Summary
+from rashomon.harness.report.summary import (
+    is_failover_unfinished,
+    longest_outage,
+    reason_lines,
+    seed_text,
+    silent_sentence,
+    verified_faults,
+)
 from rashomon.harness.report.text import (
     as_sentences,
     format_count,
@@ -29,13 +36,13 @@ class KeyFigure:
     """Related numbers, which are shown below the value."""
 
 
-def lead_lines(summary: Summary, findings: Sequence[FindingView], why: str) -> list[str]:
+def lead_lines(result: RunResult, findings: Sequence[FindingView], why: str) -> list[str]:
     """Return the lines below the headline: the explanation `why`, and the reason for the verdict.
 
     The proof follows directly, so the lines of its text are omitted here.
     """
     in_proof = {line for finding in findings for line in finding.sentence.split("\n")}
-    reason = [line for line in summary.reason_lines(summary.headline) if line not in in_proof]
+    reason = [line for line in reason_lines(result, result.headline) if line not in in_proof]
     if findings and reason:  # the summary of a check may begin with the first line of its finding
         clause, _, rest = reason[0].partition("; ")
         if is_same_sentence(clause, findings[0].lines.headline):
@@ -43,11 +50,11 @@ def lead_lines(summary: Summary, findings: Sequence[FindingView], why: str) -> l
     return list(filter(None, [why, *reason]))
 
 
-def loss_line(summary: Summary) -> str:
+def loss_line(result: RunResult) -> str:
     """Return the sentence about lost operations. If the headline is its first clause, return only the remainder."""
-    line = summary.gone
-    if line.casefold().startswith(summary.headline.casefold()):
-        line = line[len(summary.headline) :].lstrip(":; ")
+    line = result.gone or ""
+    if line.casefold().startswith(result.headline.casefold()):
+        line = line[len(result.headline) :].lstrip(":; ")
         if line.startswith("("):
             line = line[1:].replace(")", "", 1)
     return f"{line[:1].upper()}{line[1:]}"
@@ -74,15 +81,13 @@ def efficiency_figures(result: RunResult) -> list[KeyFigure]:
     return [KeyFigure(text.name, text.value, text.meaning, text.details) for text in figures.texts()] if figures else []
 
 
-def key_figures(run: Summary) -> list[KeyFigure]:
+def key_figures(run: RunResult) -> list[KeyFigure]:
     total = run.seconds.total
     work = run.seconds.work
-    faults = "–"
-    if run.faults_injected is not None:
-        faults = f"{run.faults_verified or 0} of {run.faults_injected}" if run.faults_injected else "none"
-    gap = run.longest_unavailable_seconds
+    faults = "–" if run.faults is None else verified_faults(run) or "none"
+    gap = longest_outage(run)
     failover = (
-        "–" if run.failover_seconds is None else f"{'≥ ' * run.is_failover_unfinished}{run.failover_seconds:.2f} s"
+        "–" if run.failover_seconds is None else f"{'≥ ' * is_failover_unfinished(run)}{run.failover_seconds:.2f} s"
     )
     failover_hint = "the longest time from a fault to the next successful write"
     return [
@@ -99,7 +104,7 @@ def key_figures(run: Summary) -> list[KeyFigure]:
             "–" if total is None else f"{total:.1f} s",
             "the time from the start of the cluster to the verdict",
         ),
-        KeyFigure("Seed", run.seed, "the number that determines all random choices of the run"),
+        KeyFigure("Seed", seed_text(run), "the number that determines all random choices of the run"),
         KeyFigure(
             "Cluster",
             run.cluster if run.replicas is None else f"{run.cluster} × {run.replicas}",
@@ -118,15 +123,15 @@ def file_figures(run: RunDirectory) -> list[KeyFigure]:
     return [figure for figure in figures if figure.value]
 
 
-def page_warnings(run: RunDirectory, summary: Summary) -> list[str]:
+def page_warnings(run: RunDirectory, result: RunResult) -> list[str]:
     """Return the warnings for the top of a report: reasons to doubt the rest of the page, which readers must see first."""
     warnings = []
-    if summary.error:
-        warnings.append(f"The run failed: {summary.error}")
-    if summary.interrupted:
+    if result.error:
+        warnings.append(f"The run failed: {result.error}")
+    if result.interrupted:
         warnings.append("The run was interrupted. Only the operations before the interruption were checked.")
-    if summary.silent:
-        warnings.append(f"{summary.silent}: see the replicas' logs below.")
+    if silent := silent_sentence(result):
+        warnings.append(f"{silent}: see the replicas' logs below.")
     warnings += [f"The network can't be trusted: {sentence}" for sentence in as_sentences(run.results.tainted)]
     warnings += [f"{sentence[:1].upper()}{sentence[1:]}" for sentence in as_sentences(run.results.caveats)]
     warnings += [f"The history is malformed: {problem}" for problem in as_sentences(run.results.audit)]

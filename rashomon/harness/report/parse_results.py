@@ -1,4 +1,4 @@
-"""Converts the content of a `results.json` into a `RunResult`.
+"""Converts the content of a `results.json` into a `RunResult`, guided by the type annotations of its fields.
 
 The file may be old, damaged or written by another program, so parsing never fails. A missing or unusable value becomes
 the default of its field. If a string field holds another JSON value, that value is converted to JSON text. Control
@@ -7,226 +7,159 @@ characters in strings are left for the display code to escape.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import fields
+from collections.abc import Callable, Mapping
+from dataclasses import MISSING, fields, is_dataclass, replace
+from functools import cache
 from pathlib import Path
-from typing import Any, get_args
+from types import NoneType, UnionType
+from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
 
+from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers.error_counts import ErrorCount
-from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation, Omission, TracedMessage, Verdict
-from rashomon.harness.history.message_counts import MessageCounts
-from rashomon.harness.history.operations import OperationCounts, OutcomeTotals
+from rashomon.harness.checkers.result import CheckResult, Finding, Omission, Verdict
 from rashomon.harness.report.text import as_dictionaries, as_dictionary, as_integer, as_list, as_number, value_text
-from rashomon.harness.run_result import Durations, FaultCounts, LogWarning, RunResult, SurvivingWrite
-from rashomon.harness.spec import Named, SystemSpec
+from rashomon.harness.run_result import CASE_FIELDS, RunResult
+from rashomon.harness.spec import Named
 
 VERDICTS: tuple[Verdict, ...] = get_args(Verdict)
+
+_NOT_STORED = frozenset(
+    {"directory", "injections", "linearization", "rejected", "maelstrom_gap", "suggests_initial_value"}
+)
+_EMPTY_BY_TYPE: dict[Any, Any] = {str: "", int: 0, float: 0.0, bool: False, Verdict: "unknown"}
+"""The values of fields that have no default. Lists and dictionaries are empty."""
+
+_Parser = Callable[[Any], Any]
+"""Converts a JSON value to the type of a field. Returns None if the value is unusable."""
 
 
 def parse_results(directory: Path, stored: Mapping[str, Any], spec: Mapping[str, Any] | None = None) -> RunResult:
     """Parse stored results. `spec` is the content of `run.yaml`, and supplies any settings of the case that the results
     lack.
     """
-    case = {**(spec or {}), **stored}
-    verdict, expect = _verdict(stored.get("verdict"), "unknown"), _verdict(case.get("expect"), "valid")
-    as_expected, replicas = stored.get("as_expected"), case.get("replicas")
-    checks = [_check(check) for check in as_dictionaries(stored.get("checks"))]
-    seconds = as_dictionary(stored.get("seconds"))
-    system_bugs = _texts(as_dictionary(case.get("system")).get("bugs"))
-    return RunResult(
-        directory=directory,
-        campaign=_text(case.get("campaign")),
-        case=_text(case.get("case")),
-        seed=case["seed"] if type(case.get("seed")) is int else None,
-        cluster=_text(case.get("cluster")),
-        replicas=len(replicas) if isinstance(replicas, list) else as_integer(replicas),
-        system=SystemSpec.model_construct(**dict(_named(case.get("system"))), bugs=system_bugs),
-        machine=_named(case.get("machine")).name,
-        workload=_named(case.get("workload")),
-        nemesis=_named(case.get("nemesis")).name,
-        expect=expect,
-        verdict=verdict,
-        as_expected=as_expected if isinstance(as_expected, bool) else bool(stored) and verdict == expect,
-        expected_anomalies=_texts(case.get("expected_anomalies")),
-        tolerated_anomalies=_texts(case.get("tolerated_anomalies")),
-        anomalies=_texts(stored.get("anomalies")),
-        mismatch=_optional_text(stored.get("mismatch")),
-        silent_replicas=_texts(stored.get("silent_replicas")),
-        failover_seconds=as_number(stored.get("failover_seconds")),
-        failover=_optional_text(stored.get("failover")),
-        reason=_reason(stored),
-        rests_on=_optional_text(stored.get("rests_on")),
-        caveats=_texts(stored.get("caveats")),
-        headline=_text(stored.get("headline")),
-        question=_text(stored.get("question")),
-        client_checked=stored.get("client_checked") is True,
-        kept=_surviving_write(as_dictionary(stored.get("kept"))),
-        gone=_optional_text(stored.get("gone")),
-        interrupted=stored.get("interrupted") is True,
-        error=_optional_text(stored.get("error")),
-        tainted=_optional_text(stored.get("tainted")),
-        started=_text(stored.get("started")),
-        seconds=Durations(*(as_number(seconds.get(part.name)) for part in fields(Durations))),
-        operations=_operations(as_dictionary(stored.get("operations"))),
-        client_errors=[_error(error) for error in as_dictionaries(stored.get("client_errors"))],
-        log_warnings=[_log_warning(warning) for warning in as_dictionaries(stored.get("log_warnings"))],
-        checks=checks,
-        findings_total=max(_count(stored, "findings_total"), sum(len(check.findings) for check in checks)),
-        faults=_faults(as_dictionary(stored.get("faults"))),
-        messages=_messages(as_dictionary(stored.get("messages"))),
-        audit=_texts(stored.get("audit")),
-        notes=_texts(stored.get("notes")),
-        replay=_text(stored.get("replay")),
-        replayable=stored["replayable"] if isinstance(stored.get("replayable"), bool) else None,
-        divergence=_optional_text(stored.get("divergence")),
-        interactive=stored.get("interactive") is True,
-        proxy=_optional_text(stored.get("proxy")),
-        versions={name: _text(version) for name, version in as_dictionary(stored.get("versions")).items()},
-        client_bug=_optional_text(stored.get("client_bug")),
-    )
+    values = {name: spec[name] for name in CASE_FIELDS if spec and name in spec} | dict(stored)
+    values |= {name: _parse_named(Named, values.get(name)).name for name in ("machine", "nemesis")}
+    if isinstance(values.get("replicas"), list):
+        values["replicas"] = len(values["replicas"])
+    if not isinstance(stored.get("as_expected"), bool):
+        values["as_expected"] = stored.get("verdict") == values.get("expect", "valid")
+    return _complete(RunResult(directory, **_parse_fields(RunResult, values)), bool(stored))
 
 
-def _reason(stored: Mapping[str, Any]) -> str:
-    if not stored:
-        return "The run ended before its history was checked, so there is no verdict."
-    return _text(stored.get("reason")) or "No reason was recorded."
+def _complete(result: RunResult, is_stored: bool) -> RunResult:
+    """Supply what damaged results and those of earlier versions lack."""
+    changes: dict[str, Any] = {}
+    if not result.reason:
+        unchecked = "The run ended before its history was checked, so there is no verdict."
+        changes["reason"] = "No reason was recorded." if is_stored else unchecked
+    if result.findings_total < len(result.findings):
+        changes["findings_total"] = len(result.findings)
+    if result.verdict == "violation" and not result.anomalies:
+        changes["anomalies"] = anomalies_of(result.checks)
+    if result.verdict == "valid" and result.interrupted:
+        reason = "the run was interrupted, so it may have missed a violation"
+        changes |= {"verdict": "unknown", "reason": reason, "headline": "", "rests_on": None}
+    return replace(result, **changes) if changes else result
 
 
-def _named(value: Any) -> Named:
-    """Parse a name, or a name with options. The options are not validated."""
-    named = value if isinstance(value, dict) else {"name": value}
-    return Named.model_construct(
-        name=_text(named.get("name")), options=as_dictionary(named.get("options")), stated=_texts(named.get("stated"))
-    )
+def _parse_fields(record_type: type, stored: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the arguments that create a dataclass from its stored form."""
+    arguments = {}
+    for name, parse, is_required, empty in _field_parsers(record_type):
+        if (value := parse(stored.get(name))) is not None:
+            arguments[name] = value
+        elif is_required:
+            arguments[name] = empty
+    return arguments
 
 
-def _check(check: Mapping[str, Any]) -> CheckResult:
-    checker = _text(check.get("checker"))
-    return CheckResult(
-        checker=checker,
-        verdict=_verdict(check.get("verdict"), "unknown"),
-        sentence=_sentence(check),
-        findings=[_finding(finding, checker) for finding in as_dictionaries(check.get("findings"))],
-        statistics=as_dictionary(check.get("statistics")),
-        gone=_text(check.get("gone")),
-        allowed=[_finding(finding, checker) for finding in as_dictionaries(check.get("allowed"))],
-    )
-
-
-def _finding(finding: Mapping[str, Any], checker: str) -> Finding:
-    return Finding(
-        checker=_text(finding.get("checker")) or checker,
-        anomaly=_text(finding.get("anomaly")),
-        sentence=_sentence(finding),
-        key=_optional_text(finding.get("key")),
-        operations=as_dictionaries(finding.get("operations")),
-        prefix_end=as_integer(finding.get("prefix_end")),
-        minimal=finding.get("minimal") is not False,
-        omission=_omission(as_dictionary(finding.get("omission"))),
-        explanation=_explanation(as_dictionary(finding.get("explanation"))),
-    )
-
-
-def _explanation(stored: Mapping[str, Any]) -> MessageExplanation | None:
-    messages = [
-        TracedMessage(
-            key=_text(message.get("key")),
-            time=_count(message, "time"),
-            source=_text(message.get("source")),
-            target=_text(message.get("target")),
-            body=as_dictionary(message.get("body")),
-            fate=_text(message.get("fate")),
-            late_ns=_count(message, "late_ns"),
-            arrival=as_integer(message.get("arrival")),
-            dropped_by=as_integer(message.get("dropped_by")),
+@cache
+def _field_parsers(record_type: type) -> list[tuple[str, _Parser, bool, Any]]:
+    """Return the name and parser of each stored field, whether the field lacks a default, and its value in that case."""
+    types = get_type_hints(record_type)
+    return [
+        (
+            field.name,
+            _parser(types[field.name]),
+            field.default is field.default_factory is MISSING,
+            _EMPTY_BY_TYPE.get(types[field.name]),
         )
-        for message in as_dictionaries(stored.get("messages"))
+        for field in fields(record_type)
+        if field.name not in _NOT_STORED
     ]
-    return MessageExplanation(_text(stored.get("summary")), messages, _texts(stored.get("lines"))) if stored else None
 
 
-def _omission(stored: Mapping[str, Any]) -> Omission | None:
-    read = as_integer(stored.get("read"))
-    if read is None:
+def _parser(annotation: Any) -> _Parser:
+    origin, arguments = get_origin(annotation), get_args(annotation)
+    if origin in (Union, UnionType):
+        return _parser(next(argument for argument in arguments if argument is not NoneType))
+    if origin is Literal:
+        return lambda value: value if value in arguments else None
+    if origin is list:
+        parse = _parser(arguments[0])
+        entries = as_list if arguments[0] in _EMPTY_BY_TYPE else as_dictionaries
+        return lambda value: [entry for entry in map(parse, entries(value)) if entry is not None]
+    if origin is dict and arguments[1] is not Any:
+        parse = _parser(arguments[1])
+        return lambda value: {
+            key: entry for key, stored in as_dictionary(value).items() if (entry := parse(stored)) is not None
+        }
+    if origin is None and isinstance(annotation, type):
+        if issubclass(annotation, Named):
+            return lambda value: _parse_named(annotation, value)
+        if is_dataclass(annotation):
+            return lambda value: _parse_record(annotation, value)
+    return _PARSER_BY_TYPE.get(origin or annotation, lambda value: None)
+
+
+def _parse_record(record_type: type, stored: Any) -> Any:
+    if not isinstance(stored, dict) or not stored:
         return None
-    node, origin = _optional_text(stored.get("node")), _optional_text(stored.get("origin"))
-    return Omission(node, read, as_integer(stored.get("update")), stored.get("value"), origin)
+    if record_type is Omission and as_integer(stored.get("read")) is None:
+        return None
+    arguments = _parse_fields(record_type, stored)
+    if record_type in (CheckResult, Finding):  # these classes treat null characters as placeholders for times
+        arguments["sentence"] = arguments["sentence"].replace("\0", "\\u0000")
+    if record_type is CheckResult:
+        for findings in (arguments["findings"], arguments["allowed"]):
+            findings[:] = [
+                finding if finding.checker else replace(finding, checker=arguments["checker"]) for finding in findings
+            ]
+    record = record_type(**arguments)
+    if isinstance(record, ErrorCount):
+        _restore_message(record, _text(stored.get("text")) or "")
+    return record
 
 
-def _sentence(stored: Mapping[str, Any]) -> str:
-    # Escape null characters, because `Finding` and `CheckResult` treat them as placeholders for times.
-    return _text(stored.get("sentence")).replace("\0", "\\u0000")
-
-
-def _error(stored: Mapping[str, Any]) -> ErrorCount:
-    """Parse a stored error count. The error's message has no field in the file, so it is recovered from the end of `text`."""
-    error = ErrorCount(
-        f=_text(stored.get("f")),
-        error=_text(stored.get("error")),
-        place=_text(stored.get("place")),
-        is_mistake=stored.get("is_mistake") is True,
-        message="",
-        while_connecting=stored.get("while_connecting") is True,
-        count=_count(stored, "count"),
-        without_fault=_count(stored, "without_fault"),
-    )
-    text = _text(stored.get("text"))
+def _restore_message(error: ErrorCount, text: str) -> None:
+    """Set the message of an error count. It has no field in the file, but is the end of the stored `text`."""
     if text.startswith(f"{error.text}: "):
         error.message = text.removeprefix(f"{error.text}: ")
     elif text != error.text:  # the fields contradict each other: keep the one that reports show
-        error.error, error.place, error.while_connecting = text, "", False
-    return error
+        error.error, error.place, error.while_connecting, error.message = text, "", False, ""
 
 
-def _log_warning(warning: Mapping[str, Any]) -> LogWarning:
-    return LogWarning(
-        text=_text(warning.get("text")),
-        count=_count(warning, "count"),
-        may_be_more=bool(warning.get("may_be_more")),
-        replicas=_texts(warning.get("replicas")),
-        first_seconds=as_number(warning.get("first_seconds")) or 0.0,
-        faults=_texts(warning.get("faults")),
-    )
+def _parse_named(named_type: type[Named], value: Any) -> Named:
+    """Parse a name, or a name with options. The options are not validated."""
+    stored = value if isinstance(value, dict) else {"name": value}
+    parsed = {name: parse(stored.get(name)) for name, parse in _named_parsers(named_type)}
+    return named_type.model_construct(**{**parsed, "name": parsed["name"] or ""})
 
 
-def _operations(counts: Mapping[str, Any]) -> OperationCounts:
-    def outcomes(totals: Mapping[str, Any]) -> tuple[int, int, int]:
-        return _count(totals, "ok"), _count(totals, "fail"), _count(totals, "info")
-
-    functions = as_dictionary(counts.get("by_function"))
-    by_function = {f: OutcomeTotals(*outcomes(as_dictionary(totals))) for f, totals in functions.items()}
-    return OperationCounts(*outcomes(counts), by_function)
+@cache
+def _named_parsers(named_type: type[Named]) -> list[tuple[str, _Parser]]:
+    return [(name, _parser(field.annotation)) for name, field in named_type.model_fields.items()]
 
 
-def _faults(counts: Mapping[str, Any]) -> FaultCounts | None:
-    if as_integer(counts.get("injected")) is None:
-        return None
-    return FaultCounts(*(_count(counts, count.name) for count in fields(FaultCounts)))
-
-
-def _messages(counts: Mapping[str, Any]) -> MessageCounts | None:
-    return MessageCounts(*(_count(counts, count.name) for count in fields(MessageCounts))) if counts else None
-
-
-def _surviving_write(kept: Mapping[str, Any]) -> SurvivingWrite | None:
-    return SurvivingWrite(_texts(kept.get("replicas")), _text(kept.get("sentence"))) if kept else None
-
-
-def _verdict(value: Any, default: Verdict) -> Verdict:
-    return next((verdict for verdict in VERDICTS if verdict == value), default)
-
-
-def _count(counts: Mapping[str, Any], name: str) -> int:
-    return as_integer(counts.get(name)) or 0
-
-
-def _optional_text(value: Any) -> str | None:
+def _text(value: Any) -> str | None:
     return value if value is None or isinstance(value, str) else value_text(value, 2000)
 
 
-def _text(value: Any) -> str:
-    return _optional_text(value) or ""
-
-
-def _texts(value: Any) -> list[str]:
-    return [_text(entry) for entry in as_list(value)]
+_PARSER_BY_TYPE: dict[Any, _Parser] = {
+    Any: lambda value: value,
+    str: _text,
+    int: as_integer,
+    float: as_number,
+    bool: lambda value: value if isinstance(value, bool) else None,
+    dict: as_dictionary,
+}

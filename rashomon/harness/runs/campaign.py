@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.errors import RashomonError
-from rashomon.harness.report import ensure_index, write_index, write_junit
+from rashomon.harness.report import ensure_index, write_index
+from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.run_result import RunResult
+from rashomon.harness.runs.campaign_junit import record_run
 from rashomon.harness.runs.directories import campaign_directory, check_results_writable
 from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.spec import RunSpec
@@ -26,15 +29,18 @@ class CampaignRunner:
         """Whether the remaining cases are skipped after a case that fails or does not end as expected."""
         self.client_bugs: Mapping[str, str] = {}
         """The bug that the client check found in each faulty client, by system."""
-        self.finished: list[RunResult] = []
+        self.runs: list[RunResult] = []
+        """The result of each case that was started, including the runs that failed."""
         self.errors: list[RashomonError] = []
-        """The errors that ended the other runs."""
-        self.directories: list[Path] = []
-        """The directories of the runs in `finished` and `errors`."""
+        """The errors that ended the failed runs."""
+        self.not_started = list(cases)
 
     def run_case(self, case: RunSpec, number: int) -> tuple[RunResult | RashomonError, Path]:
         """Run a case, which is at position `number` counted from 1. Return its result or error, and its directory."""
         return run_quietly(case, self.results, self.interrupt, client_bug=self.client_bugs.get(case.system.name))
+
+    def handle_failure(self, case: RunSpec, error: RashomonError, directory: Path) -> None:
+        """React to a run that could not be carried out. An exception ends the campaign."""
 
     def show_start(self) -> None:
         """Show that the first case is about to run."""
@@ -52,12 +58,12 @@ class CampaignRunner:
         """Run the cases in order. A failed case stops the campaign only if `stops_at_unexpected` is set.
 
         If a case sets `until_violation`, its remaining seeds are skipped once one seed has produced the violation that
-        the case looks for.
+        the case looks for. The result of each case is entered into the campaign's JUnit file as soon as it is known.
         """
         check_results_writable(self.results)
         ensure_index(campaign_directory(self.results, self.cases[0].campaign))
         self.show_start()
-        waiting = list(self.cases)
+        waiting = self.not_started
         while waiting:
             case = waiting.pop(0)
             outcome, directory = self.run_case(case, len(self.cases) - len(waiting))
@@ -65,28 +71,37 @@ class CampaignRunner:
             if len(seeds) > 1 and isinstance(outcome, RunResult) and not self.interrupt.is_set():
                 if outcome.verdict == "violation" and Expectation.from_spec(case).is_decided_by(outcome.anomalies):
                     self.show_seeds(seeds.index(case) + 1, len(seeds), outcome)
-                    waiting = [other for other in waiting if other not in seeds]
+                    waiting[:] = [other for other in waiting if other not in seeds]
                 elif case != seeds[-1]:
                     self.show_seeds(seeds.index(case) + 1, len(seeds), None)
                     continue
-            self.directories.append(directory)
+            result = result_of(case, outcome, directory)
+            self.runs.append(result)
+            record_run(result, [seed for seed in seeds if seed not in waiting and not self._has_result(seed)])
             if isinstance(outcome, RashomonError):
                 self.errors.append(outcome)
-            else:
-                self.finished.append(outcome)
+                self.handle_failure(case, outcome, directory)
             if self.interrupt.is_set():
                 self.show_interruption(len(waiting))
                 break
-            is_unexpected = isinstance(outcome, RashomonError) or not outcome.as_expected
-            if self.stops_at_unexpected and is_unexpected and waiting:
+            if self.stops_at_unexpected and not result.as_expected and waiting:
                 self.show_early_stop(len(waiting))
                 break
 
+    def _has_result(self, case: RunSpec) -> bool:
+        return any(run.case == case.case for run in self.runs)
+
     def write_overview(self) -> Path:
-        """Add the runs to the campaign's JUnit file, and write its index page. Return the path of the page."""
-        campaign = self.directories[0].parent
-        write_junit(campaign, runs=self.directories)
-        return write_index(campaign)
+        """Write the campaign's index page, and return its path."""
+        return write_index(campaign_directory(self.results, self.cases[0].campaign))
+
+
+def result_of(case: RunSpec, outcome: RunResult | RashomonError, directory: Path) -> RunResult:
+    """Return the result of a run. For a run that failed, this is whatever it has stored, together with the error."""
+    if isinstance(outcome, RunResult):
+        return outcome
+    stored = read_results(directory, [], case.model_dump(mode="json"))
+    return replace(stored, error=str(outcome), verdict="unknown", reason=f"the run failed: {outcome}")
 
 
 def seeds_of_search(case: RunSpec, cases: Sequence[RunSpec]) -> list[RunSpec]:

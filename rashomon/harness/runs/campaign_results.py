@@ -10,6 +10,7 @@ from rashomon.harness.checkers.finding_lines import split_finding
 from rashomon.harness.checkers.finding_text import render_bars
 from rashomon.harness.errors import UnexpectedVerdict
 from rashomon.harness.history.values import visible
+from rashomon.harness.report.summary import describe_unexpected
 from rashomon.harness.run_result import RunResult
 
 _MAX_SHOWN_OPERATIONS = 12
@@ -35,8 +36,8 @@ class CampaignResults:
     def assert_as_expected(self) -> None:
         """Raise `UnexpectedVerdict`, an `AssertionError`, unless every run had the verdict that its case expects.
 
-        The assertion never passes if a verdict is `unknown`, even with `expect: unknown`. It also fails if there are no
-        runs, if a history is empty, or if a `valid` verdict relies on a client that failed its check.
+        The assertion passes exactly if `rashomon run` would exit with 0, which needs `RunResult.as_expected` of every run.
+        It fails if there are no runs.
 
         For each failed run, the message shows the first finding, the operations that prove it, the path of the report,
         and the command that repeats the run.
@@ -55,21 +56,14 @@ class CampaignResults:
         if not self.runs:
             return ["no case was run, so nothing was tested"]
         return [
-            visible("\n  ".join([f"{run.case}: {problem}", *explain_run(run)]))
+            visible(
+                "\n  ".join(
+                    [f"{run.case}: {run.verdict} ({run.mismatch or describe_unexpected(run)})", *explain_run(run)]
+                )
+            )
             for run in self.runs
-            if (problem := _problem(run))
+            if not run.as_expected
         ]
-
-
-def _problem(run: RunResult) -> str | None:
-    """Return a few words that say why a run fails a test, or None if it passes."""
-    if not run.as_expected:
-        return f"{run.verdict} ({run.mismatch or f'expected: {run.expectation}'})"
-    if run.verdict == "unknown":
-        return "unknown, which never passes a test"
-    if not run.operations.ok and (run.verdict == "valid" or not run.operations.unsuccessful):
-        return "no operation succeeded, so nothing was tested"
-    return None
 
 
 def explain_run(run: RunResult) -> Iterator[str]:

@@ -253,8 +253,8 @@ class _Run:
         try:
             from rashomon.harness.report import make_report
 
-            summary = make_report(self.directory)[1]
-            record.headline, record.question = summary.headline, summary.question
+            shown = make_report(self.directory)[1]
+            record.headline, record.question = shown.headline, shown.question
         except Exception as error:  # the results are already saved
             _log.exception("no report")
             self._record.note(f"the report could not be written: {type(error).__name__}: {error}")

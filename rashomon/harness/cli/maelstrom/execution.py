@@ -23,6 +23,7 @@ from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_VIOLATION, BadInput
 from rashomon.harness.files import write_atomically
 from rashomon.harness.history.values import visible
 from rashomon.harness.report.run_directory import read_results
+from rashomon.harness.runs.campaign_junit import record_load_error, starting
 from rashomon.harness.runs.directories import campaign_directory, check_results_writable
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.yaml_document import DocumentError
@@ -48,7 +49,12 @@ class Execution:
         `remarks` are printed first. The fields of `--json` are added to `fields`.
         """
         path = campaign_directory(self.results, campaign["name"]) / CAMPAIGN_FILE
-        cases = _load(campaign, path)
+        try:
+            cases = _load(campaign, path)
+        except BadInput as error:
+            if not self.dry_run:
+                record_load_error(campaign, self.results, error)
+            raise
         text = yaml.safe_dump(dict(campaign), sort_keys=False, default_flow_style=None, width=110)
         for remark in remarks:
             click.echo(f"rashomon: {visible(remark)}", err=True)
@@ -56,7 +62,8 @@ class Execution:
             fields["planned"] = [case.model_dump(mode="json") for case in cases]
             click.echo(text, nl=False)
             return EXIT_AS_EXPECTED
-        check_requirements(cases)
+        with starting(cases, self.results):
+            check_requirements(cases)
         check_results_writable(self.results)
         path.parent.mkdir(exist_ok=True)
         fields["campaign_file"] = str(write_atomically(path, _FILE_HEADER + text))
