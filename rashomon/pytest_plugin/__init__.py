@@ -59,6 +59,7 @@ def _parse_seed(text: str) -> int | str:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", _MARKER)
+    config.pluginmanager.register(_VerdictGuard())
     if config.option.rashomon_seed == _RANDOM:
         from_controller = getattr(config, "workerinput", {})
         config.option.rashomon_seed = from_controller.get("rashomon_seed", int.from_bytes(os.urandom(3)))
@@ -109,8 +110,9 @@ def rashomon_case(request: pytest.FixtureRequest) -> CampaignCase:
         pytest.fail(
             '`rashomon_case` needs a campaign: add `@pytest.mark.campaign("ours.yaml")` to the test', pytrace=False
         )
-    case: CampaignCase = request.param
-    return case
+    from rashomon.pytest_plugin.watched_case import WatchedCase
+
+    return WatchedCase(request.param)
 
 
 @pytest.fixture
@@ -131,14 +133,33 @@ def pytest_runtest_call(item: pytest.Item) -> None:
         raise error
 
 
-@pytest.hookimpl(wrapper=True, trylast=True)
-def pytest_runtest_makereport(
-    item: pytest.Item, call: pytest.CallInfo[None]
-) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    report = yield
+class _VerdictGuard:
+    """A separate plugin, because this module already implements the hook."""
+
+    @pytest.hookimpl(trylast=True)
+    def pytest_runtest_call(self, item: pytest.Item) -> None:
+        """Fail a test with the `campaign` marker that ignored its case. This is called only if the test's code passed."""
+        __tracebackhide__ = True
+        if item.get_closest_marker("campaign") is None:
+            return
+        if (case := getattr(item, "funcargs", {}).get("rashomon_case")) is None:
+            pytest.fail(
+                "the campaign of this test was not run: add the parameter `rashomon_case`, and call "
+                "`rashomon_case.run().assert_as_expected()`",
+                pytrace=False,
+            )
+        case.assert_tested()
+
+
+# `wrapper=True` needs pluggy 1.2. With an older version, it would stop every test run of the user's project.
+@pytest.hookimpl(hookwrapper=True, trylast=True)
+def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> Generator[None, Any, None]:
+    outcome = yield
+    if outcome.excinfo is not None:  # pluggy raises the error of another plugin
+        return
+    report = outcome.get_result()
     # An exception can be one of Rashomon's only if the module that defines them has been imported.
     if call.excinfo is not None and report.failed and "rashomon.harness.errors" in sys.modules:
         from rashomon.pytest_plugin.reporting import rewrite_report
 
         rewrite_report(report, item, call.excinfo)
-    return report

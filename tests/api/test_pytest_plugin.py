@@ -13,6 +13,7 @@ from xml.etree import ElementTree
 
 import pytest
 
+import rashomon.pytest_plugin
 from tests.support import ROOT
 from tests.support.trial import Trial, ended
 from tests.support.waiting import wait_for
@@ -133,6 +134,56 @@ def test_workers_agree_on_a_random_seed_and_skips_can_fail(trial):
     }, output
     seed = json.loads((trial.folder / "out" / "latest" / "results.json").read_text())["seed"]
     assert re.findall(r"use --rashomon-seed=(\d+)", output) == [str(seed)]
+
+
+IGNORING_TESTS = """
+import pytest, rashomon
+
+VALID = {"cluster": "simulated", "systems": "raft", "replicas": 1, "duration_seconds": 1, "clients": {"rate_per_second": 50}}
+valid, unexpected = pytest.mark.campaign(VALID), pytest.mark.campaign({**VALID, "expect": "violation"})
+
+@valid
+def test_fails_without_fixture():
+    pass
+
+@valid
+def test_fails_without_run(rashomon_case):
+    pass
+
+@unexpected
+def test_fails_without_assertion(rashomon_case):
+    results = rashomon_case.run()
+    print(results, results.runs, results.runs[0].report)
+
+@valid
+def test_passes_without_assertion(rashomon_case):
+    rashomon_case.run()
+
+@unexpected
+def test_passes_with_verdict(rashomon_case):
+    assert rashomon_case.run().runs[0].verdict == "valid"
+
+@unexpected
+def test_passes_with_raises(rashomon_case):
+    with pytest.raises(rashomon.UnexpectedVerdict):
+        rashomon_case.run().assert_as_expected()
+"""
+
+
+def test_a_test_with_the_marker_cannot_ignore_its_case(trial):
+    (trial.folder / "test_ignoring.py").write_text(IGNORING_TESTS)
+    output, outcomes = run_pytest(trial, "test_ignoring.py")
+    assert len(outcomes) == 6, output
+    for name, (outcome, _) in outcomes.items():
+        assert outcome == ("failure" if "fails" in name else "passed"), output
+    assert (
+        "seed 1: valid (expected: violation)" in outcomes["test_fails_without_assertion[raft-register-none-seed1]"][1]
+    )
+
+
+def test_the_hooks_use_only_options_that_pluggy_1_0_has():
+    hooks = [hook.pytest_impl for hook in vars(rashomon.pytest_plugin).values() if hasattr(hook, "pytest_impl")]
+    assert hooks and not any(options["wrapper"] for options in hooks)
 
 
 def test_a_run_that_does_not_use_the_plugin_imports_nothing_else(trial):

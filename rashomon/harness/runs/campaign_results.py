@@ -50,7 +50,9 @@ class CampaignResults:
         return self.as_expected
 
     def __repr__(self) -> str:
-        return f"<CampaignResults {'; '.join(f'{run.case}: {run.verdict}' for run in self.runs) or 'without runs'}>"
+        # The pytest plugin watches the attribute `verdict`, and printing the results must not count as examining it.
+        verdicts = [f"{run.case}: {vars(run)['verdict']}" for run in self.runs]
+        return f"<CampaignResults {'; '.join(verdicts) or 'without runs'}>"
 
     def _failures(self) -> list[str]:
         if not self.runs:
