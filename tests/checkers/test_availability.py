@@ -54,15 +54,15 @@ def test_nothing_to_measure_is_unknown() -> None:
     assert snapshot("nothing to measure") in wording(result.sentence)
 
 
-def test_the_longest_window_reaches_from_one_success_to_the_next() -> None:
+def test_the_longest_window_reaches_from_the_first_wait_to_the_next_success() -> None:
     found = statistics(*busy(0, 1), *busy(1, 3, kind="info"), *busy(3, 4))
-    assert found["longest_unavailable_window"] == [0.99, 3.09]
-    assert found["longest_unavailable_seconds"] == 2.1
+    assert found["longest_unavailable_window"] == [1.0, 3.09]
+    assert found["longest_unavailable_seconds"] == 2.09
 
 
 def test_a_window_may_last_from_the_first_request_or_to_the_end() -> None:
     assert statistics(*busy(1, 3, kind="fail"), *busy(3, 4))["longest_unavailable_window"] == [1.0, 3.09]
-    assert statistics(*busy(0, 1), *busy(1, 3, kind="fail"))["longest_unavailable_window"] == [0.99, 2.99]
+    assert statistics(*busy(0, 1), *busy(1, 3, kind="fail"))["longest_unavailable_window"] == [1.0, 2.99]
     nothing = statistics(*busy(1, 3, kind="fail"))
     assert nothing["success_fraction"] == 0
     assert nothing["longest_unavailable_window"] == [1.0, 2.99]

@@ -111,6 +111,19 @@ The next success was p6000000505's write of 1 (n2), called at 6.000 s and return
     assert check({"failover_seconds": 4.06}, *FAILOVER).verdict == "valid"
 
 
+@pytest.mark.parametrize(
+    "parts",
+    [
+        FAILOVER,
+        (steady(0, 2), call(2, 2.5, "fail"), steady(7, 8)),
+        (steady(0, 2), call(2.5, 2.6), steady(3, 3.5, "fail")),
+    ],
+    ids=["failover", "idle after a failure", "failures while the clients stop"],
+)
+def test_the_longest_outage_is_the_figure_that_the_limit_is_compared_with(parts):
+    assert availability(*parts)["longest_unavailable_seconds"] == measured(check({"outage_seconds": 60}, *parts))
+
+
 def test_a_scenario_has_no_failover_time():
     options = CheckOptions(model=MODELS["register"](), scenario=[])
     result = Availability().check(history_of(FAILOVER), options)

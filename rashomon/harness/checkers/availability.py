@@ -18,24 +18,34 @@ clients had pending operations during that time.
 If no write succeeded, `ended` is false and the time is a lower bound. `failover_seconds` is the longest of these times.
 A scenario has no failover time, because its script decides when the next write is sent.
 
-The service counts as unavailable between two successes while operations are pending. If no operation is pending for a
-second or more, that time is not counted. The time spent on the final reads is not counted either, because a final read
-may wait for one particular replica while the service is available::
+The longest outage is the figure that `require.outage_seconds` limits. An outage begins when a client starts to wait, and
+ends with the next success. The final reads are not counted, because a final read may wait for one particular replica while
+the service is available::
 
     operations    |===ok  |====info  |====ok
-    unavailable   |----|-------------------|
+    outages       |----|  |----------------|
 """
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Iterator, Sequence
-from typing import Any, NamedTuple
+from bisect import bisect_left
+from collections.abc import Sequence
+from typing import Any
 
+from rashomon.harness.checkers.calls import read_calls
 from rashomon.harness.checkers.checker import Checker, CheckOptions
-from rashomon.harness.checkers.downtime import PAUSE_NS, CallIndex, calls_around_faults, describe_fault
+from rashomon.harness.checkers.downtime import (
+    PAUSE_NS,
+    CallIndex,
+    Span,
+    calls_around_faults,
+    covered,
+    describe_fault,
+    end_of_measurement,
+    merge,
+)
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, RESOURCE, Event
+from rashomon.harness.history.events import HARNESS, NEMESIS, RESOURCE, Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 
 
@@ -52,17 +62,48 @@ class Availability(Checker):
     question = "How many operations succeeded, how long was the longest outage, and how long did recovery take?"
 
     def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
-        statistics = measure(history)
+        statistics = measure(history, options)
         if statistics is None:
             return CheckResult(self.name, "unknown", "there is nothing to measure: no client sent an operation")
         statistics |= _measure_failovers(history, options)
         return CheckResult(self.name, "valid", _sentence(statistics), statistics=statistics)
 
 
-def measure(history: Sequence[Event]) -> dict[str, Any] | None:
+def measure(history: Sequence[Event], options: CheckOptions | None = None) -> dict[str, Any] | None:
     """Return the availability statistics of a history (see the module docstring), or None if no client sent an operation."""
-    operations, successes, busy = _scan_history(history)
-    return _measure(operations, successes, busy, find_injections(history)) if busy else None
+    operations, successes, other_events = 0, list[int](), list[Event]()
+    for event in history:
+        if event.get("process") in (NEMESIS, HARNESS):
+            other_events.append(event)
+        elif event.get("replica") != RESOURCE:
+            operations += event["type"] == "invoke"
+            if event["type"] == "ok":
+                successes.append(int(event["time"]))
+    if not operations:
+        return None
+    injections = find_injections(other_events)
+    until = end_of_measurement(other_events, options or CheckOptions())
+    calls = list(read_calls(history, CheckOptions()))  # without the model, which is slow and only tells writes apart
+    outages = CallIndex(calls, writes=None).outages(injections, until)
+    longest = max(outages, key=lambda outage: outage.length, default=None)
+    busy = merge(((call.called, call.ended) for call in calls), PAUSE_NS) if injections else []
+    return {
+        "operations": operations,
+        "succeeded": len(successes),
+        "success_fraction": round(len(successes) / operations, 4),
+        "longest_unavailable_seconds": None if longest is None else _seconds(longest.length),
+        "longest_unavailable_window": None if longest is None else [_seconds(longest.begin), _seconds(longest.end)],
+        "recoveries": [
+            _recovery(injection, injection.healed_at, successes)
+            for injection in injections
+            if injection.healed_at is not None
+        ],
+        "progress": [
+            _progress(injection, injection.applied_at, successes, busy)
+            for injection in injections
+            if injection.applied_at is not None
+        ],
+    }
 
 
 def _measure_failovers(history: Sequence[Event], options: CheckOptions) -> dict[str, Any]:
@@ -100,91 +141,6 @@ def _measure_failovers(history: Sequence[Event], options: CheckOptions) -> dict[
     }
 
 
-class _Window(NamedTuple):
-    """An interval, in nanoseconds since the run began."""
-
-    begin: int
-    end: int
-
-    @property
-    def length(self) -> int:
-        return self.end - self.begin
-
-
-def _scan_history(history: Iterable[Event]) -> tuple[int, list[int], list[_Window]]:
-    """Return the number of operations sent, the times of the successes, and the windows in which an operation was
-    pending.
-
-    Windows that are less than a second apart are merged. The windows exclude the final reads.
-    """
-    operations, successes, windows = 0, list[int](), list[_Window]()
-    waiting, begin, time = set[Any](), 0, 0
-    is_final = False
-    for event in history:
-        process = event.get("process")
-        if process in (NEMESIS, HARNESS):
-            is_final = is_final or (event.get("value") == FINAL_READS and bool(windows))
-            continue
-        if event.get("replica") == RESOURCE:
-            continue
-        time = int(event["time"])
-        if event["type"] == "invoke":
-            operations += 1
-            if not waiting:
-                begin = time
-            waiting.add(process)
-            continue
-        if event["type"] == "ok":
-            successes.append(time)
-        waiting.discard(process)
-        if not waiting and not is_final:
-            _add_window(windows, begin, time)
-    if waiting and not is_final:
-        _add_window(windows, begin, time)
-    return operations, successes, windows
-
-
-def _add_window(windows: list[_Window], begin: int, end: int) -> None:
-    if windows and begin - windows[-1].end < PAUSE_NS:
-        windows[-1] = _Window(windows[-1].begin, end)
-    else:
-        windows.append(_Window(begin, end))
-
-
-def _measure(
-    operations: int, successes: Sequence[int], busy: Sequence[_Window], injections: Sequence[RecordedInjection]
-) -> dict[str, Any]:
-    longest = max(_unavailable(busy, successes), key=lambda window: window.length, default=None)
-    return {
-        "operations": operations,
-        "succeeded": len(successes),
-        "success_fraction": round(len(successes) / operations, 4) if operations else None,
-        "longest_unavailable_seconds": None if longest is None else _seconds(longest.length),
-        "longest_unavailable_window": None if longest is None else [_seconds(longest.begin), _seconds(longest.end)],
-        "recoveries": [
-            _recovery(injection, injection.healed_at, successes)
-            for injection in injections
-            if injection.healed_at is not None
-        ],
-        "progress": [
-            _progress(injection, injection.applied_at, successes, busy)
-            for injection in injections
-            if injection.applied_at is not None
-        ],
-    }
-
-
-def _unavailable(busy: Iterable[_Window], successes: Sequence[int]) -> Iterator[_Window]:
-    """Yield the intervals in which clients had pending operations and no operation succeeded."""
-    for window in busy:
-        first, last = bisect_left(successes, window.begin), bisect_right(successes, window.end)
-        begin = window.begin
-        for index in range(first, last):
-            yield _Window(begin, successes[index])
-            begin = successes[index]
-        yield _Window(begin, window.end)
-
-
 def _recovery(injection: RecordedInjection, healed_at: int, successes: Sequence[int]) -> dict[str, Any]:
     index = bisect_left(successes, healed_at)
     return {
@@ -196,9 +152,10 @@ def _recovery(injection: RecordedInjection, healed_at: int, successes: Sequence[
 
 
 def _progress(
-    injection: RecordedInjection, applied_at: int, successes: Sequence[int], busy: Sequence[_Window]
+    injection: RecordedInjection, applied_at: int, successes: Sequence[int], busy: Sequence[Span]
 ) -> dict[str, Any]:
-    until = max(applied_at, busy[-1].end if injection.healing_at is None else injection.healing_at)
+    last_busy = busy[-1][1] if busy else applied_at
+    until = max(applied_at, last_busy if injection.healing_at is None else injection.healing_at)
     succeeded = bisect_left(successes, until) - bisect_left(successes, applied_at)
     length = until - applied_at
     return {
@@ -206,9 +163,7 @@ def _progress(
         "fault": injection.fault,
         "from": _seconds(applied_at),
         "to": _seconds(until),
-        "busy_seconds": _seconds(
-            sum(max(0, min(until, window.end) - max(applied_at, window.begin)) for window in busy)
-        ),
+        "busy_seconds": _seconds(covered(busy, applied_at, until)),
         "succeeded": succeeded,
         "per_second": round(succeeded / (length / 1e9), 1) if length else None,
     }

@@ -22,7 +22,7 @@ from itertools import accumulate, islice, pairwise
 
 from rashomon.harness.checkers.calls import ClientCall, read_calls
 from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.history.events import Event
+from rashomon.harness.history.events import NEMESIS, Event
 from rashomon.harness.history.faults import RecordedInjection
 
 PAUSE_NS = 1_000_000_000
@@ -113,7 +113,29 @@ class CallIndex:
         times = [period.begin, *(time for time in successes if time < period.end), period.end]
         return max(later - earlier for earlier, later in pairwise(times))
 
-    def outages(self) -> Iterator[Downtime]:
+    def outages(self, injections: Sequence[RecordedInjection], until: float) -> Iterator[Downtime]:
+        """Yield the outages. `until` is the result of `end_of_measurement`.
+
+        The few operations that fail while the clients stop are not an unfinished outage. Likewise, an operation that
+        happens to be pending when the simulator's liveness test begins counts only up to that time.
+        """
+        last_effect = max((fault.began for fault in injections), default=0)
+        has_recovered = False
+        for outage in self._between_successes():
+            if outage.begin >= until:
+                return
+            if outage.success is not None:
+                if has_recovered and until - PAUSE_NS < outage.begin and until < outage.end:
+                    yield replace(outage, end=int(until))
+                    return
+                has_recovered = outage.success.called >= last_effect
+            elif has_recovered and max(call.called for call in self._all_calls) - outage.begin < PAUSE_NS:
+                healed = [fault.ended for fault in injections]
+                if all(time is not None and time < outage.begin for time in healed) or outage.length < PAUSE_NS:
+                    return
+            yield outage
+
+    def _between_successes(self) -> Iterator[Downtime]:
         """Yield the periods between successes. Each begins when a client first waits, so idle time before is left out."""
         calls = [call for call in self.selected if not self._is_neutral(call)]
         earliest_calls = list(accumulate((call.called for call in reversed(calls)), min))[::-1]
@@ -155,6 +177,14 @@ class CallIndex:
             if self._is_neutral(call) and call.called > max(period.begin, last_failures.get(call.replica, 0))
         ]
         return min(times, default=math.inf)
+
+
+def end_of_measurement(events: Iterable[Event], options: CheckOptions) -> float:
+    """Return the time at which the simulator's liveness test began to kill replicas, or infinity if there was none."""
+    if options.liveness_test_at_seconds is None:
+        return math.inf
+    nemesis_times: list[int] = [event["time"] for event in events if event.get("process") == NEMESIS]
+    return max([round(options.liveness_test_at_seconds * 1e9), *nemesis_times])
 
 
 def calls_around_faults(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
@@ -11,6 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rashomon.harness.checkers.calls import ClientCall, read_calls
 from rashomon.harness.checkers.checker import CheckOptions
+from rashomon.harness.checkers.downtime import end_of_measurement
 from rashomon.harness.checkers.machine_delays import MachineDelays
 from rashomon.harness.checkers.result import Finding, Verdict
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
@@ -75,11 +75,8 @@ class ObservedRun:
         self.faults = [injection for injection in self.injections if injection.proof == "verified"]
         """The faults whose effect was measured."""
         self.calls = list(read_calls(history, options))
-        self.until = math.inf
+        self.until = end_of_measurement(events, options)
         """The time after which the system is not held to the limits, because the simulator's liveness test has begun."""
-        if options.liveness_test_at_seconds is not None:
-            nemesis_times = (event["time"] for event in events if event["process"] == NEMESIS)
-            self.until = max([round(options.liveness_test_at_seconds * 1e9), *nemesis_times])
 
     @cached_property
     def stability(self) -> Stability | None:

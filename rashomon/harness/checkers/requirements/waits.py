@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from heapq import nlargest
 
 from rashomon.harness.checkers.calls import ClientCall
 from rashomon.harness.checkers.describe import called, returned, seconds, what
-from rashomon.harness.checkers.downtime import PAUSE_NS, CallIndex, Downtime, describe_fault
+from rashomon.harness.checkers.downtime import CallIndex, Downtime, describe_fault
 from rashomon.harness.checkers.requirements.assessment import (
     CLIENT_BUG,
     Assessment,
@@ -52,33 +52,10 @@ def assess_failover(run: ObservedRun, limit: RequiredLimit) -> Assessment:
 def assess_outage(run: ObservedRun, limit: RequiredLimit) -> Assessment:
     """Check that clients never waited for a success longer than the limit."""
     waits = _Waits(run, limit, limit.writes)
-    outages = list(_outages(run, waits.index))
+    outages = list(waits.index.outages(run.injections, run.until))
     if not outages:
         return Assessment("unknown", f"no {waits.noun} was sent: choose a workload that has {waits.noun}s")
     return waits.assess(outages)
-
-
-def _outages(run: ObservedRun, index: CallIndex) -> Iterator[Downtime]:
-    """Yield the outages that count.
-
-    The few operations that fail while the clients stop are not an unfinished outage. Likewise, an operation that
-    happens to be pending when the simulator's liveness test begins counts only up to that time.
-    """
-    last_effect = max((fault.began for fault in run.injections), default=0)
-    has_recovered = False
-    for outage in index.outages():
-        if outage.begin >= run.until:
-            return
-        if outage.success is not None:
-            if has_recovered and run.until - PAUSE_NS < outage.begin and run.until < outage.end:
-                yield replace(outage, end=int(run.until))
-                return
-            has_recovered = outage.success.called >= last_effect
-        elif has_recovered and max(call.called for call in run.calls) - outage.begin < PAUSE_NS:
-            healed = [fault.ended for fault in run.injections]
-            if all(time is not None and time < outage.begin for time in healed) or outage.length < PAUSE_NS:
-                return
-        yield outage
 
 
 def _why_untested(run: ObservedRun, failovers: Sequence[Downtime]) -> str | None:
