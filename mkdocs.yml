@@ -75,15 +75,11 @@ nav:
   - Concepts:
       - concepts/verdicts.md
       - concepts/anomalies.md
-      - concepts/eventual-consistency.md
       - concepts/consistency-models.md
       - concepts/fault-evidence.md
       - concepts/clusters.md
       - concepts/simulation.md
-      - concepts/clock-jumps.md
-      - concepts/virtual-time.md
-      - concepts/linearizability-checker.md
-      - concepts/isolation-checker.md
+      - concepts/checker-limits.md
       - concepts/known-bugs.md
       - concepts/glossary.md
   - Reference:

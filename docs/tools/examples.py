@@ -8,6 +8,7 @@ The language of a fenced block says what it is:
     text, after an sh block the expected output of these commands
     console                 commands after a `$ ` prompt, each followed by its expected output
     yaml title="a.yaml"     a file that the reader saves; any language can have a title
+    shell                   commands that are not run, for example because they need Docker
 
 In expected output, `...` stands for any text, and differences in whitespace are ignored. A command with expected output
 may exit with any code, because the manual also shows violations and errors.

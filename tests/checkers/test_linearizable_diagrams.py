@@ -1,4 +1,4 @@
-"""Tests that each timeline diagram in the manual and the source is labeled with the verdict that the checker gives."""
+"""Tests that each timeline diagram in the source is labeled with the verdict that the checker gives."""
 
 from __future__ import annotations
 
@@ -17,7 +17,6 @@ from tests.support.brute import operation
 
 CHECKERS = ROOT / "harness" / "checkers"
 FILES = [
-    ROOT / "docs" / "concepts" / "linearizability-checker.md",
     *sorted((CHECKERS / "linearizable").rglob("*.py")),
     *sorted((CHECKERS / "models").rglob("*.py")),
 ]

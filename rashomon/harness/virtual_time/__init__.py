@@ -3,7 +3,7 @@
 The program is traced with ptrace(2), and only one of its threads runs at a time. A seccomp filter stops that thread at each
 system call that could wait, or that reveals something that differs between two runs. A thread that would wait is parked, and
 the seed chooses the next thread. When all threads are parked, the program is known to be idle, and the caller can move the
-clock to the next event. docs/concepts/virtual-time.md describes the behavior; this table lists the modules from the top down.
+clock to the next event. docs/concepts/simulation.md describes the behavior; this table lists the modules from the top down.
 
 | module      | job |
 |---|---|
@@ -29,4 +29,21 @@ clock to the next event. docs/concepts/virtual-time.md describes the behavior; t
 | x86_64      | system call numbers, registers and machine code |
 
 All modules can be imported on any platform. Only `support.unavailable_reason` may be called there.
+
+These features behave differently than in Linux, and the tracer does not detect that:
+
+- closing a descriptor on which another thread is blocked: ends that thread's call, usually with `EBADF`
+- reading from the writing end of a pipe: blocks instead of failing
+- a semaphore, lock or `inotify` watch that several nodes share: does not wake a thread of another node
+- `pthread_mutex_trylock` on a robust mutex whose owner has died: returns `EBUSY` instead of `EOWNERDEAD`
+- `SIGIO`, `PR_SET_PDEATHSIG`, signals from outside the node: do not wake a waiting thread
+- process IDs in `fcntl`, in socket credentials and in the contents of `/proc`: are the real IDs, which differ from
+  `getpid()`
+- a process that has ended, and for which no parent waits: still exists for `kill(pid, 0)`
+- `timerfd`: is reported as writable, and ignores `TFD_TIMER_CANCEL_ON_SET`
+- `sched_getattr`, `sched_setattr`, `sched_rr_get_interval`, `ioprio_get`, `capget`: fail with `ESRCH` for the result of
+  `getpid()`; the ID 0 works
+- `futimesat`, `chroot`, `name_to_handle_at`: do not find absolute paths below `/rashomon-node`
+- `preadv` on `/dev/urandom`, `openat2` on files such as `/proc/meminfo`: return the real machine's data
+- profiling timers: never send `SIGPROF`
 """

@@ -61,7 +61,7 @@ class EventualCounter(EventualModel):
 
     A read may be stale, but it must return the sum of some of the adds that had begun. Each node's final read must return the
     sum of all acknowledged adds, plus any of the adds whose outcome is unknown. If no add is negative, it must also not be
-    lower than an earlier read. See [Eventual consistency](../concepts/eventual-consistency.md).
+    lower than an earlier read. See [Eventual consistency](../concepts/consistency-models.md#eventual-consistency).
     """
 
     name = "eventual-counter"

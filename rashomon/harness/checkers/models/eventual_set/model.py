@@ -36,7 +36,7 @@ class EventualSet(EventualModel):
 
     A read may be stale, but it must not contain an element that no client can have added yet. Each node's final read must
     contain every element that had been acknowledged, or had been returned by an earlier read. See
-    [Eventual consistency](../concepts/eventual-consistency.md).
+    [Eventual consistency](../concepts/consistency-models.md#eventual-consistency).
     """
 
     name = "eventual-set"
@@ -144,7 +144,7 @@ class EventualSetChecker(RuleChecker):
 
     The statistics `stable`, `lost`, `stale` and `never_read` count elements, and `stable_latencies_ms` has the quantiles of the
     time that elements took to become permanently visible.
-    [Eventual consistency](../concepts/eventual-consistency.md) defines them.
+    [Eventual consistency](../concepts/consistency-models.md#eventual-consistency) defines them.
     """
 
     name = EventualSet.name
