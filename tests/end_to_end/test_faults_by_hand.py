@@ -32,7 +32,7 @@ from rashomon.harness.clusters.process_ids import find_marked, is_alive
 from rashomon.harness.clusters.records import ClusterRecord, records
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 from tests.support import ROOT
-from tests.support.manual import example
+from tests.support.manual import example, without_docker
 from tests.support.waiting import wait_for
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
@@ -66,11 +66,13 @@ def local(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 
 def walk_through_readme(directory: Path, start: str | None = None) -> None:
-    """Paste the README's lines, with `start` in place of `rashomon up`, and check what they print."""
+    """Paste the README's lines, and check what they print. The cluster is local, unless `start` starts another."""
     (block,) = [step for step in steps_of((ROOT / "README.md").read_text("utf-8")) if "rashomon heal" in step.commands]
     activate, up, *lines, down = block.commands.splitlines()
-    assert activate == "source .venv/bin/activate" and up.endswith(": docker compose up -d") and down == "rashomon down"
-    steps = [Step(line) for line in (start or up, *lines)]
+    assert (
+        activate == "source .venv/bin/activate" and up.startswith("docker compose up -d ") and down == "rashomon down"
+    )
+    steps = [Step(line) for line in (start or without_docker(up), *lines)]
     results = execute(steps, directory, {**activated_environment(), "no_proxy": "127.0.0.1"})
     assert [result.problem for result in results if result.problem] == []
     _, write, fault, takeover, status, old_write, heal, read = (result.output for result in results)

@@ -15,7 +15,7 @@ import pytest
 
 from docs.tools.examples import execute, steps_of
 from tests.support import ROOT
-from tests.support.manual import DOCS
+from tests.support.manual import DOCS, without_docker
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
@@ -63,8 +63,10 @@ def test_the_commands_work_and_print_what_the_pages_show(
     text = "\n".join(page.read_text("utf-8") for page in pages)
     assert "" not in re.findall(r"^```(\w*).*?^```$", text, re.DOTALL | re.MULTILINE), "a block needs a language"
     # CI itself runs `make test` in a clean checkout. Here it is only expanded, since it would run the test suite again.
+    # test_faults_by_hand.py runs the README's commands in containers.
     steps = [
-        replace(step, commands=step.commands.replace("make test", "make --dry-run test")) for step in steps_of(text)
+        replace(step, commands=without_docker(step.commands).replace("make test", "make --dry-run test"))
+        for step in steps_of(text)
     ]
     assert len(steps) >= 5
     problems = [result.problem for result in execute(steps, clone, new_shell) if result.problem]

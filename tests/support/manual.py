@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from docs.tools.examples import CODE_BLOCK
 from tests.support import ROOT
 
@@ -14,3 +16,8 @@ def example(page: str, title: str) -> str:
     blocks = [block["text"] for block in CODE_BLOCK.finditer(text) if block["title"] == title]
     assert len(blocks) == 1, f"{page} has {len(blocks)} blocks with the title {title}"
     return blocks[0]
+
+
+def without_docker(commands: str) -> str:
+    """Replace each command with the alternative that its comment gives for a machine without Docker."""
+    return re.sub(r"(?m)^.*# without Docker: ", "", commands)
