@@ -106,7 +106,13 @@ class Corrupt(Fault):
         damaged = {}
         for replica in chosen.replicas:
             damage = FileDamage(options.file, options.damage, amount, random.getrandbits(64))
-            damaged[replica] = asdict(disks.damage(replica, damage))
+            try:
+                damaged[replica] = asdict(disks.damage(replica, damage))
+            except ClusterError as error:
+                killed = f"{', '.join(chosen.replicas)} {'was' if len(chosen.replicas) == 1 else 'were'} killed"
+                raise ClusterError(
+                    f"{killed}, but no file of {replica} was damaged: {error}", replica=replica
+                ) from error
         return Injection(
             self.name, number, chosen.replicas, chosen.description, roles=chosen.roles, details={"damaged": damaged}
         )

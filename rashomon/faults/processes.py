@@ -16,8 +16,11 @@ from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
 from rashomon.faults.membership import rejoin
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.probing import Measurements, measure_replicas, other_fault
+from rashomon.faults.real_disks import real_disks_of
 from rashomon.faults.targets import TargetOptions, choose_targets, target_problem
 from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
+
+_MAX_FILES_LISTED = 5
 
 
 class ProcessFault(Fault):
@@ -135,16 +138,32 @@ class Kill(ProcessFault):
         if self.options.power:
             lost = in_parallel(context.cluster.lose_unsynced, injection.targets)
             injection.details["lost_bytes"] = dict(zip(injection.targets, lost, strict=True))
+            if disks := real_disks_of(context.cluster):
+                injection.details["lost_files"] = {name: disks.lost_bytes_by_file(name) for name in injection.targets}
         yield from ()
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
         evidence = self._measure(context, injection, "down", silent=False).evidence("{} replicas are down")
+        files = injection.details.get("lost_files", {})
         lost = [
-            f"; {replica} lost {count} bytes that were not synced"
+            f"; {replica} lost {count} bytes that were not synced{_list_files(files.get(replica, {}))}"
             for replica, count in injection.details.get("lost_bytes", {}).items()
             if count is not None
         ]
-        return replace(evidence, detail=evidence.detail + "".join(lost))
+        rows = [
+            {"replica": replica, "file": file, "lost_bytes": count}
+            for replica, bytes_by_file in files.items()
+            for file, count in bytes_by_file.items()
+        ]
+        return replace(evidence, detail=evidence.detail + "".join(lost), measurements=[*evidence.measurements, *rows])
+
+
+def _list_files(bytes_by_file: dict[str, int]) -> str:
+    """List the files that lost the most bytes, as in ` (36 in node-id, 24 in journal)`. Empty if there are none."""
+    names = sorted(bytes_by_file, key=lambda name: (-bytes_by_file[name], name))
+    listed = ", ".join(f"{bytes_by_file[name]} in {name}" for name in names[:_MAX_FILES_LISTED])
+    more = f", and {len(names) - _MAX_FILES_LISTED} more in the report" if len(names) > _MAX_FILES_LISTED else ""
+    return f" ({listed}{more})" if names else ""
 
 
 class Pause(ProcessFault):

@@ -53,6 +53,12 @@ class RealDisks(Protocol):
     def calls(self, replica: str) -> DiskCalls:
         """Return the counters of the process that intercepts the replica's writes and syncs."""
 
+    def has_errors_since_start(self, replica: str) -> bool:
+        """Return whether a write or a sync of the replica has failed because of a fault since the replica last started."""
+
+    def lost_bytes_by_file(self, replica: str) -> dict[str, int]:
+        """Return the files that the replica's last power loss rolled back. Empty for a built-in replica."""
+
     def damage(self, replica: str, damage: FileDamage) -> DamagedFile:
         """Damage a file of a replica that is down. Until its data is erased, an exit of the replica is not a crash."""
 

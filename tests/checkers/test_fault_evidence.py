@@ -109,3 +109,25 @@ def test_packets_that_only_one_fault_can_have_hit_prove_it_without_pings() -> No
     assert alone.statistics["verified"] == 3
     assert alone.statistics["injections"][0]["detail"] == snapshot("1 packet delayed (n1->n2 1); detail 1")
     assert check(*slow(1, "n1->n2", 0, 5), *slow(2, "n1->n2", 4, 9)).statistics["unverified"] == 2
+
+
+def test_packets_that_an_overlapping_fault_did_not_count_prove_a_fault() -> None:
+    def counted(number: int, packets: dict[str, int] | None) -> list[Event]:
+        begin, injection, healing, healed = injected(number, effective=None, fault="latency")
+        counts = {} if packets is None else {"packets": {"client->n1": packets}}
+        return [begin, {**injection, "links": ["client->n1"]}, healing, {**healed, "time": 9, **counts}]
+
+    def proofs(other: dict[str, int] | None) -> list[str]:
+        result = check(*counted(1, {"delayed": 40, "reset": 3}), *counted(2, other))
+        return [injection["proof"] for injection in result.statistics["injections"]]
+
+    assert proofs({"delayed": 2, "reset": 3}) == ["verified", "unverified"]
+    assert proofs({"delayed": 40, "reset": 9}) == ["unverified", "verified"]
+    assert proofs(None) == ["unverified", "unverified"]
+
+
+def test_a_failed_injection_is_not_said_to_have_had_no_effect() -> None:
+    begin, injection, *_ = injected(1, fault="corrupt")
+    result = check(begin, {**injection, "type": "fail", "error": "n1 was killed"})
+    assert result.verdict == "unknown"
+    assert result.sentence == snapshot("no fault was fully injected (corrupt #1: n1 was killed)")

@@ -12,6 +12,7 @@ from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.requirements.checker import Requirements, RequirementsOptions
 from rashomon.harness.history.events import WORK_OVER
 from rashomon.harness.require_spec import RequireSpec
+from tests.support.snapshots import wording
 
 TIMEOUT = "no answer within 2 s"
 CLIENT_BUG = "KeyError (mistake in client.py:14): 'value'"
@@ -310,3 +311,21 @@ def test_other_limits_that_cannot_be_decided_are_unknown(require, parts, reason)
     result = check(require, *parts)
     assert result.verdict == "unknown"
     assert reason in result.sentence
+
+
+@pytest.mark.parametrize(
+    ("served_from", "disk_errors", "verdict", "sentence"),
+    [
+        (5, [], "valid", snapshot("all limits are met: all replicas recovered")),
+        (5, ["n1"], "valid", snapshot("all limits are met: all replicas recovered")),
+        (1, [], "valid", snapshot("all limits are met: n1 responds, but served no operation after the faults")),
+        (1, ["n1"], "unknown", snapshot("after the disk fault, kill the leader")),
+    ],
+)
+def test_a_standby_that_only_responds_is_not_called_recovered(served_from, disk_errors, verdict, sentence):
+    awaited = {"type": "info", "process": "harness", "f": "replicas awaited", "replicas": [], "since": ns(9)}
+    awaited |= {"time": ns(9), "awaited": ["n1", "n2"], "disk_errors": disk_errors}
+    standby = steady(served_from, served_from + 0.5, f="read", replica="n1", result=1)
+    result = check({"all_replicas_recover": True}, steady(0, 8), standby, fault(2, 3, "disk-full"), [awaited])
+    assert result.verdict == verdict
+    assert sentence in wording(result.sentence)

@@ -20,12 +20,20 @@ from tests.support.wired import require_disk_errors
 pytestmark = pytest.mark.slow
 
 PROGRAM = """
-import errno, mmap, socket, sys
+import ctypes, errno, mmap, socket, struct, sys
 from os import *
 chdir(sys.argv[1])
 def new(name, flags=0): return open(name, O_RDWR | O_CREAT | flags)
 f, sockets = new("file"), socket.socketpair()
 ftruncate(f, 4096)
+def syscall(*arguments):
+    if ctypes.CDLL(None, use_errno=True).syscall(*arguments) < 0: raise OSError(ctypes.get_errno(), "")
+def aio(opcode, file, flags=0):
+    context, data, size = ctypes.c_ulong(), ctypes.create_string_buffer(1), int(opcode < 2)
+    syscall(206, 1, ctypes.byref(context))  # io_setup
+    iocb = struct.pack("12xIH2xIQQ24x", flags, opcode, file, ctypes.addressof(data) * size, size)
+    syscall(209, context, 1, ctypes.byref(ctypes.c_char_p(iocb)))  # io_submit
+    syscall(207, context)  # io_destroy
 for call in sys.argv[2:]:
     try:
         exec(call)
@@ -40,10 +48,13 @@ WRITES = [
     "posix_fallocate(f, 0, 9999)",
     "sendfile(new('copy'), f, 0, 1)",
     "copy_file_range(f, new('copy'), 1)",
+    "aio(1, f)",
 ]
-SYNCS = ["fsync(f)", "fdatasync(f)", "fsync(open('.', 0))", "mmap.mmap(f, 4096).flush()"]
-BOTH = ["write(new('file', O_DSYNC), b'x')", "pwritev(f, [b'x'], 0, RWF_SYNC)"]
+SYNCS = ["fsync(f)", "aio(2, f)", "fdatasync(f)", "fsync(open('.', 0))", "mmap.mmap(f, 4096).flush()"]
+BOTH = ["write(new('file', O_DSYNC), b'x')", "pwritev(f, [b'x'], 0, RWF_SYNC)", "aio(1, f, RWF_DSYNC)"]
 NEITHER = [
+    "aio(0, f)",
+    "aio(1, new('../n1.log'))",
     "write(sockets[0].fileno(), b'x')",
     "sendfile(sockets[0].fileno(), f, 0, 1)",
     "mkfifo('fifo'); write(new('fifo'), b'x')",

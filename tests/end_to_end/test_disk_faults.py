@@ -41,6 +41,26 @@ def test_a_replica_that_cannot_start_after_a_full_disk_has_crashed(tmp_path: Pat
     assert "doubt" not in completed(history, "died")[0]
 
 
+@pytest.mark.parametrize("mode", ["leader", "n2"])
+def test_a_standby_that_only_responds_after_disk_errors_may_not_have_recovered(tmp_path: Path, mode: str) -> None:
+    require_disk_errors()
+    (tmp_path / "standby").mkdir()
+    (tmp_path / "standby/role").write_text('"standby"')
+    standby = "while env echo >> position; do sleep 0.05; done & exec $PYTHON -m http.server -d $HERE/standby"
+    results, _ = run_until(
+        tmp_path,
+        lambda history: False,
+        f"if [ $ME = n2 ]; then exec {STORE}; fi; {standby}",
+        replicas=2,
+        duration_seconds=2,
+        clients={"mode": mode, "rate_per_second": 50},
+        faults={"disk-full": {"target": "n1", "at_seconds": [0.1], "for_seconds": 1}},
+        require={"all_replicas_recover": True},
+    )
+    assert results["verdict"] == "unknown"
+    assert "n1 responds, but served no operation" in results["reason"]
+
+
 def test_an_interruption_heals_a_fault_which_is_ineffective_if_the_data_is_elsewhere(tmp_path: Path) -> None:
     require_disk_errors()
     faults = {"disk-full": {"at_seconds": [0.1], "for_seconds": 100}}

@@ -9,9 +9,9 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.history.events import Event
-from tests.support.file_store_runs import STORE, completed, run_until
+from tests.support.file_store_runs import STORE, completed, run_until, verdict_of_checkers
 from tests.support.snapshots import message_contains, message_matches, wording
-from tests.support.wired import require_strace
+from tests.support.wired import require_disk_errors, require_strace
 
 pytestmark = pytest.mark.slow
 
@@ -35,7 +35,7 @@ def test_a_store_that_forgets_one_sync_loses_writes(tmp_path: Path) -> None:
     results, history = run_until(tmp_path, lambda history: False, faults=POWER, **without_sync)
     assert {check["checker"]: check["verdict"] for check in results["checks"]}["linearizable"] == "violation"
     assert "n1 lost 0 bytes" not in completed(history, "inject")[0]["evidence"]["detail"]
-    assert not any(NOTHING_LOST in note for note in results["notes"])
+    assert not any(NOTHING_LOST in note or "`prepare`" in note for note in results["notes"])
 
 
 def test_a_run_says_that_no_power_loss_discarded_anything(tmp_path: Path) -> None:
@@ -45,10 +45,32 @@ def test_a_run_says_that_no_power_loss_discarded_anything(tmp_path: Path) -> Non
     assert any(NOTHING_LOST in note for note in results["notes"])
 
 
-def test_a_program_that_cannot_do_without_io_uring_gets_a_hint(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("faults", "hint"),
+    [
+        (POWER, snapshot("io_uring and Linux AIO are disabled for `power: true`:")),
+        ("sync-fails", snapshot("io_uring and Linux AIO are disabled for `sync-fails`:")),
+        ("disk-full", snapshot("io_uring is disabled for `disk-full`:")),
+    ],
+)
+def test_a_program_that_cannot_do_without_io_uring_gets_a_hint(tmp_path: Path, faults: object, hint: str) -> None:
+    if faults != POWER:
+        require_disk_errors()
     program = "import ctypes, os; os._exit(-ctypes.CDLL(None).syscall(425, 8, ctypes.create_string_buffer(120)))"
-    with pytest.raises(RunFailed, check=message_contains(snapshot("`power: true` disables io_uring"))):
-        run_until(tmp_path, bool, f'exec $PYTHON -ISc "{program}"', faults=POWER)
+    with pytest.raises(RunFailed, check=message_contains(hint)):
+        run_until(tmp_path, bool, f'exec $PYTHON -ISc "{program}"', faults=faults)
+
+
+def test_a_startup_file_that_was_lost_is_named_and_the_crash_is_reported_once(tmp_path: Path) -> None:
+    script = f"[ -e name ] || echo alpha > name; grep alpha name; exec {STORE}"
+    faults = {"kill": {"power": True, "at_seconds": [0.2, 1], "for_seconds": 0.1}}
+    results, history = run_until(tmp_path, lambda history: len(completed(history, "heal")) > 1, script, faults=faults)
+    evidence = completed(history, "inject")[0]["evidence"]
+    assert "6 in name" in evidence["detail"]
+    assert {"replica": "n1", "file": "name", "lost_bytes": 6} in evidence["measurements"]
+    (note,) = [note for note in results["notes"] if "`prepare`" in note]
+    assert snapshot("before the workload began and never synced: n1/name.") in wording(note)
+    assert len(completed(history, "died")) == 1
 
 
 def test_a_store_that_syncs_holds_also_after_a_pause_and_every_mapped_file_is_named(tmp_path: Path) -> None:
@@ -62,7 +84,7 @@ def test_a_store_that_syncs_holds_also_after_a_pause_and_every_mapped_file_is_na
     }
     faults = {"both": [POWER, {"pause": {"at_seconds": [0], "for_seconds": 0.1}}]}
     results, history = run_until(tmp_path, has_read_after_restart, script, faults=faults)
-    assert results["verdict"] == "valid", results["reason"]
+    assert verdict_of_checkers(results) == "valid", results["reason"]
     assert snapshot("bytes that were not synced") in wording(str(completed(history, "inject")))
     tables = ", ".join(f"n1/table{number}" for number in range(5))
     assert any(f"could not be tracked: {tables} (mapped into memory)" in note for note in results["notes"])

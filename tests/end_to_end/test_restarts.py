@@ -11,7 +11,7 @@ import pytest
 import rashomon
 from rashomon.harness.clusters.power import why_no_tracing
 from rashomon.harness.errors import RunFailed
-from tests.support.file_store_runs import completed, run_until
+from tests.support.file_store_runs import completed, run_until, verdict_of_checkers
 from tests.support.wired import require_networks
 
 pytestmark = pytest.mark.slow
@@ -51,7 +51,7 @@ def test_only_a_mix_of_incompatible_versions_loses_writes(tmp_path, old, new, is
     system = describe(tmp_path, old, run=f"exec {STORE}")
     results, history = run_until(tmp_path, has_worked_after_healing, systems=system, replicas=2, faults=faults)
     assert completed(history, "inject")[0]["evidence"]["effective"]
-    assert results["verdict"] == ("valid" if is_compatible else "violation"), results["reason"]
+    assert verdict_of_checkers(results) == ("valid" if is_compatible else "violation"), results["reason"]
 
 
 def test_the_signal_reaches_programs_below_shells_and_strace_and_all_of_them_may_finish(tmp_path):
@@ -60,7 +60,7 @@ def test_the_signal_reaches_programs_below_shells_and_strace_and_all_of_them_may
     system = describe(tmp_path, run={"store": f"{STORE}; sleep 0.2; echo saved", "quick": "exec sleep 600"})
     faults = [{"restart": {"at_seconds": [0.5], "for_seconds": 0.1}}, {"kill": {"power": True, "at_seconds": [110]}}]
     results, history = run_until(tmp_path, has_worked_after_healing, systems=system, faults={"traced": faults})
-    assert completed(history, "inject")[0]["evidence"]["effective"] and results["verdict"] == "valid"
+    assert completed(history, "inject")[0]["evidence"]["effective"] and verdict_of_checkers(results) == "valid"
     assert "saved" in (tmp_path / "run/logs/n1.log").read_text()
 
 
@@ -75,7 +75,7 @@ def test_a_version_that_never_starts_ends_the_upgrade_and_is_no_violation(tmp_pa
     system = describe(tmp_path, run=f"test $version = 1; exec {STORE}")
     faults = {"upgrade": {"to": {"version": 9}, "at_seconds": [0.1], "for_seconds": 0.1}}
     results, history = run_until(tmp_path, lambda events: completed(events, "heal"), systems=system, faults=faults)
-    assert not completed(history, "inject")[0]["evidence"]["effective"] and results["verdict"] == "unknown"
+    assert not completed(history, "inject")[0]["evidence"]["effective"] and verdict_of_checkers(results) == "unknown"
     assert any("check that the new version is installed" in event.get("doubt", "") for event in history)
 
 

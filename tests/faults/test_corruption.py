@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from rashomon.faults.cluster import WipeResult
+from rashomon.faults.cluster import ClusterError, WipeResult
 from rashomon.faults.fault import RunContext
 from rashomon.harness.clusters.disks.local import LocalDisks
 from rashomon.harness.fault_catalog import fault_problem, make_fault
@@ -42,6 +42,20 @@ def test_repeated_injections_damage_only_a_minority(tmp_path: Path) -> None:
         assert fault.verify(context, injection).effective
         fault.heal(context, injection)
     assert sum(log.read_bytes() != b"data" * 50 for log in tmp_path.glob("*/log")) == 2
+
+
+def test_a_pattern_without_a_match_says_that_the_replica_was_killed(tmp_path: Path) -> None:
+    cluster, fault = ClusterWithFiles(tmp_path), make_fault("corrupt", {"target": "n2", "file": "*.wal"})
+    with pytest.raises(ClusterError, match=r"n2 was killed, but no file of n2 was damaged: .* matches '\*\.wal'"):
+        fault.inject(cluster.context(), 1, random.Random(1))
+    assert cluster.states["n2"] == "down"
+
+
+def test_the_note_on_a_damaged_replica_says_only_that_it_did_not_exit(tmp_path: Path) -> None:
+    cluster = ClusterWithFiles(tmp_path)
+    make_fault("corrupt", {"target": "n2"}).inject(cluster.context(), 1, random.Random(1))
+    (note,) = cluster.real_disks.notes()
+    assert note.startswith("n2 did not exit after `corrupt`;")
 
 
 @pytest.mark.parametrize(("on_exit", "state"), [("leave-out", "down"), ("wipe", "up")])

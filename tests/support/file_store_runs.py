@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.harness.campaign.load import load_campaign
+from rashomon.harness.checkers.result import worst
 from rashomon.harness.history.events import Event
 from rashomon.harness.runs.run import NoProgress, run
 from tests.support.wired import require_networks
@@ -54,6 +55,11 @@ def run_until(
                 interrupt.set()
 
     return run(case, directory / "run", Ends(), interrupt).as_json(), history()
+
+
+def verdict_of_checkers(results: dict[str, Any]) -> str:
+    """Return the worst verdict of the checkers. The run's own verdict is never `valid` after an interruption."""
+    return worst(check["verdict"] for check in results["checks"])
 
 
 def completed(history: list[Event], f: str) -> list[Event]:

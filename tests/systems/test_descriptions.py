@@ -14,6 +14,7 @@ import pytest
 import yaml
 from inline_snapshot import snapshot
 
+from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
 from rashomon.harness.systems.programs.http_operations import HttpOperations
@@ -57,3 +58,36 @@ def test_patroni_syncs_new_data_directories_and_rewrites_its_access_rules(tmp_pa
     settings = yaml.safe_load((tmp_path / "patroni.yaml").read_text("utf-8"))
     assert "no-sync" not in [*settings["bootstrap"]["initdb"], *settings["postgresql"]["basebackup"]]
     assert snapshot("host all all all trust") in wording(settings["postgresql"]["pg_hba"])
+
+
+def described(directory: Path, **keys: object) -> ExternalSystem:
+    (directory / "client.py").write_text("class Client:\n    def connect(self, host, timeout): ...\n")
+    (directory / "mine.yaml").write_text(json.dumps({"run": "exec server", "client": "client.py:Client", **keys}))
+    system = make_system(str(directory / "mine.yaml"))
+    assert isinstance(system, ExternalSystem)
+    return system
+
+
+def test_options_may_be_named_like_methods_of_pydantic(tmp_path: Path) -> None:
+    options = dict.fromkeys(["schema", "json", "copy", "dict", "validate", "model_path"], "public")
+    system = described(tmp_path, options=options)
+    assert system.with_options({"schema": "other"}).option_variables == {**options, "schema": "other"}
+
+
+@pytest.mark.parametrize("name", ["_hidden", "model_config", "model_dump_path", "Config"])
+def test_a_reserved_name_of_an_option_is_rejected(tmp_path: Path, name: str) -> None:
+    with pytest.raises(BadInput, match=f"the name '{name}' is reserved"):
+        described(tmp_path, options={name: 1})
+
+
+@pytest.mark.parametrize(
+    ("run", "is_embedded"),
+    [
+        ("exec sleep infinity", True),
+        ("# no server\nsleep 1d  # long enough\n", True),
+        ("server & exec sleep infinity", False),
+        ({"server": "exec server", "helper": "exec sleep infinity"}, False),
+    ],
+)
+def test_a_database_is_embedded_if_its_replica_only_waits(tmp_path: Path, run: object, is_embedded: bool) -> None:
+    assert described(tmp_path, run=run).is_embedded == is_embedded

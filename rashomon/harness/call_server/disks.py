@@ -9,13 +9,14 @@ import stat
 import time
 from collections import Counter
 from collections.abc import Collection, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from rashomon.harness.call_server.notifications import SuspendedCall
 from rashomon.harness.virtual_time.linux import int32
 from rashomon.harness.virtual_time.seccomp import ArgumentTest
+from rashomon.harness.virtual_time.tracing import BadAddress, TraceeMemory
 from rashomon.harness.virtual_time.x86_64 import Syscall
 
 _MS_SYNC, _FALLOC_FL_PUNCH_HOLE, _RWF_DSYNC_OR_SYNC = 4, 2, 6
@@ -24,11 +25,12 @@ _COPIES = (Syscall.SPLICE, Syscall.COPY_FILE_RANGE)
 """The calls that write to the descriptor in their third argument."""
 _WRITES = (Syscall.WRITE, Syscall.WRITEV, Syscall.PWRITE64, Syscall.PWRITEV, Syscall.PWRITEV2, Syscall.SENDFILE)
 _SYNCS = (Syscall.FSYNC, Syscall.FDATASYNC, Syscall.SYNCFS, Syscall.MSYNC)
-_ASYNCHRONOUS = (Syscall.IO_SETUP, Syscall.IO_URING_SETUP)
-"""Asynchronous I/O would bypass the filter. These calls fail with ENOSYS, so that programs use ordinary calls."""
+_IOCB = "12xIH2xI"  # struct iocb of <linux/aio_abi.h>: aio_rw_flags, aio_lio_opcode, aio_fildes
+_CALL_BY_OPCODE = {1: Syscall.PWRITEV2, 2: Syscall.FSYNC, 3: Syscall.FDATASYNC, 8: Syscall.PWRITEV2}
+"""The ordinary calls that correspond to IOCB_CMD_PWRITE, IOCB_CMD_FSYNC, IOCB_CMD_FDSYNC and IOCB_CMD_PWRITEV."""
 
 TESTS_BY_CALL: dict[int, Sequence[ArgumentTest]] = {
-    **dict.fromkeys((*_WRITES, *_COPIES, *_SYNCS, *_ASYNCHRONOUS), ()),
+    **dict.fromkeys((*_WRITES, *_COPIES, *_SYNCS, Syscall.IO_SUBMIT, Syscall.IO_URING_SETUP), ()),
     Syscall.MSYNC: [ArgumentTest(2, _MS_SYNC, _MS_SYNC)],
     Syscall.FALLOCATE: [ArgumentTest(1, 0, _FALLOC_FL_PUNCH_HOLE)],
 }
@@ -48,12 +50,18 @@ class InterceptedDisk:
     """The number of affected calls, by field of `rashomon.faults.real_disks.DiskCalls`."""
     held_syncs: dict[int, tuple[SuspendedCall, float]] = field(default_factory=dict)
     """For each thread that waits for a slow sync, its call and the time at which the wait began."""
+    refused_at: float | None = None
+    """When the replica's current processes were last denied io_uring, on the monotonic clock."""
 
     def handle(self, call: SuspendedCall) -> None:
         """Complete a call, or hold it until `finish_due` completes it."""
-        if call.number in _ASYNCHRONOUS:
+        is_faulty = self.full or self.sync_fails or self.slow_ms
+        if call.number == Syscall.IO_SUBMIT and is_faulty:
+            call = _as_ordinary_call(call)
+        if call.number == Syscall.IO_URING_SETUP:  # its requests would bypass the filter
+            self.refused_at = time.monotonic()
             call.finish(-errno.ENOSYS)
-        elif not ((self.full or self.sync_fails or self.slow_ms) and self._is_on_disk(call)):
+        elif not is_faulty or call.number == Syscall.IO_SUBMIT or not self._is_on_disk(call):
             call.pass_to_kernel()
         elif self.full and call.number not in _SYNCS:
             self.counts["rejected_writes"] += 1
@@ -100,6 +108,19 @@ class InterceptedDisk:
                 is_spared = any(part in self.spared for part in name.parts[:1])
                 return is_stored and not is_spared and os.path.samestat(status, Path(self.directory, name).lstat())
         return False
+
+
+def _as_ordinary_call(call: SuspendedCall) -> SuspendedCall:
+    """Describe an `io_submit` as the write or sync that its first request amounts to. Any other is returned unchanged.
+
+    Later requests are not examined, because a program attributes an error of `io_submit` to the first request.
+    """
+    with suppress(OSError, BadAddress), closing(TraceeMemory(call.tid)) as memory:
+        if call.arguments[1] > 0:
+            flags, opcode, descriptor = memory.unpack(_IOCB, memory.unpack("Q", call.arguments[2])[0])
+            if opcode in _CALL_BY_OPCODE:
+                return call._replace(number=_CALL_BY_OPCODE[opcode], arguments=[descriptor, 0, 0, 0, 0, flags])
+    return call
 
 
 def _descriptor(call: SuspendedCall) -> int:

@@ -7,6 +7,7 @@
 | `set`     | `replica`, `clock` (`wall` or `monotonic`), `offset_ns` | null |
 | `observe` | `replica`, `clock` | see `ReplicaOffsets.observe` |
 | `disk`    | `replica`, and `settings` for its `InterceptedDisk` | the faults of the disk, and its counters |
+| `refusal` | `replica` | the seconds since its current processes were last denied io_uring, or null |
 """
 
 from __future__ import annotations
@@ -103,9 +104,13 @@ class CallServer:
                 disk = self._disks[name] = replace(self._disks[name], **settings)
                 state = {"slow_ms": disk.slow_ms, "full": disk.full, "sync_fails": disk.sync_fails}
                 self._respond([state, disk.counts])
+            case {"request": "refusal", "replica": name}:
+                refused_at = self._disks[name].refused_at
+                self._respond(None if refused_at is None else time.monotonic() - refused_at)
             case {"request": "started", "replica": name, "pid": pid}:
                 (descriptor,) = descriptors
                 self._replicas[name].supervisor = pid
+                self._disks[name].refused_at = None
                 self._starts_by_descriptor[descriptor] = FilterListener(descriptor), name, pid
                 self._poller.register(descriptor, select.POLLIN)
             case {"request": "set", "replica": name, "clock": clock, "offset_ns": offset_ns}:

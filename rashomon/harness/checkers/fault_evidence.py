@@ -77,6 +77,8 @@ def _verdict(injections: Sequence[RecordedInjection], faults_expected: bool) -> 
     if not verified:
         first = next((injection for injection in injections if injection.detail), injections[0])
         reason = f" ({_title(first)}: {first.detail})" if first.detail else ""
+        if counts["failed"] == len(injections):  # a failed injection may still have had a part of its effect
+            return "unknown", f"no fault was fully injected{reason}"
         return "unknown", f"no fault took effect: none of the {len(injections)} injections could be verified{reason}"
     if verified == len(injections):
         return "valid", "the fault is verified" if verified == 1 else f"all {verified} faults are verified"

@@ -171,13 +171,14 @@ def _print_table(out: Console, results: Sequence[RunResult]) -> None:
 
 
 def _format_verified_faults(faults: FaultCounts | None) -> str:
-    """Format the number of verified faults, such as `7 of 7`. Warn in capitals if none had an effect: that run proves
+    """Format the number of verified faults, such as `7 of 7`. Warn in capitals if none is verified: that run proves
     nothing.
     """
     if faults is None or not faults.injected:
         return "none injected"
     if not faults.verified:
-        return f"[bold yellow]NO EFFECT (0 of {faults.injected})[/]"
+        warning = "NO EFFECT" if faults.ineffective == faults.injected else "NOT VERIFIED"
+        return f"[bold yellow]{warning} (0 of {faults.injected})[/]"
     ineffective = f", [yellow]{faults.ineffective} ineffective[/]" if faults.ineffective else ""
     return f"{faults.verified} of {faults.injected}{ineffective}"
 

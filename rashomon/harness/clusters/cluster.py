@@ -220,6 +220,8 @@ class RealCluster:
         self.system.begin_run(places, run, seed, deadline - time.monotonic())
         health.wait_until_healthy(self._replicas, deadline)
         self.scripts.wait_until_ready()
+        if self.host.real_disks is not None:
+            self.host.real_disks.workload_began_at = time.time()
 
     def add_replica(self) -> str:
         """Start an additional replica during a run, with links to and from all other replicas. Returns its name.

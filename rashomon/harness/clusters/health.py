@@ -31,8 +31,8 @@ def assemble(replicas: ReplicaSet, deadline: float) -> None:
 
 
 def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
-    """Wait until every replica is ready and, if the system has a leader, a replica reports the leader role. Raises
-    `ClusterError` if a replica exits or the deadline passes.
+    """Wait until every replica is prepared and ready and, if the system has a leader, a replica reports the leader role.
+    Raises `ClusterError` if a replica exits or the deadline passes.
 
     If the client keeps failing to parse the responses, the error is raised before the deadline. A starting system may
     return unusual responses, so parse errors are tolerated for `_MIN_CLIENT_ERROR_SECONDS` or one sixth of the startup
@@ -41,17 +41,18 @@ def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
     unreadable_since: float | None = None
     tolerance_seconds = max(_MIN_CLIENT_ERROR_SECONDS, replicas.ready_seconds / 6)
     while True:
+        preparing = list(filter(replicas.host.is_preparing, replicas.names))
         errors = {
             replica: replicas.system.last_error
             for replica in replicas.names
-            if not replicas.system.is_ready(replicas.places[replica])
+            if replica not in preparing and not replicas.system.is_ready(replicas.places[replica])
         }
         missing = list(errors)
         unreadable = [replica for replica, error in errors.items() if _is_permanent(OperationError.parse(error))]
         roles = (
             [(replicas.status(replica) or {}).get("role") for replica in replicas.names] if replicas.leader_role else []
         )
-        if not missing and (replicas.leader_role is None or replicas.leader_role in roles):
+        if not (preparing or missing) and (replicas.leader_role is None or replicas.leader_role in roles):
             return
         deaths = replicas.deaths()
         if deaths:
@@ -63,6 +64,8 @@ def wait_until_healthy(replicas: ReplicaSet, deadline: float) -> None:
                 f"the client cannot parse the responses of {', '.join(unreadable)}: {errors[unreadable[0]]}"
             )
         if time.monotonic() > deadline:
+            if preparing and not missing:
+                raise replicas.slow_preparation(preparing[0])
             problem = f"no replica became {replicas.leader_role}, only {', '.join(sorted(set(map(str, roles))))}"
             if missing:
                 has_responded = OperationError.parse(errors[missing[0]]).http_status is not None

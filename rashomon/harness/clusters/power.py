@@ -25,6 +25,7 @@ import stat
 import subprocess
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
 from functools import cache
 from itertools import combinations, islice
 from pathlib import Path
@@ -49,10 +50,21 @@ _TIMESTAMP_SLACK_SECONDS = 0.05
 """The tolerance for comparing file timestamps, which come from a clock that advances only once per timer tick."""
 
 
-class Loss(NamedTuple):
+class LostFile(NamedTuple):
+    """A file that was rolled back. `name` is its path within the replica's directory."""
+
+    name: str
+    lost_bytes: int
+    modified_at: float
+    """The Unix time at which the replica last changed the file."""
+
+
+@dataclass(frozen=True)
+class Loss:
     lost_bytes: int
     kept: dict[str, str]
     """For each file that could not be rolled back, the reason why. Such a file may still hold unsynced data."""
+    files: Sequence[LostFile] = field(default=(), compare=False)
 
 
 class _CannotRollBack(Exception):
@@ -109,7 +121,7 @@ def _roll_back(replay: Replay, directory: Path, record: Path, only_failed: bool)
         unexpected = File(unknown=replay.names.doubtful.get(path.name, NOT_CREATED))
         paths_by_file[entry if isinstance(entry, File) else unexpected].append(path)
     kept: dict[str, str] = {}
-    lost_bytes, rollbacks = 0, []
+    lost_files, rollbacks = [], []
     for file, paths in paths_by_file.items():
         if only_failed and not file.last_failure_at:
             continue
@@ -122,13 +134,14 @@ def _roll_back(replay: Replay, directory: Path, record: Path, only_failed: bool)
         if lost and file.synced:
             apply_changes([change for change in changes if change not in lost], file.synced)
             rollbacks.append((file.synced, paths[0]))
-            lost_bytes += sum(change.length or 0 for change in lost)
+            name = bytes(paths[0].relative_to(directory)).decode("utf-8", "replace")
+            lost_files.append(LostFile(name, sum(change.length or 0 for change in lost), paths[0].stat().st_mtime))
     for synced, path in rollbacks:
         mode = path.stat().st_mode
         path.chmod(mode | stat.S_IWUSR)
         copy_content(synced, path)
         path.chmod(mode)
-    return Loss(lost_bytes, kept)
+    return Loss(sum(file.lost_bytes for file in lost_files), kept, lost_files)
 
 
 def _verified_changes(file: File, paths: Sequence[Path], record: Path) -> list[FileChange]:

@@ -15,7 +15,7 @@ from rashomon.faults.restarts import Shutdown
 from rashomon.faults.targets import AUXILIARY
 from rashomon.harness.clusters.hosts.host import Host
 from rashomon.harness.clusters.waiting import wait_until
-from rashomon.harness.systems.death import Death, describe_death
+from rashomon.harness.systems.death import Death, describe_death, last_lines
 from rashomon.harness.systems.system import Place, System
 
 _READY_SECONDS = 20.0
@@ -43,6 +43,8 @@ class ReplicaSet:
         self._down_on_purpose: set[str] = set()
         self._dead: set[str] = set()
         """The replicas that are down because they exited unexpectedly."""
+        self._failing_to_start: set[str] = set()
+        """The replicas that crashed during their last start. Further attempts that end the same way are not reported."""
         self._may_exit: set[str] = set()
         """The replicas that a fault allows to exit."""
         self._unreported_deaths: list[Death] = []
@@ -99,7 +101,9 @@ class ReplicaSet:
 
     def status(self, replica: str) -> dict[str, Any] | None:
         options = self._options_at_start.get(replica, {})
-        if self.system.serves_clients(replica):
+        if self.host.is_preparing(replica):  # the client of an embedded database would respond anyway
+            status = None
+        elif self.system.serves_clients(replica):
             status = self.system.status(self.places[replica])
             if status is not None and options not in self._working_options:
                 self._working_options.append(options)
@@ -166,9 +170,11 @@ class ReplicaSet:
             try:
                 self.wait_until_ready(replica)
             except ClusterError:
-                self._notice_death(replica)
+                self._notice_death(replica, is_starting=True)
                 if not self.is_left_out(replica):
                     raise
+            else:
+                self._failing_to_start.discard(replica)
 
     def is_left_out(self, replica: str) -> bool:
         return self.host.real_disks is not None and self.host.real_disks.is_left_out(replica)
@@ -254,17 +260,36 @@ class ReplicaSet:
     def wait_until_ready(self, replica: str) -> None:
         """Wait until a replica is ready. Raises `ClusterError` if it exits.
 
-        A timeout is also an error, unless the system's replicas may depend on each other (`System.needs_others`).
+        A timeout is also an error, unless the system's replicas may depend on each other (`System.needs_others`). A
+        replica that responds while `prepare` is running, as an embedded database does, is ready when that script ends.
         """
 
-        def is_ready() -> bool:
-            if death := self._death_of(replica):
-                raise ClusterError(death.sentence, replica=replica)
-            return self.system.is_ready(self.places[replica])
+        def wait(condition: Callable[[], bool], seconds: float) -> bool:
+            def is_met() -> bool:
+                if death := self._death_of(replica):
+                    raise ClusterError(death.sentence, replica=replica)
+                return condition()
+
+            return wait_until(is_met, seconds)
+
+        def is_prepared() -> bool:
+            return not self.host.is_preparing(replica)
 
         seconds = _RESTART_SECONDS if self.system.needs_others else self.ready_seconds
-        if not wait_until(is_ready, seconds) and not self.system.needs_others:
-            raise ClusterError(f"{replica} did not respond within {seconds:.0f} s: see its log", replica=replica)
+        if not wait(lambda: self.system.is_ready(self.places[replica]), seconds):
+            if not self.system.needs_others:
+                raise ClusterError(f"{replica} did not respond within {seconds:.0f} s: see its log", replica=replica)
+        elif not is_prepared() and not wait(is_prepared, self.ready_seconds):
+            raise self.slow_preparation(replica)
+
+    def slow_preparation(self, replica: str) -> ClusterError:
+        """Return the error for a replica whose script `prepare` is still running after `ready_seconds`."""
+        log = last_lines(self.host.end_of_log(replica), self.system.quoted_lines)
+        return ClusterError(
+            f"`prepare` of {replica} did not end within {self.ready_seconds:g} s: fix the script, or raise `ready_seconds`"
+            + (f"; the log of {replica} ends with: {log}" if log else ""),
+            replica=replica,
+        )
 
     # Deaths
 
@@ -286,6 +311,7 @@ class ReplicaSet:
 
     def forget_deaths(self) -> None:
         self._unreported_deaths.clear()
+        self._failing_to_start.clear()
 
     def expect_shutdown(self) -> None:
         """Stop treating exits of replicas as unexpected, because the cluster is being shut down."""
@@ -300,7 +326,7 @@ class ReplicaSet:
         finally:
             self._changing.discard(replica)
 
-    def _notice_death(self, replica: str) -> None:
+    def _notice_death(self, replica: str, is_starting: bool = False) -> None:
         """If the replica has exited unexpectedly, record that for `deaths`. The caller must hold the replica's lock."""
         if replica in self._dead or replica in self._down_on_purpose or replica in self._changing:
             return
@@ -310,6 +336,10 @@ class ReplicaSet:
                 death = death._replace(by_fault=True, circumstance="during a fault")
             if self.host.real_disks is not None:
                 death = self.host.real_disks.after_exit(death)
+            if is_starting and not (death.doubt or death.by_fault):
+                if replica in self._failing_to_start:
+                    return
+                self._failing_to_start.add(replica)
             self._unreported_deaths.append(death)
 
     def _death_of(self, replica: str) -> Death | None:
@@ -321,4 +351,6 @@ class ReplicaSet:
         if self._options_at_start.get(replica, {}) not in self._working_options:
             death = death._replace(doubt=death.doubt or _UNTESTED_OPTIONS)
         hint = system.hint_for_death(self.places[replica], code, death.reason)
+        if code and self.host.real_disks is not None:
+            hint += self.host.real_disks.hint_for_exit(replica)
         return death._replace(reason=death.reason + hint)

@@ -1,8 +1,9 @@
 """Waits for every replica to recover after all faults are healed, for a case that requires `all_replicas_recover`.
 
 A replica has recovered when it serves an operation, redirects a client to the leader, or rejects an operation as a healthy
-standby does. If the harness routes all clients to the leader, or the workload has no final reads, it is enough that the
-replica reports its status.
+standby does. If clients use only the leader or a fixed other replica, or the workload has no final reads, it is enough
+that the replica reports its status. Such a response does not show that a standby still replicates, so the replicas that
+have received disk errors since their last start are recorded too.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.faults.real_disks import real_disks_of
 from rashomon.harness.checkers.liveness import observation
 from rashomon.harness.checkers.requirements.recovery import REPLICAS_AWAITED
 from rashomon.harness.engine.clients import Clients
@@ -32,6 +34,8 @@ class ReplicaRecovery:
         self._cluster = cluster
         self._clients = clients
         self._uses_only_leader = uses_only_leader
+        serving: Sequence[str] = getattr(cluster, "serving_replicas", cluster.replicas)
+        self._awaited = [name for name in serving if not cluster.changes_members or name in cluster.known_members]
         finals = [] if uses_only_leader else workload.final_operations(clients.used_keys(), clients.present_replicas)
         self._probe = finals[0].operation if finals else None
 
@@ -39,12 +43,12 @@ class ReplicaRecovery:
         """Record which replicas did not recover. Nothing is recorded if `tick` ends the run early."""
         runtime, seconds = self._clients.runtime, self._spec.recovery_seconds
         since, deadline = history.now(), runtime.now() + seconds
-        missing = self._missing(self._clients.present_replicas)
+        missing = self._missing(self._awaited)
         while missing and (left := deadline - runtime.now()) > 0:
             if not tick(left):
                 return
             for replica in missing:
-                if self._probe is not None:
+                if self._probe is not None and replica in self._clients.present_replicas:
                     self._clients.wait_for_replicas([FinalOperation(self._probe, replica)], [replica], _ROUND_SECONDS)
             if missing := self._missing(missing):
                 runtime.wait(_ROUND_SECONDS, None, tick)
@@ -52,6 +56,10 @@ class ReplicaRecovery:
         event = observation(
             REPLICAS_AWAITED, text if missing else "all replicas recovered", missing, self._doubt(missing)
         )
+        if not self._spec.cluster_kind.is_deterministic:  # a stored simulated run must replay line by line
+            event["awaited"] = self._awaited
+        if (disks := real_disks_of(self._cluster)) is not None:
+            event["disk_errors"] = list(filter(disks.has_errors_since_start, self._awaited))
         history.append({**event, "since": since})
 
     def _missing(self, replicas: Sequence[str]) -> list[str]:
@@ -63,7 +71,8 @@ class ReplicaRecovery:
             return True
         if self._uses_only_leader:
             return role_of(self._cluster, replica) is not None
-        if self._probe is None and not activity.was_contacted_after_healing(replica):
+        is_probed = self._probe is not None and replica in self._clients.present_replicas
+        if not is_probed and not activity.was_contacted_after_healing(replica):
             with suppress(ClusterError):
                 return self._cluster.state(replica) == "up" and self._cluster.status(replica) is not None
         return False

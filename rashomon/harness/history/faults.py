@@ -129,19 +129,34 @@ def find_injections(history: Iterable[Event]) -> list[RecordedInjection]:
             _add_packets(injection, event.get("packets"))
     injections = list(by_number.values())
     for injection in injections:
-        if injection.proof == "unverified" and injection.packets and not _shares_links(injection, injections):
-            injection.proof = "verified"  # no other fault could have affected these packets
+        if injection.proof == "unverified" and _has_own_packets(injection, injections):
+            injection.proof = "verified"
     return injections
 
 
-def _shares_links(injection: RecordedInjection, injections: Iterable[RecordedInjection]) -> bool:
-    """Return whether another fault was active at the same time on a link where this injection affected packets."""
-    return any(
-        not set(injection.packets or ()).isdisjoint(other.links)
-        and other.begun_at < (injection.healed_at or math.inf)
-        and injection.begun_at < (other.healed_at or math.inf)
+def _has_own_packets(injection: RecordedInjection, injections: Iterable[RecordedInjection]) -> bool:
+    """Return whether the injection affected packets that no other fault can account for.
+
+    Each fault counts all packets that were affected on its links while it was active, whichever fault affected them.
+    """
+    if not injection.packets:
+        return False
+    overlapping = [
+        other
         for other in injections
         if other is not injection
+        and other.begun_at < (injection.healed_at or math.inf)
+        and injection.begun_at < (other.healed_at or math.inf)
+    ]
+
+    def counted_by_others(link: str, effect: str) -> float:
+        sharing = (other.packets for other in overlapping if link in other.links)
+        return sum(math.inf if packets is None else packets.get(link, {}).get(effect, 0) for packets in sharing)
+
+    return any(
+        count > counted_by_others(link, effect)
+        for link, counts in injection.packets.items()
+        for effect, count in counts.items()
     )
 
 

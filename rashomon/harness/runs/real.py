@@ -17,6 +17,7 @@ from rashomon.harness.checkers.client_observations import requests_sent, shared_
 from rashomon.harness.checkers.invariants import BROKEN_INVARIANT, INVARIANTS_KEPT
 from rashomon.harness.checkers.liveness import STALL_IN_LOGS, observation
 from rashomon.harness.clusters.cluster import RealCluster
+from rashomon.harness.clusters.disks.async_io import AsyncIoLimits
 from rashomon.harness.clusters.process_ids import allow_open_files
 from rashomon.harness.engine.monitor import (
     Leaders,
@@ -101,6 +102,8 @@ class RealRun:
         system.expects_disk_faults = any(fault_traits(name).intercepts_disk_calls for name in spec.allowed_faults)
         allow_open_files(_max_open_files(spec.replicas, spec.clients.concurrency))
         cluster = self._create(spec.cluster, spec.replicas, system)
+        if (disks := cluster.host.real_disks) is not None:
+            disks.async_io = AsyncIoLimits.of_faults(spec.allowed_faults, spec.loses_power)
         if system.runs_scripts:
             cluster.scripts.interrupt = self.interrupt
         with cluster:
@@ -172,7 +175,7 @@ class RealRun:
                 phases.run(triggered_streams(spec, cluster, history))
             callers_observer.stop()  # the following probes are not part of the workload
             with suppress(NetworkError):  # the network has failed, and the run will be marked as tainted
-                if (requests := cluster.max_requests()) is not None:
+                if not system.is_embedded and (requests := cluster.max_requests()) is not None:
                     history.append(requests_sent(requests))
                 if system.has_own_client and self._should_probe_clients(phases, watch):
                     for event in probe_clients(cluster, functions_of(spec.workload.name), spec.clients.timeout_seconds):

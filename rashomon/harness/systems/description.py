@@ -17,6 +17,10 @@ from rashomon.harness.systems.survived_faults import parse_survived_faults
 from rashomon.harness.yaml_document import Document, validation_error
 from rashomon.node.registry import unknown_name
 
+_PLACEHOLDER_SCRIPT = re.compile(r"(exec +)?(sleep +[\w.]+|tail +-f +/dev/null)")
+"""Matches a script that only waits, such as `exec sleep infinity`."""
+_MODEL_METHODS = ("model_dump", "model_validate")
+"""The prefixes that pydantic does not allow in the name of a field."""
 _ADDRESS = re.compile(r"([\w.-]+|\[[\w.:%]+\])(:\d{1,5})?")
 HTTP_ARGUMENTS = ("key", "value", "old", "new")
 _OPERATIONS_WITHOUT_KEY = ("role", "echo", "generate")
@@ -251,9 +255,9 @@ class Description(BaseModel):
     )
     prepare: str = Field(
         default="",
-        description="A shell script that initializes a replica's directory while it is still empty, before `run`. Use it to "
-        "create configuration files or an empty database. In a simulated power loss, its files count as synced. Allowed "
-        "only with `run`.",
+        description="A shell script that initializes a replica's empty directory before `run`, at the first start and after "
+        "a wipe. Use it to create configuration files or an empty database. The workload starts after it has ended on every "
+        "replica. In a simulated power loss, its files count as synced. Allowed only with `run`.",
     )
     assemble: str = Field(
         default="",
@@ -319,6 +323,12 @@ class Description(BaseModel):
         """Whether the replicas are local processes that the description's scripts start."""
         return bool(self.run or self.kinds)
 
+    @property
+    def is_embedded(self) -> bool:
+        """Whether the replica is a mere placeholder, because the database runs in the process of its client."""
+        script = re.sub("#.*", "", self.run).strip() if isinstance(self.run, str) else ""
+        return bool(self.client and _PLACEHOLDER_SCRIPT.fullmatch(script))
+
     @model_validator(mode="after")
     def _has_one_client(self) -> Description:
         if bool(self.client) == (self.http is not None):
@@ -337,6 +347,15 @@ class Description(BaseModel):
     def _has_known_faults(cls, survives: list[Any]) -> list[Any]:
         parse_survived_faults(survives)
         return survives
+
+    @field_validator("options")
+    @classmethod
+    def _has_usable_option_names(cls, options: dict[str, Any]) -> dict[str, Any]:
+        for name in options:
+            is_taken = name.startswith("model_") and (hasattr(BaseModel, name) or name.startswith(_MODEL_METHODS))
+            if is_taken or name.startswith("_") or name == "Config":
+                raise validation_error(f"the name {name!r} is reserved: rename this option", name)
+        return options
 
     @field_validator("levels")
     @classmethod

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from functools import lru_cache
 from pathlib import Path
 from typing import Any
@@ -74,7 +75,9 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
         sentence = f"each replica runs in its own directory, which has no {program}. Did you mean $HERE/{program}?"
         raise document.error(sentence, ("run",))
     fields: dict[str, Any] = {option: (type(default), default) for option, default in description.options.items()}
-    options = create_model("Options", __base__=SystemOptions, **fields)
+    with warnings.catch_warnings():  # names such as `schema` and `json` shadow only deprecated methods of pydantic
+        warnings.simplefilter("ignore", UserWarning)
+        options = create_model("Options", __base__=SystemOptions, **fields)
     members: dict[str, Any] = {"path": path, "description": description, "methods": methods, "Options": options}
     members["client_class"] = client
     members["replicas"] = len(description.replicas or description.addresses) or None
@@ -82,6 +85,7 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     members["has_program_clocks"] = members["records_syncs"] = members["can_be_watched"] = description.starts_replicas
     members["runs_scripts"], members["cluster_scripts"] = description.starts_replicas, description.cluster_scripts
     members["survived_faults"] = parse_survived_faults(description.survives)
+    members["is_embedded"] = description.is_embedded
     members["needs_docker"] = bool(description.compose)
     if description.kinds:
         members["default_parts"] = {name: kind.replicas for name, kind in description.kinds.items()}

@@ -156,6 +156,8 @@ class System(ABC):
     """Whether the role in a replica's status comes from the `role` method of the system's client. That method may be
     wrong, so the harness checks the reported roles for plausibility.
     """
+    is_embedded: ClassVar[bool] = False
+    """Whether the system is a database that runs in the process of its client, so that replicas receive no requests."""
     needs_client_check: ClassVar[bool] = True
     """Whether a client with a `client_interface` must pass `rashomon check-client` before its first campaign."""
     can_be_watched: ClassVar[bool] = True

@@ -3,15 +3,21 @@
 After healing, `engine.replica_recovery` waits for every replica and records the replicas that did not recover::
 
     {"type": "info", "process": "harness", "f": "replicas awaited", "value": "n3 did not respond normally within 60 s",
-     "replicas": ["n3"], "since": 20412000000}
+     "replicas": ["n3"], "since": 20412000000, "awaited": ["n1", "n2", "n3"], "disk_errors": ["n2"]}
+
+`disk_errors` lists the replicas that have received disk errors since their last start. Only local clusters record it,
+and only real clusters record `awaited`.
 """
 
 from __future__ import annotations
 
-from rashomon.harness.checkers.calls import read_calls
+from collections.abc import Sequence
+
+from rashomon.harness.checkers.calls import ClientCall, read_calls
 from rashomon.harness.checkers.describe import seconds
 from rashomon.harness.checkers.downtime import describe_fault
 from rashomon.harness.checkers.requirements.assessment import CLIENT_BUG, Assessment, ObservedRun, most_common_error
+from rashomon.harness.history.events import Event
 
 REPLICAS_AWAITED = "replicas awaited"
 NOT_RECOVERED = "replica not recovered"
@@ -25,9 +31,9 @@ def assess_recovery(run: ObservedRun) -> Assessment:
     if event is None:
         return Assessment("unknown", "the run has no final reads, because it is a scenario, ended early, or stalled")
     replicas, since, time = list(event["replicas"]), int(event["since"]), int(event["time"])
+    calls = list(read_calls(run.history, run.options, with_final_reads=True))
     if not replicas:
-        return Assessment("valid", "all replicas recovered")
-    calls = read_calls(run.history, run.options, with_final_reads=True)
+        return _assess_responding(run, calls, event)
     failures = [call for call in calls if call.replica in replicas and since <= call.ended <= time and call.error]
     if any(call.hit_client_bug for call in failures):
         return Assessment("unknown", f"{event['value']}, but {CLIENT_BUG}")
@@ -41,6 +47,31 @@ def assess_recovery(run: ObservedRun) -> Assessment:
         most_common_error(failures),
     ]
     return run.violation(NOT_RECOVERED, lines, failures[-1:], time, None)
+
+
+def _assess_responding(run: ObservedRun, calls: Sequence[ClientCall], event: Event) -> Assessment:
+    """Assess a run in which every replica responded. A standby may respond although its replication has ended."""
+    last_served = {call.replica: call.called for call in calls if call.succeeded}
+
+    def has_served(replica: str) -> bool:
+        healed_at = max((fault.ended or 0 for fault in run.faults if replica in fault.replicas), default=0)
+        return last_served.get(replica, -1) >= healed_at
+
+    if doubtful := [replica for replica in event.get("disk_errors", ()) if not has_served(replica)]:
+        return Assessment(
+            "unknown",
+            f"{_only_responding(doubtful)}. A standby can stop replicating at a disk error and still respond: after the "
+            f"disk fault, kill the leader so that a standby has to take over, or kill {' and '.join(doubtful)} to test "
+            "a restart",
+        )
+    if "awaited" not in event:
+        return Assessment("valid", "all replicas respond again")
+    standbys = [replica for replica in event["awaited"] if not has_served(replica)]
+    return Assessment("valid", _only_responding(standbys) if standbys else "all replicas recovered")
+
+
+def _only_responding(replicas: Sequence[str]) -> str:
+    return f"{' and '.join(replicas)} respond{'s' * (len(replicas) == 1)}, but served no operation after the faults"
 
 
 def _doubt(run: ObservedRun, since: int, time: int) -> str | None:

@@ -7,7 +7,8 @@ import shutil
 import threading
 import time
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -15,11 +16,13 @@ from rashomon.faults.cluster import HEALTHY_DISK, ClusterError, DiskState
 from rashomon.faults.real_disks import DamagedFile, DiskCalls, FileDamage
 from rashomon.harness.clusters import power
 from rashomon.harness.clusters.call_connection import CallConnection
+from rashomon.harness.clusters.disks.async_io import AsyncIoLimits
 from rashomon.harness.clusters.disks.damage import damage_file
 from rashomon.harness.systems.death import Death
 from rashomon.harness.systems.redact import redact
 from rashomon.node.synced import lose_unsynced
 
+_MAX_LISTED = 5
 _EXIT_SECONDS = 5.0
 """How long after a disk fault an exit is still attributed to that fault. A program may take a while to shut down."""
 
@@ -37,6 +40,8 @@ class _ReplicaDisk:
     """How many of `calls.failed_syncs` have already lost their data."""
     changed_at: float = -math.inf
     """When a disk fault last began or ended for the replica's current processes, on the monotonic clock."""
+    lost_files: Sequence[power.LostFile] = ()
+    """The files that the last power loss rolled back."""
     damaged_file: str = ""
     is_left_out: bool = False
     files_lock: threading.RLock = field(default_factory=threading.RLock)
@@ -49,6 +54,11 @@ class LocalDisks:
     def __init__(self) -> None:
         self.server: CallConnection | None = None
         """The call server, if it intercepts the replicas' writes and syncs."""
+        self.async_io = AsyncIoLimits()
+        self.workload_began_at = -math.inf
+        """The Unix time at which the cluster was ready for the workload."""
+        self._startup_files: set[str] = set()
+        """The files that lost data in a power loss and were last written before the workload began, such as `n1/id`."""
         self._disks: dict[str, _ReplicaDisk] = {}
         self._requesting = threading.Lock()
         self._kept: dict[str, str] = {}
@@ -90,6 +100,14 @@ class LocalDisks:
             return death._replace(doubt="it may have reacted late to an injected disk error")
         return death
 
+    def hint_for_exit(self, replica: str) -> str:
+        """Return a hint to append to an error message if the replica was denied asynchronous I/O just before it failed."""
+        if (disk := self._disks.get(replica)) is None:
+            return ""
+        with suppress(OSError, ClusterError):
+            return self.async_io.hint(replica, disk.record, self.server)
+        return ""
+
     # Failing and slow calls
 
     def set_state(self, replica: str, state: DiskState) -> None:
@@ -104,6 +122,9 @@ class LocalDisks:
             self._request(replica)
         return self._disks[replica].calls
 
+    def has_errors_since_start(self, replica: str) -> bool:
+        return self.calls(replica).errors > self._disks[replica].calls_at_start.errors
+
     def _request(self, replica: str, **settings: object) -> None:
         assert self.server is not None
         with self._requesting:
@@ -113,14 +134,21 @@ class LocalDisks:
     # Lost data
 
     def lose_unsynced(self, replica: str) -> int:
-        self._lost_bytes.append(lost_bytes := self._roll_back(replica, only_failed=False))
-        return lost_bytes
+        loss = self._roll_back(replica, only_failed=False)
+        self._lost_bytes.append(loss.lost_bytes)
+        self._disks[replica].lost_files = loss.files
+        early = [file for file in loss.files if file.modified_at < self.workload_began_at]
+        self._startup_files.update(f"{replica}/{file.name}" for file in early)
+        return loss.lost_bytes
+
+    def lost_bytes_by_file(self, replica: str) -> dict[str, int]:
+        return {redact(file.name): file.lost_bytes for file in self._disks[replica].lost_files}
 
     def _drop_failed_writes(self, replica: str) -> None:
         if self.calls(replica).failed_syncs > self._disks[replica].dropped_syncs:
-            self._dropped_bytes[replica] += self._roll_back(replica, only_failed=True)
+            self._dropped_bytes[replica] += self._roll_back(replica, only_failed=True).lost_bytes
 
-    def _roll_back(self, replica: str, only_failed: bool) -> int:
+    def _roll_back(self, replica: str, only_failed: bool) -> power.Loss:
         disk = self._disks[replica]
         with disk.files_lock:
             disk.dropped_syncs = self.calls(replica).failed_syncs
@@ -132,7 +160,7 @@ class LocalDisks:
             except (OSError, ClusterError) as error:
                 raise ClusterError(f"cannot discard the unsynced writes of {replica}: {error}") from error
         self._kept.update({f"{replica}/{name}": reason for name, reason in loss.kept.items()})
-        return loss.lost_bytes
+        return loss
 
     # Damaged files
 
@@ -142,8 +170,8 @@ class LocalDisks:
             self._drop_failed_writes(replica)  # the trace would not match the damaged file
             try:
                 damaged = damage_file(disk.directory, damage, disk.spared)
-            except (OSError, ClusterError) as error:
-                raise ClusterError(f"cannot damage {replica}: {error}", replica=replica) from error
+            except OSError as error:
+                raise ClusterError(str(error), replica=replica) from error
         disk.damaged_file, disk.is_left_out = damaged.file, False
         return damaged
 
@@ -163,6 +191,13 @@ class LocalDisks:
                 f"no power loss in this run discarded a single byte: there was no unsynced data in {files} "
                 "at the time of the kills"
             )
+        if early := sorted(self._startup_files):
+            more = f" and {len(early) - _MAX_LISTED} more" if len(early) > _MAX_LISTED else ""
+            notes.append(
+                f"a power loss discarded data that was written before the workload began and never synced: "
+                f"{redact(', '.join(early[:_MAX_LISTED]))}{more}. Linux stores such data after about 30 s. To test a "
+                "replica that has run for longer, create these files in `prepare`, whose files count as synced"
+            )
         if dropped := [f"{count:,} bytes on {replica}" for replica, count in sorted(self._dropped_bytes.items())]:
             notes.append(f"the data of failed syncs was dropped before a restart: {', '.join(dropped)}")
         if untested := [
@@ -174,7 +209,7 @@ class LocalDisks:
             )
         if unaware := [name for name, disk in self._disks.items() if disk.damaged_file and not disk.is_left_out]:
             notes.append(
-                f"{', '.join(unaware)} kept running with a damaged file; a value that the client cannot parse may be "
+                f"{', '.join(unaware)} did not exit after `corrupt`; a value that the client cannot parse may be "
                 "corrupted data, which counts as a violation if the client returns it as text"
             )
         names_by_reason: dict[str, list[str]] = {}

@@ -94,6 +94,10 @@ class Host(ABC):
     def state(self, replica: str) -> ReplicaState:
         """Measure and return the current state of the replica."""
 
+    def is_preparing(self, replica: str) -> bool:
+        """Return whether the replica's script `prepare` has yet to succeed."""
+        return False
+
     def request_shutdown(self, replica: str, number: signal.Signals) -> bool:
         """Send a signal to the replica's programs, without waiting. Returns False if they have not started yet."""
         raise ClusterError(f"this cluster cannot send a signal to {replica}")

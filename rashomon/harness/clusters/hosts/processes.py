@@ -19,7 +19,7 @@ from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.local import LocalDisks
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.script_process import ScriptProcess
-from rashomon.harness.clusters.programs.inside import WRITES_INTERCEPTED
+from rashomon.harness.clusters.programs.inside import PREPARED_ELSEWHERE, PREPARING, WRITES_INTERCEPTED
 from rashomon.harness.clusters.programs.wire import ECHO_PORT
 from rashomon.harness.clusters.shifted_clocks import ShiftedClocks, why_no_clock_shifts
 from rashomon.harness.systems.death import last_output_of
@@ -74,6 +74,9 @@ class Processes(Host):
         programs = system.programs_at(place)
         if not (directory := self._children.directory / place.replica).exists():
             directory.mkdir()
+        is_new = not any(directory.iterdir()) and not Path(PREPARED_ELSEWHERE.format(directory)).exists()
+        if self._enter and programs.prepare and is_new:
+            Path(PREPARING.format(directory)).touch()
         if self._server is None:
             self._start_call_server(system)
         self._disks.before_start(place.replica, directory, programs.record, system.harness_files)
@@ -108,6 +111,9 @@ class Processes(Host):
 
     def state(self, replica: str) -> ReplicaState:
         return self._children.state(replica)
+
+    def is_preparing(self, replica: str) -> bool:
+        return Path(PREPARING.format(self._children.directory / replica)).exists()
 
     def request_shutdown(self, replica: str, number: signal.Signals) -> bool:
         if (child := self._running(replica)) is None:
@@ -163,6 +169,8 @@ class Processes(Host):
         before = _size_bytes(directory)
         shutil.rmtree(directory, ignore_errors=True)
         shutil.rmtree(directory.with_name(f"{replica}.tmp"), ignore_errors=True)  # `Place.temporary`
+        for marker in (PREPARING, PREPARED_ELSEWHERE):
+            Path(marker.format(directory)).unlink(missing_ok=True)
         self._disks.after_erasing(replica)
         return WipeResult(before, _size_bytes(directory))
 

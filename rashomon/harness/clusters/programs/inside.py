@@ -20,7 +20,8 @@ This file runs as a script and imports only the standard library. Its argument i
     folder          the working directory
     user            the user that runs the programs; empty for the current user. Another user may be unable to enter
                     the parents of the working directory, so the working directory is mounted on /mnt
-    prepare         a shell script that initializes an empty working directory; may be empty
+    prepare         a shell script that initializes the working directory. It runs if the harness has created the marker
+                    file `PREPARING`, which is removed when the script has succeeded
     run             the command of each program, by name. The member is down as soon as any program exits
     temporary       the directory that the programs see as `/tmp`. They also get a private `/dev/shm`, which is discarded
                     when they exit. If empty, they use the machine's `/tmp` and `/dev/shm`
@@ -59,6 +60,10 @@ _SIOCGIFADDR = 0x8915
 _SIGNALS = {signal.SIGTERM, signal.SIGTSTP, signal.SIGCONT, signal.SIGCHLD, signal.SIGUSR1}
 PREPARE_FAILED = 70
 """The exit code if the script `prepare` fails."""
+PREPARING = "{}.unfinished"
+"""Given a working directory, the path of the file that exists until `prepare` has succeeded there."""
+PREPARED_ELSEWHERE = "{}.prepared"
+"""Given a working directory, the path of the file that says that `prepare` has succeeded and left the directory empty."""
 CANNOT_START = 127
 """The exit code if a program cannot be started. Shells use the same code."""
 
@@ -107,7 +112,6 @@ STRACE = [
 ]
 WRITES_INTERCEPTED = "RASHOMON_WRITES_INTERCEPTED"
 """This variable is set if writes go to the call server. Its seccomp filter would hide them from strace's own filter."""
-_LAST_CALLS_BYTES = 4096
 _END_STRACE = '"$@"; echo $? > "$0"; kill -KILL $PPID'
 """A shell script that runs a program, saves its exit code, and then kills strace. Otherwise strace would keep running,
 and the replica would count as up, until all children of the program have exited.
@@ -281,18 +285,18 @@ def run_programs(config: dict[str, Any], lifeline: int) -> NoReturn:
         started.append(process)
         return process.pid
 
-    unfinished = Path(f"{config['folder']}.unfinished")
-    if config["prepare"] and (unfinished.exists() or not any(Path(directory).iterdir())):
+    unfinished = Path(PREPARING.format(config["folder"]))
+    if config["prepare"] and unfinished.exists():
         _empty(Path(directory))  # a kill during an earlier `prepare` may have left partial files
-        unfinished.touch()
         _, status = os.waitpid(start(["sh", "-euc", config["prepare"]]), 0)
         if status:
             print(f"`prepare` ended with exit code {_exit_code(status)}", file=sys.stderr, flush=True)
             os._exit(PREPARE_FAILED)
+        if not any(Path(directory).iterdir()):
+            Path(PREPARED_ELSEWHERE.format(config["folder"])).touch()
         unfinished.unlink()
     names: dict[int, str] = {}
     exit_files: dict[int, int] = {}
-    traces: dict[int, int] = {}
     if config["record"]:
         _begin_record(Path(config["record"]), directory)
     for number, (name, command) in enumerate(config["run"].items()):
@@ -302,7 +306,6 @@ def run_programs(config: dict[str, Any], lifeline: int) -> NoReturn:
             if WRITES_INTERCEPTED in os.environ:
                 tracing.remove("--seccomp-bpf")
             exit_files[pid := start([*tracing, *command], (calls, code))] = code
-            traces[pid] = calls
         else:
             pid = start(command)
         names[pid] = name
@@ -326,24 +329,10 @@ def run_programs(config: dict[str, Any], lifeline: int) -> NoReturn:
                         break
                     if pid in names:
                         code = int((pid in exit_files and os.pread(exit_files[pid], 9, 0)) or _exit_code(status))
-                        if code and pid in traces:
-                            _mention_disabled_call(traces[pid])
                         if len(names) > 1:
                             print(f"{names[pid]} ended: exit code {code}", file=sys.stderr, flush=True)
                         if not (stopping := stopping - {pid}):
                             os._exit(code)
-
-
-def _mention_disabled_call(trace: int) -> None:
-    """Print a hint to the log if one of the last system calls of a failed program was asynchronous I/O, which strace is
-    configured to reject.
-    """
-    last_calls = os.pread(trace, _LAST_CALLS_BYTES, max(0, os.fstat(trace).st_size - _LAST_CALLS_BYTES))
-    if re.search(rb"ENOSYS [^\n]*\(INJECTED\)\n", last_calls):
-        hint = (
-            "`power: true` disables io_uring and Linux AIO: if the program needs them, configure it to use ordinary I/O"
-        )
-        print(hint, file=sys.stderr, flush=True)
 
 
 def _begin_record(record: Path, directory: str) -> None:

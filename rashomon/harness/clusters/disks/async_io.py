@@ -1,0 +1,57 @@
+"""Explains the exit of a program that needs asynchronous I/O, which some faults disable for the whole run."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Collection, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from rashomon.harness.clusters.call_connection import CallConnection
+from rashomon.harness.fault_catalog import fault_traits
+
+_LAST_CALLS_BYTES = 4096
+_REFUSED_CALL = re.compile(rb"ENOSYS [^\n]*\(INJECTED\)\n")
+_RECENT_SECONDS = 3.0
+"""A program that keeps running for this long after a refused call is assumed to have fallen back to ordinary I/O."""
+
+
+class AsyncIoLimits(NamedTuple):
+    """The faults of a run that disable asynchronous I/O, as a campaign names them."""
+
+    tracing: Sequence[str] = ()
+    """The faults that need strace, which disables io_uring and Linux AIO."""
+    intercepting: Sequence[str] = ()
+    """The faults that need the call server, which disables io_uring."""
+
+    @classmethod
+    def of_faults(cls, faults: Collection[str], loses_power: bool) -> AsyncIoLimits:
+        tracing = [name for name in sorted(faults) if fault_traits(name).needs_sync_tracing]
+        intercepting = [name for name in sorted(faults) if fault_traits(name).intercepts_disk_calls]
+        return cls(["power: true", *tracing] if loses_power else tracing, intercepting)
+
+    def hint(self, replica: str, record: Path | None, server: CallConnection | None) -> str:
+        """Return text to append to the error of a replica that has just failed, or an empty string if none of its last
+        system calls was refused. `record` is its trace directory.
+        """
+        if record is not None and any(map(_ends_with_refusal, record.glob("*.calls"))):
+            return _describe("io_uring and Linux AIO are", self.tracing)
+        seconds = server.request("refusal", replica=replica) if server else None
+        return _describe("io_uring is", self.intercepting) if seconds is not None and seconds < _RECENT_SECONDS else ""
+
+
+def _ends_with_refusal(trace: Path) -> bool:
+    if trace.with_suffix(".exit").read_bytes().strip() in (b"", b"0"):  # this program of the replica has not failed
+        return False
+    with trace.open("rb") as file:
+        file.seek(max(0, file.seek(0, os.SEEK_END) - _LAST_CALLS_BYTES))
+        return _REFUSED_CALL.search(file.read()) is not None
+
+
+def _describe(interfaces: str, faults: Sequence[str]) -> str:
+    names = " and ".join(f"`{name}`" for name in faults) or "the disk faults"
+    return (
+        f"; it tried asynchronous I/O, but {interfaces} disabled for {names}: configure the program to use ordinary I/O, "
+        f"or test it without {names}"
+    )
