@@ -783,6 +783,8 @@ def test_a_bug_found_by_the_client_check_is_reported_immediately_until_the_files
         (RunFailed("n1 crashed: no peers"), True),
         (RunFailed("n1 crashed: exit code 126; last output: Permission denied"), False),
         (checked("RuntimeError: status 503"), True),
+        (checked("TimeoutError: timed out"), True),
+        (checked("RuntimeError: status 400: invalid key"), False),
         (checked("KeyError (client.py:9): 'balanse'", True), False),
         (checked(), False),
     ],
@@ -799,7 +801,16 @@ def test_the_client_check_says_that_it_uses_a_single_replica(
     monkeypatch.setattr(checked_clients, "state_directory", lambda: tmp_path)
     (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
     check_client.check_client(console(), str(tmp_path / "mine.yaml"), tmp_path, threading.Event())
-    assert ("starts a single replica, with $COUNT = 1" in " ".join(capsys.readouterr().out.split())) == is_reported
+    output = " ".join(capsys.readouterr().out.split())
+    assert ("starts a single replica, with $COUNT = 1" in output) == is_reported
+    assert ("Keys contain dots" in output) == ("status 400" in str(result))
+
+
+def test_the_client_check_prints_no_failover_time(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    check_client._print_result(console(), parse_results(tmp_path, checked(failover="0.6 s after partition #5 of n1")))
+    output = capsys.readouterr().out
+    assert "valid" in output
+    assert "partition #5" not in output
 
 
 @pytest.mark.parametrize(

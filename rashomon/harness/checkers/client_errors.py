@@ -131,7 +131,8 @@ class ClientErrors(Checker):
             sentence = (
                 f"operations succeeded while no replica was reachable ({without_replica:,} of them). Either the client "
                 "produces results itself, from a cache or by suppressing errors, or it does not connect to its `host`. Make "
-                "every method send a request to that replica"
+                "every method send a request to that replica. An embedded database needs `run: exec sleep infinity` and "
+                "`faults: none`"
             )
             return CheckResult(self.name, "unknown", sentence)
         valid = CheckResult(self.name, "valid", "no client bug was observed while no fault was active")

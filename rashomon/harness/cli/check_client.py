@@ -116,8 +116,8 @@ def check_new_clients(
 def _print_result(out: Console, result: RunResult) -> None:
     sentence = None if result.interrupted else describe_unusable_operation(result) or describe_client_bug(result)
     if sentence is None:
-        # Omit warnings about outages, which this check causes on purpose.
-        print_verdict(out, replace(result, caveats=[]))
+        # Omit warnings about outages, which this check causes on purpose. A single replica cannot fail over.
+        print_verdict(out, replace(result, caveats=[], failover=None))
         return
     print_indented(out, f"  [bold red]the client failed its check[/]: {escape(sentence)}", "    ")
     findings = result.findings

@@ -1,7 +1,7 @@
 """Looks for bugs in the client of an external system, so that they are not blamed on the system.
 
 The check runs a single replica while the clients' connections are reset, delayed and refused. The replica is never
-stopped, so a violation usually points to a bug in the client.
+stopped, so a violation usually points to a bug in the client. An embedded database has no connections, and gets no faults.
 """
 
 from __future__ import annotations
@@ -36,12 +36,17 @@ from rashomon.harness.spec import Named, RunSpec
 from rashomon.harness.systems.by_name import make_system
 
 _CAMPAIGN = Path(__file__).with_name("client_check.yaml")
+_EMBEDDED_CAMPAIGN = _CAMPAIGN.with_name("client_check_embedded.yaml")
 _CANNOT_RUN = re.compile(r"exit code 12[67]\b")
 """Matches the exit codes with which a shell reports that it cannot find or execute a program."""
 
 _SINGLE_REPLICA_HINT = (
     "This check starts a single replica, with $COUNT = 1 and $REPLICAS = n1. If your replica waits for peers, make its scripts "
     "handle this case: `if [ $COUNT = 1 ]; then exec my-server --single; fi`"
+)
+_REJECTED_HINT = (
+    "The replica is running, but the operation ends with this error every time. Compare the request with the system's API, "
+    "and read logs/n1.log. Keys contain dots, as in `k5.0`: if the system does not allow that, encode them in a client class."
 )
 
 
@@ -121,7 +126,8 @@ class ClientCheck:
         """
         stated = None if workload is None else {name: workload.options[name] for name in workload.stated}
         workloads = None if workload is None else [{workload.name: stated}]
-        (case,) = load_campaign(_CAMPAIGN, Overrides(systems=[system], workloads=workloads))
+        campaign = _EMBEDDED_CAMPAIGN if make_system(system).is_embedded else _CAMPAIGN
+        (case,) = load_campaign(campaign, Overrides(systems=[system], workloads=workloads))
         outcome, directory = self.run_case("checking the client", case)
         is_slow = isinstance(outcome, RunResult) and not outcome.operations.ok and _has_timed_out(outcome)
         if is_slow and timeout_seconds > case.clients.timeout_seconds and not self.interrupt.is_set():
@@ -202,8 +208,11 @@ def _hint(result: RunResult, case: RunSpec) -> str | None:
     error = next((error for error in result.client_errors if not functions[error.f].ok), None)
     if error is None or error.typical.process_ended:
         return None
-    if not error.while_connecting or error.typical.suggests_missing_replicas:
+    if error.typical.suggests_missing_replicas:
         return _SINGLE_REPLICA_HINT
+    if not error.while_connecting:
+        is_silent = error.typical.is_network_error or error.typical.is_timeout
+        return _SINGLE_REPLICA_HINT if is_silent and error.typical.http_status is None else _REJECTED_HINT
     if error.typical.is_timeout:
         return (
             f"`connect` did not finish within {case.clients.timeout_seconds:g} s while {case.clients.concurrency} clients "
