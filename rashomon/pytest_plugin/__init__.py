@@ -139,7 +139,6 @@ class _VerdictGuard:
     @pytest.hookimpl(trylast=True)
     def pytest_runtest_call(self, item: pytest.Item) -> None:
         """Fail a test with the `campaign` marker that ignored its case. This is called only if the test's code passed."""
-        __tracebackhide__ = True
         if item.get_closest_marker("campaign") is None:
             return
         if (case := getattr(item, "funcargs", {}).get("rashomon_case")) is None:

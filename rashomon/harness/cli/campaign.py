@@ -10,6 +10,7 @@ from rich.console import Console
 from rich.markup import escape
 
 from rashomon.harness.cli.case import exit_code, print_network, run_case
+from rashomon.harness.cli.check_client import check_new_clients
 from rashomon.harness.cli.ci_output import (
     CLIENT_CHECK_BLOCKED,
     publish,
@@ -22,7 +23,6 @@ from rashomon.harness.cli.json_output import JsonFields
 from rashomon.harness.cli.story import has_few_scenarios
 from rashomon.harness.cli.terminal import console, counted, plain_table
 from rashomon.harness.errors import (
-    EXIT_AS_EXPECTED,
     RashomonError,
 )
 from rashomon.harness.explore.executor import RemoteExecutor
@@ -34,7 +34,6 @@ from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.runs.simulated import Simulate, simulate_here
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec import RunSpec
-from rashomon.harness.systems.by_name import make_system
 
 
 def run_campaign(
@@ -59,11 +58,7 @@ def run_campaign(
     out, fields, campaign = out or console(), {} if fields is None else fields, cases[0].campaign
     title, directory = f"rashomon run {campaign}", campaign_directory(results, campaign)
     simulate = simulate_here if executor is None else SimulateAhead(executor, cases)
-    code, client_bugs = EXIT_AS_EXPECTED, dict[str, str]()
-    if any(make_system(name).client_interface is not None for name in {case.system.name for case in cases}):
-        from rashomon.harness.cli.check_client import check_new_clients
-
-        code, client_bugs = check_new_clients(out, cases, results, interrupt)
+    code, client_bugs = check_new_clients(out, cases, results, interrupt)
     failed_clients = [*map(short_name, client_bugs)]
     if code:
         record_without_run(cases, results, CLIENT_CHECK_BLOCKED)

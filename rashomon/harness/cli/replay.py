@@ -40,7 +40,7 @@ from rashomon.harness.runs.ordering_from_simulation import adapt_to_cluster
 from rashomon.harness.runs.replay import check_replayable, compare_runs, describe_changed_program, read_spec
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.simulator.programs.clock_choice import keep_clock
-from rashomon.harness.sources import is_description_path, source_of
+from rashomon.harness.sources import source_of
 from rashomon.harness.spec import RunSpec
 
 _LABEL_STYLE = {"same": "green", "differs": "red", "note": "yellow"}
@@ -128,7 +128,8 @@ def replay_run(
 
 def _client_bug(spec: RunSpec) -> str | None:
     """Return the bug that the last check found in the client of the run's system, unless the client has changed since."""
-    has_description = is_description_path(spec.system.name) and source_of(spec.system.name).find() is not None
+    source = source_of(spec.system.name)
+    has_description = source.copied_file is not None and source.find() is not None
     return known_failure(spec.system.name, spec.workload) if has_description else None
 
 
