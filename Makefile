@@ -3,9 +3,11 @@
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
+# The commit that chooses the tests of `make test-sample`. A copy without git always gets the first share.
+COMMIT ?= $(shell git rev-parse --short HEAD 2>/dev/null || echo 0000000)
 FAST_TIER := -q -n auto --maxprocesses 4 --dist worksteal -m "not slow and not long and not docker"
 
-.PHONY: demo test-fast test test-long coverage update-snapshots test-soundness test-fuzz test-false-alarms test-systems lint docs reference bench images clean help
+.PHONY: demo test-fast test test-sample test-long coverage update-snapshots test-soundness test-fuzz test-false-alarms test-systems lint docs reference bench images clean help
 
 help:  ## list the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*##/\t/' | expand -t 18
@@ -22,13 +24,16 @@ $(VENV)/.dev: pyproject.toml scripts/setup
 demo: $(VENV)/.base  ## show how a write is lost or kept: first in the simulator, then on real processes
 	@$(BIN)/rashomon demo
 
-test-fast: $(VENV)/.dev  ## unit tests: one to three minutes on two cores
+test-fast: $(VENV)/.dev  ## unit tests
 	@$(BIN)/pytest $(FAST_TIER) --durations 10
 
-test: $(VENV)/.dev  ## unit tests, and tests with real processes, a browser and containers: 7 to 15 minutes
+test: $(VENV)/.dev  ## unit tests, and tests with real processes, a browser and containers
 	@scripts/test -m "not long"
 
-test-long: $(VENV)/.dev  ## all other tests: long randomized and end-to-end tests, every protocol in containers: 25 to 40 minutes
+test-sample: $(VENV)/.dev  ## the part of test-long that CI runs for this commit, or for COMMIT=HASH
+	@scripts/test --sample $(COMMIT)
+
+test-long: $(VENV)/.dev  ## all other tests: long randomized and end-to-end tests, every protocol in containers
 	@scripts/test -m long
 
 coverage: $(VENV)/.dev  ## branch coverage of the unit tests; htmlcov/index.html shows the lines

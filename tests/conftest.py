@@ -12,6 +12,8 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.support import long_sample
+
 # A busy machine may take long for one example, and that proves nothing.
 settings.register_profile("rashomon", deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("rashomon")
@@ -19,6 +21,14 @@ settings.load_profile("rashomon")
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--containers", choices=["only", "none"], help="run only the tests with containers, or all others")
+    parser.addoption("--sample", metavar="COMMIT", help="run only the long tests that CI runs for this commit hash")
+
+
+def pytest_report_header(config: pytest.Config) -> list[str]:
+    if (commit := config.option.sample) is None:
+        return []
+    share = f"share {long_sample.share_of(commit) + 1} of {long_sample.SHARES}"
+    return [f"long tests: {share}; to repeat: make test-sample COMMIT={commit}"]
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -28,6 +38,11 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if config.option.sample is not None:
+        long_tests = (item for item in items if item.get_closest_marker("long"))
+        chosen = long_sample.choose(long_tests, long_sample.share_of(config.option.sample))
+        config.hook.pytest_deselected(items=[item for item in items if item not in chosen])
+        items[:] = [item for item in items if item in chosen]
     if config.option.containers:
         wanted = config.option.containers == "only"
         config.hook.pytest_deselected(items=[item for item in items if uses_containers(item) != wanted])

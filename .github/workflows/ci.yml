@@ -4,13 +4,16 @@ on:
   push:
     branches: [main]
   pull_request:
+  # The nightly run and a manual run include the whole long tier.
+  schedule:
+    - cron: "17 3 * * *"
   workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
@@ -40,4 +43,6 @@ jobs:
       # .ci/run installs the systems under test, such as etcd and PostgreSQL, only if it runs as root. sudo drops the
       # variables that it is not told to preserve.
       - name: Lint and test
-        run: sudo --set-home --preserve-env=TOXIPROXY_IMAGE,TOXIPROXY_URL .ci/run
+        env:
+          OPTION: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--all' || '' }}
+        run: sudo --set-home --preserve-env=TOXIPROXY_IMAGE,TOXIPROXY_URL .ci/run ${OPTION:+"$OPTION"}

@@ -66,6 +66,7 @@ def assert_no_finding(case: RunSpec) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.every_commit
 @pytest.mark.parametrize("case", list(promises()), ids=lambda case: case.case)
 def test_a_correct_protocol_has_no_finding(case: RunSpec) -> None:
     assert_no_finding(case)

@@ -1,0 +1,69 @@
+"""The part of the long tier that CI runs for a commit."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import dataclass
+
+import pytest
+
+from tests.support.long_sample import SHARES, choose, share_of
+
+
+@dataclass(eq=False)
+class Case:
+    nodeid: str
+    name: str
+    marks: list[pytest.Mark]
+
+    def get_closest_marker(self, name):
+        return next((mark for mark in self.marks if mark.name == name), None)
+
+
+def cases(file, count, *marks, function="test_it"):
+    names = [f"{function}[{number}]" for number in range(count)]
+    return [Case(f"{file}::{name}", name, [mark.mark for mark in marks]) for name in names]
+
+
+def shares(items):
+    return [choose(items, share) for share in range(SHARES)]
+
+
+def test_each_ordinary_test_is_in_exactly_one_share_and_a_file_is_spread_evenly():
+    containers = cases("b.py", SHARES, pytest.mark.docker, pytest.mark.xdist_group("containers"))
+    items = [*cases("a.py", 3 * SHARES), *containers]
+    assert Counter(item for share in shares(items) for item in share) == Counter(items)
+    assert {len(share) for share in shares(items)} == {4}
+
+
+def test_small_files_are_spread_over_the_shares():
+    assert all(shares([item for number in range(100) for item in cases(f"test_{number}.py", 1)]))
+
+
+@pytest.mark.parametrize("count", [1, 5, SHARES, 30])
+def test_every_share_has_a_case_of_each_marked_test(count):
+    first, second = (cases("a.py", count, pytest.mark.every_commit, function=name) for name in ("test_a", "test_b"))
+    whole = cases("a.py", count, pytest.mark.every_commit(all_cases=True))
+    chosen = shares([*first, *second, *whole])
+    for share in chosen:
+        assert {len(share & {*first}), len(share & {*second})} <= {max(1, count // SHARES), count // SHARES + 1}
+        assert share >= {*whole}
+    assert set().union(*chosen) == {*first, *second, *whole}
+
+
+@pytest.mark.parametrize("mark", [pytest.mark.one_setup, pytest.mark.xdist_group("runs")])
+def test_tests_that_share_a_fixture_stay_together(mark):
+    items = [*cases("a.py", 20, mark), *cases("a.py", 2, mark, function="test_other")]
+    assert [share for share in shares(items) if share] == [{*items}]
+
+
+def test_the_choice_depends_neither_on_other_files_nor_on_the_order():
+    items, others = cases("b.py", 30), cases("a.py", 7)
+    assert [share - {*others} for share in shares([*others, *reversed(items)])] == shares(items)
+
+
+def test_the_commit_chooses_the_share():
+    assert {share_of(f"{number:07x}") for number in range(SHARES)} == set(range(SHARES))
+    assert share_of("3fa85f6") == share_of("3fa85f6457174562b3fc2c963f66afa6c0ffee12")
+    with pytest.raises(pytest.UsageError, match="needs a commit hash, not 'main'"):
+        share_of("main")
