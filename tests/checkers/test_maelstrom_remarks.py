@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import json
 from typing import Any
+from unittest.mock import Mock, patch
 
 import pytest
 
 from rashomon import check
+from rashomon.harness.campaign.checks import run_checkers
+from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.maelstrom_gaps import MaelstromGap
 from rashomon.harness.checkers.maelstrom_remarks import add_maelstrom_remarks
 from rashomon.harness.history.message_counts import MessageCounts
@@ -67,3 +70,24 @@ def test_the_history_file_of_a_program_may_have_stale_reads(tmp_path, has_progra
     path = tmp_path / "copy.jsonl"
     path.write_text("".join(f"{json.dumps(event)}\n" for event in run.history + [counts] * has_programs))
     assert check(path).verdict == verdict
+
+
+@pytest.mark.parametrize(
+    ("model", "operations"),
+    [
+        ("read-uncommitted", [("txn", [["r", "x", None]], {"value": [["r", "x", 0]]})]),
+        ("register", [("read", None, {"result": 0})]),
+        ("register", [("read", None, {"result": 0}), ("write", 0, {})]),
+    ],
+)
+def test_a_program_is_told_that_new_keys_read_as_null(model: str, operations: list[Any]) -> None:
+    history = []
+    for f, value, response in operations:
+        event = {"process": 0, "f": f, "value": value}
+        history += [{"type": "invoke", **event}, {"type": "ok", **event, **response}]
+    result = check(history, model)
+    assert "--initial 0" in result.findings[0].sentence
+    with patch("rashomon.harness.campaign.checks.run_checker", return_value=result):
+        (of_program,) = run_checkers([Mock()], history, CheckOptions(is_maelstrom_program=True))
+    sentence = of_program.findings[0].sentence
+    assert "must read as `null`" in sentence and "--initial" not in sentence and "client" not in sentence

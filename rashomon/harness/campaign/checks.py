@@ -9,6 +9,7 @@ from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker, CheckOptions, ExpectedOperation, Limits, run_checker
 from rashomon.harness.checkers.client_errors import ClientErrors
 from rashomon.harness.checkers.finding_text import first_line
+from rashomon.harness.checkers.initial_value_hint import with_hints_for_programs
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.checkers.liveness import NO_PROGRESS, Liveness
 from rashomon.harness.checkers.maelstrom_remarks import add_maelstrom_remarks
@@ -92,7 +93,7 @@ def run_checkers(checkers: Iterable[Checker], history: Sequence[Event], options:
     checkers = list(checkers)
     results = [run_checker(checker, history, options) for checker in checkers]
     if options.is_maelstrom_program:
-        results = list(map(add_maelstrom_remarks, results))
+        results = [add_maelstrom_remarks(with_hints_for_programs(result)) for result in results]
     client = next((result for result in results if result.checker == ClientErrors.name), None)
     if client is None:
         return results

@@ -21,7 +21,10 @@ BYTES_PER_PYTHON_EDGE = 160
 
 
 def components(source: Numbers, target: Numbers, nodes: int) -> Numbers:
-    """Return the index of the strongly connected component of each node."""
+    """Return the index of the strongly connected component of each node.
+
+    scipy is needed only here. With rustworkx, or Tarjan's algorithm in Python, this call takes about ten times as long.
+    """
     graph = coo_matrix((np.ones(len(source), np.bool_), (source, target)), shape=(nodes, nodes))
     component: Numbers = connected_components(graph.tocsr(), directed=True, connection="strong")[1]
     return component

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from rashomon.harness.checkers.describe import seen as shorten
+from rashomon.harness.checkers.initial_value_hint import initial_value_hint
 from rashomon.harness.checkers.isolation.contradictions import ContradictingSteps
 from rashomon.harness.checkers.isolation.cycles import CycleEdge
 from rashomon.harness.checkers.isolation.models import RW, SESSION, TIME, WR, WW, Contradiction
@@ -276,7 +277,7 @@ def explain_contradiction(
     lines = [line.format(**words) for line in _CONTRADICTIONS[anomaly.kind]]
     is_register = history.step_kind[anomaly.steps[0]] == READ_VALUE
     if anomaly.kind == "value from nowhere" and is_register and history.initial is None:
-        lines.append(f"If that is the initial value of all registers, use `rashomon check --initial {shorten(seen)}`.")
+        lines.append(initial_value_hint(shorten(seen)))
     return lines
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections import Counter
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any
@@ -15,6 +14,7 @@ from rashomon.harness.checkers.describe import (
     what,
     who,
 )
+from rashomon.harness.checkers.initial_value_hint import initial_value_hint
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import are_enough
 from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value import explain_other_type
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
@@ -206,12 +206,9 @@ class _Explainer:
                 return explanation
             if any(is_writer(write) and precedes(write, observer) for write in self.history):
                 return Explanation("value from nowhere", sentence)
-            hints = [
-                f"If new keys start with this value, use `rashomon check --initial {shlex.quote(shown)}`.",
-                "In a run, make the client return null for new keys instead.",
-            ]
+            hints = [initial_value_hint(shown, mentions_runs=True)]
             if observer.f == "cas" and self.original(observer).f == "cas":
-                hints = [f"Possible cause: {IGNORED_ON_MISSING_KEY}.", hints[0]]
+                hints = [f"Possible cause: {IGNORED_ON_MISSING_KEY}.", initial_value_hint(shown)]
             return Explanation("value from nowhere", format_finding(sentence, *hints), suggests_initial_value=True)
         (first, *others) = map(self.original, attempts)
         rejected = f"{what(first)} would have written {shown}, but was rejected {during(first)}."
@@ -248,7 +245,7 @@ class _Explainer:
             return ""
         if any(is_writer(write) and precedes(write, observer) for write in self.history):
             return ""
-        return f"If new keys start with this value, use `rashomon check --initial {shlex.quote(show(value))}`."
+        return initial_value_hint(show(value))
 
     def _appended_too_early(
         self, append: HistoryOperation, witness: HistoryOperation, writer: HistoryOperation, reader: HistoryOperation
