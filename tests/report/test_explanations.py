@@ -15,11 +15,12 @@ from rashomon.harness.checkers.models.eventual_counter.model import EventualCoun
 from rashomon.harness.cli.main import main
 from rashomon.harness.report.narration.bodies import describe_body
 from rashomon.harness.report.narration.details import narrate_details
+from rashomon.harness.report.narration.story import read_story, story_of_finding
 from rashomon.harness.report.page import report_page
 from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.trace_file import stream_steps
-from tests.simulator.programs.support import both_clocks
+from tests.simulator.programs.support import PYTHON, both_clocks, run_node, write_program
 from tests.support.programs import program
 from tests.support.scripted_traffic import ScriptedTraffic
 
@@ -152,6 +153,63 @@ def counter_summary(*calls: tuple[str, str, int], final: int) -> str:
     run.call("n3", "read", final)
     run.complete(3)
     return run.explain(EventualCounter).summary
+
+
+@pytest.mark.parametrize("outcome", ["lost", "deliver"])
+def test_a_low_counter_names_the_messages_that_its_node_missed(outcome: str) -> None:
+    run = ScriptedTraffic()
+    run.partition("n1->n3")
+    for delta in range(1, 21):
+        run.add("n1", delta)
+        run.send("n1", "n2", {"delta": delta}, "lost")
+        run.send("n1", "n3", {"delta": delta}, outcome if delta <= 2 else "deliver")
+    run.final_reads(n3=207)
+    explanation = run.explain(EventualCounter)
+    assert explanation.summary.startswith(
+        "n3 never received 2 messages that n1 sent from 3.000 s to 6.000 s: the partition dropped both messages."
+    ) is (outcome == "lost")
+    assert any("{delta: 2}; lost on the way to n3" in line for line in explanation.lines) is (outcome == "lost")
+
+
+FORWARDING_STORE = f"""#!{PYTHON} -IS
+import json, sys
+for line in sys.stdin:
+    message = json.loads(line)
+    me, body = message["dest"], message["body"]
+    response = dict(type=body["type"] + "_ok", in_reply_to=body["msg_id"])
+    if body["type"] in ("read", "cas"):
+        response.update(type="error", code=20)
+    if body["type"] == "init" or me == "n0":
+        print(json.dumps(dict(src=me, dest=message["src"], body=response)), flush=True)
+    else:
+        print(json.dumps(dict(message, dest="n0")), flush=True)
+"""
+
+
+@pytest.mark.slow
+@both_clocks
+def test_a_response_is_shown_with_its_sender_and_its_error_code(tmp_path: Path, clock: str) -> None:
+    write_program(tmp_path / "node.py", FORWARDING_STORE)
+    operations = [
+        {"at_seconds": 0.1, "process": 0, "replica": "n1", "f": "write", "key": "0", "value": 2},
+        {"at_seconds": 0.6, "process": 0, "replica": "n1", "f": "read", "key": "0"},
+    ]
+    result = run_node(
+        tmp_path, options={"clock": clock}, workloads="lin-kv", duration_seconds=1, scenario={"operations": operations}
+    )
+    stored = RunDirectory(tmp_path / "run", result)
+    stories = read_story(stored), story_of_finding(stored.results.findings[0], [])
+    for lines in (
+        [line.split(maxsplit=1)[1] for line in result.findings[0].explanation.lines],
+        [line.text for line in narrate_details(stream_steps(stored.path), stored.events, None)],
+        *([story.text(row) for row in story.rows] for story in stories),
+    ):
+        assert [line for line in lines if "replies" in line] == snapshot(
+            [
+                "n0 replies to p0's write 2 (key 0): ok",
+                "n0 replies to p0's read (key 0): error 20 (key-does-not-exist), which counts as null",
+            ]
+        )
 
 
 def test_a_write_that_overwrites_an_unread_value() -> None:

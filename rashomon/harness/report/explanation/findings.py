@@ -13,7 +13,7 @@ from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import HistoryOperation, pair_events
 from rashomon.harness.report.explanation import proof_messages
 from rashomon.harness.report.explanation.element_fields import ElementFields
-from rashomon.harness.report.explanation.missing_update import MissingUpdate
+from rashomon.harness.report.explanation.missing_update import MissingUpdate, undelivered_before
 from rashomon.harness.report.explanation.proof_messages import end_ns, written_values
 from rashomon.harness.report.explanation.store_accesses import StoreAccesses
 from rashomon.harness.report.explanation.traffic import SentMessage, TracedCause, Traffic
@@ -43,7 +43,7 @@ def explain_findings(
     if not findings:
         return list(checks)
     explainer = _FindingExplainer(Traffic(steps, find_injections(history)), history, findings)
-    explained = {id(finding): replace(finding, explanation=explainer.explain(finding)) for finding in findings}
+    explained = {id(finding): explainer.explained(finding) for finding in findings}
     return [
         replace(check, findings=[explained.get(id(finding), finding) for finding in check.findings]) for check in checks
     ]
@@ -62,7 +62,16 @@ class _FindingExplainer:
         elements = [element for finding in self._findings if (element := self._missing_element(finding)) is not None]
         return ElementFields(self._traffic, list(self._operations.values()), elements)
 
-    def explain(self, finding: Finding) -> MessageExplanation | None:
+    def explained(self, finding: Finding) -> Finding:
+        fields_of = self._traffic.responses.fields_of
+        operations = [
+            {**operation, **fields_of(operation.get("process"), operation.get("return"))}
+            for operation in finding.operations
+        ]
+        finding = replace(finding, operations=operations)
+        return replace(finding, explanation=self._explain(finding))
+
+    def _explain(self, finding: Finding) -> MessageExplanation | None:
         indexes = [operation.get("index") for operation in finding.operations]
         proof = [self._operations[index] for index in indexes if index in self._operations]
         if not proof:
@@ -116,6 +125,11 @@ class _FindingExplainer:
         else:  # the read is wrong because of the state that its node had learned
             context = [] if of_last else _exchanges(proof_messages.received_before(traffic, last))
             cause = stores.overwrite_before(of_last or context) or stores.stale_read(of_last or context, focus)
+            if (
+                cause is None and type(last.result) is int and last.replica
+            ):  # a sum does not show which updates it lacks
+                cause = undelivered_before(traffic, last.replica, last.call_ns)
+                cause = cause and TracedCause(cause.summary, [*cause.messages, *context, *self._shown(proof)])
         was_told = any(message.target == last.replica and message.arrival_ns <= last.call_ns for message in context)
         return cause or TracedCause(
             "" if was_told else self._describe_silence(proof, last), [*context, *self._shown(proof)]
@@ -130,6 +144,8 @@ class _FindingExplainer:
     def _describe_silence(self, proof: Sequence[HistoryOperation], last: HistoryOperation) -> str:
         """Return a sentence if the proof involves several nodes, and its last operation was answered from local state."""
         if last.return_ns is None or len({operation.replica for operation in proof}) < 2 or last.is_final:
+            return ""
+        if "responder" in self._traffic.responses.fields_of(last.process, last.return_ns):
             return ""
         for message in self._traffic.between(0, last.return_ns):
             if message.target == last.replica and last.call_ns <= message.arrival_ns <= last.return_ns:

@@ -16,6 +16,7 @@ from rashomon.harness.checkers.models.shared.convergence import list_names
 from rashomon.harness.report.explanation.element_fields import ElementFields
 from rashomon.harness.report.explanation.traffic import SentMessage, TracedCause, Traffic, seconds
 from rashomon.harness.report.fault_timeline import replica_order
+from rashomon.harness.report.narration.bodies import payload
 
 _MAX_ATTEMPTS = 6
 
@@ -67,7 +68,7 @@ class MissingUpdate:
         attempts = [message for message in sent if (message.source, message.target) == (self.origin, self.node)]
         if attempts:
             count = f"{len(attempts):,} message{'s' * (len(attempts) > 1)}"
-            summary += f": {self.origin} sent {self.node} {count}, and {self._describe_fates(attempts)}"
+            summary += f": {self.origin} sent {self.node} {count}, and {_describe_fates(self.traffic, attempts)}"
         return TracedCause(f"{summary}.", _first_and_last(attempts))
 
     def _has_unreadable_output(self, fields: ElementFields) -> bool:
@@ -133,32 +134,12 @@ class MissingUpdate:
 
     def _describe_attempts(self, attempts: Sequence[SentMessage], receivers: str) -> str:
         senders = {message.source for message in attempts}
-        first, last = seconds(attempts[0].time_ns), seconds(attempts[-1].time_ns)
         if len({(message.source, message.target) for message in attempts}) == len(attempts):
             count = "once" if len(attempts) == 1 else "once each"
         else:
             count = "twice" if len(attempts) == 2 else f"{len(attempts):,} times"
-        when = f"at {first}" if first == last else f"from {first} to {last}"
-        return f"{_names(senders)} sent it{receivers} {count}, {when}, and {self._describe_fates(attempts)}"
-
-    def _describe_fates(self, attempts: Sequence[SentMessage]) -> str:
-        """Describe why none of these messages arrived before the read."""
-        counts = Counter(map(self._fate, attempts))
-        everything = {1: "it", 2: "both messages"}.get(len(attempts), f"all {len(attempts):,} messages")
-        return " and ".join(
-            f"{before}{everything if len(counts) == 1 else f'{count:,}'}{after}"
-            for (before, after), count in counts.items()
-        )
-
-    def _fate(self, message: SentMessage) -> tuple[str, str]:
-        """Return the words before and after the name of a message, in a clause that says why it did not arrive."""
-        if fault := self.traffic.fault_that_dropped(message):
-            return f"the {fault.fault} dropped ", ""
-        if message.delivery.fate == "lost":
-            return "the network lost ", ""
-        if message.delivery.fate == "receiver down":
-            return "", f" found {message.target} down"
-        return "", " had not arrived by the time of the read"
+        fates = _describe_fates(self.traffic, attempts)
+        return f"{_names(senders)} sent it{receivers} {count}, {_when(attempts)}, and {fates}"
 
     def _describe_kills(self, receipts: dict[str, SentMessage]) -> str:
         """Return a sentence if every node that had the element was killed afterwards."""
@@ -168,6 +149,49 @@ class MissingUpdate:
         if len(times) < len(kills):
             return ""
         return f" {_names(held_from)} {'was killed at' if len(times) == 1 else 'were killed by'} {seconds(max(times))}."
+
+
+def undelivered_before(traffic: Traffic, node: str, read_ns: int) -> TracedCause | None:
+    """Say which messages with data never reached a node before a read, if any. This serves if the update is unknown."""
+    missed = [
+        message
+        for message in traffic.between(0, read_ns)
+        if message.target == node and message.delivery.fate in ("lost", "receiver down") and payload(message.body)
+    ]
+    if not missed:
+        return None
+    count = f"{len(missed):,} message{'s' * (len(missed) > 1)}"
+    summary = (
+        f"{node} never received {count} that {_names(message.source for message in missed)} sent {_when(missed)}: "
+        f"{_describe_fates(traffic, missed)}. An update is missing for good unless a later message makes up for it."
+    )
+    return TracedCause(summary, _first_and_last(missed))
+
+
+def _when(messages: Sequence[SentMessage]) -> str:
+    first, last = seconds(messages[0].time_ns), seconds(messages[-1].time_ns)
+    return f"at {first}" if first == last else f"from {first} to {last}"
+
+
+def _describe_fates(traffic: Traffic, attempts: Sequence[SentMessage]) -> str:
+    """Describe why none of these messages arrived before the read."""
+    counts = Counter(_fate(traffic, message) for message in attempts)
+    everything = {1: "it", 2: "both messages"}.get(len(attempts), f"all {len(attempts):,} messages")
+    return " and ".join(
+        f"{before}{everything if len(counts) == 1 else f'{count:,}'}{after}"
+        for (before, after), count in counts.items()
+    )
+
+
+def _fate(traffic: Traffic, message: SentMessage) -> tuple[str, str]:
+    """Return the words before and after the name of a message, in a clause that says why it did not arrive."""
+    if fault := traffic.fault_that_dropped(message):
+        return f"the {fault.fault} dropped ", ""
+    if message.delivery.fate == "lost":
+        return "the network lost ", ""
+    if message.delivery.fate == "receiver down":
+        return "", f" found {message.target} down"
+    return "", " had not arrived by the time of the read"
 
 
 def _route_to(node: str, receipts: dict[str, SentMessage]) -> list[SentMessage]:

@@ -15,6 +15,7 @@ from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.narration.bodies import abbreviate
 from rashomon.harness.report.narration.events import StoryEvent, follow_messages
 from rashomon.harness.report.narration.narrator import Delivery
+from rashomon.harness.report.narration.responses import Responses
 from rashomon.harness.simulator.trace import DROPPED, Step
 
 
@@ -71,6 +72,7 @@ class Traffic:
     def __init__(self, steps: Iterable[Step], faults: Sequence[RecordedInjection]) -> None:
         self.faults = faults
         self.messages: list[SentMessage] = []
+        self.responses = Responses()
         self.nodes: set[str] = set()
         self.complete_from_ns = float("-inf")
         """The time after which no step was dropped from the trace."""
@@ -102,6 +104,7 @@ class Traffic:
     def _observe(self, steps: Iterable[Step]) -> Iterator[Step]:
         for step in steps:
             self._last_ns = step["time"]
+            self.responses.observe(step)
             if step["what"] == DROPPED:
                 self.complete_from_ns = step["time"]
             elif step["what"] == "kill":

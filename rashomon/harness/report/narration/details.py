@@ -26,6 +26,7 @@ from rashomon.harness.report.narration.relevance import (
     is_send_between_replicas,
     without_start_logs,
 )
+from rashomon.harness.report.narration.responses import with_responses
 from rashomon.node.protocol import Protocol
 
 MAX_LINES = 80  # a longer description loses its beginning
@@ -73,7 +74,8 @@ def _narrate_programs(steps: Sequence[Fields], history: Sequence[Event], until_n
     narrator = ProgramNarrator()
     traced = list(step_events(steps, narrator))
     faults = fault_events(find_injections(history), traced, 0, narrator)
-    events = in_order([*faults, *operation_events(history, None, narrator, 0, until_ns), *traced])
+    operations = operation_events(with_responses(history, steps), None, narrator, 0, until_ns)
+    events = in_order([*faults, *operations, *traced])
     folded = fold_events(
         (event for event in events if until_ns is None or event.time_ns <= until_ns), None, narrator, {}
     )

@@ -92,12 +92,11 @@ def operation_events(
             label = narrator.label_request(client, event)
             yield StoryEvent(line, "invoke", number, label=label, delivery=Delivery(replica), source=CLIENT)
         else:
-            line, label = (
-                narrator.completion(time_ns, replica, client, event),
-                narrator.label_reply(client, event, event),
-            )
+            responder = str(event.get("responder") or replica)  # a point still names the replica that got the request
+            line = narrator.completion(time_ns, responder, client, event)._replace(replica=replica)
+            label = narrator.label_reply(client, event, event)
             delivery = None if event.get("type") == "info" else Delivery(CLIENT)
-            yield StoryEvent(line, "complete", number, event, label, delivery, replica)
+            yield StoryEvent(line, "complete", number, event, label, delivery, responder)
 
 
 def retry_events(steps: Iterable[Fields], narrator: Narrator) -> Iterator[StoryEvent]:

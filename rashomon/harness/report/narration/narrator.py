@@ -17,6 +17,7 @@ from typing import Any, Literal, NamedTuple, TypeGuard
 
 from rashomon.harness.history.values import show
 from rashomon.harness.report.narration.bodies import MAX_ENTRIES, describe_body, describe_json
+from rashomon.harness.systems.maelstrom.errors import describe_error
 from rashomon.node.describe import describe_message, describe_operation, describe_value
 from rashomon.node.protocol import Protocol
 
@@ -276,6 +277,12 @@ class ProgramNarrator(Narrator):
         # Programs see only numeric keys. Any other key is the history's name for the only set or counter.
         words = str(operation["f"]), "" if value is None else describe_json(value), f"(key {key})" * key.isdecimal()
         return " ".join(filter(None, words))
+
+    def _outcome(self, operation: Fields, outcome: Fields) -> str:
+        if "error_code" not in outcome:
+            return super()._outcome(operation, outcome)
+        error = describe_error({"type": "error", "code": outcome["error_code"]})
+        return f"{error}, which counts as {show(outcome.get('result'))}"
 
     def _content(self, operation: Fields, outcome: Fields) -> str | None:
         result = outcome.get("result")

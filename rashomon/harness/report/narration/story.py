@@ -40,6 +40,7 @@ from rashomon.harness.report.narration.folding import StoryRow, fold_events, sho
 from rashomon.harness.report.narration.narrator import CLIENT, Narrator, ProgramNarrator
 from rashomon.harness.report.narration.point import CheckedPoint, PointEvidence, check_against_run
 from rashomon.harness.report.narration.proof import proof_events
+from rashomon.harness.report.narration.responses import with_responses
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.text import as_dictionary, as_integer, plain_text
 from rashomon.harness.report.trace_file import (
@@ -222,13 +223,14 @@ class _StoryReader:
         run, narrator = self.run, self.narrator
         steps, faults = list(self.recorded.steps if self.recorded else ()), find_injections(run.events)
         recorded = list(step_events(steps, narrator))
+        history = with_responses(run.events, steps) if run.has_programs else run.events
         has_trace = self.is_simulated and self.recorded is not None
         traced_from_ns = (steps[0]["time"] if steps else 0) if has_trace else None
         # The lines of a log file have only approximate times, which can be later than the messages that followed them.
         has_logs = has_trace or any(step["what"] == "log" for step in steps)
         return in_order(
             [
-                *operation_events(run.events, self.scenario, narrator, first_ns, last_ns),
+                *operation_events(history, self.scenario, narrator, first_ns, last_ns),
                 *fault_events(faults, recorded, traced_from_ns, narrator),
                 *retry_events(steps, narrator),
                 *recorded,
