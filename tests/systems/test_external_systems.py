@@ -493,15 +493,28 @@ GO = "panic: no quorum: 1 of 3\n\ngoroutine 1 [running]:\n" + 9 * "main.main()\n
             NODE,
             snapshot("Error: Cannot find module '/data/n1/wallet.js' / ... / requireStack: [] / } / Node.js v20.20.2"),
         ),
-        (JAVA, snapshot("Caused by: java.net.BindException: port 80 is taken / ... / at org.example")),
-        (GO, snapshot("panic: no quorum: 1 of 3 / ... / ")),
+        (JAVA, snapshot("Caused by: java.net.BindException: port 80 is taken / at org.example")),
+        (GO, snapshot("panic: no quorum: 1 of 3 / main.main() /src/main.go:5 / ")),
+        (
+            "fatal error: concurrent map writes\n\ngoroutine 7 [running]:\nruntime.throw({0x4a, 0x15})\n\t/go/panic.go:1 +0x5d\n"
+            + "".join(f"main.f{depth}(...)\n\t/src/a b.go:{depth} +0x35\n" for depth in range(9)),
+            snapshot(
+                "writes / main.f0(...) /src/a b.go:0 / main.f1(...) /src/a b.go:1 / main.f2(...) /src/a b.go:2 / ..."
+            ),
+        ),
+        (
+            "TypeError: x is null\n    at store (/n.js:3:1)\n"
+            + 9 * "    at emit (node:internal/events:5:2)\n"
+            + "bye\n",
+            snapshot("TypeError: x is null / at store (/n.js:3:1) / ... / bye"),
+        ),
         (
             "ValueError: old\nTraceback:\n  File\nValueError: no disk\n",
             snapshot("last output: Traceback: / File / ValueError"),
         ),
         ("one\ntwo\n", snapshot("last output: one / two")),
     ],
-    ids=["node", "java", "go", "python", "no error"],
+    ids=["node", "java", "go", "go runtime", "node runtime", "python", "no error"],
 )
 def test_the_log_excerpt_of_a_replica_contains_its_error(log: str, words: str) -> None:
     assert words in wording(describe_death("n1", 1, log, {}, lines=3).reason)

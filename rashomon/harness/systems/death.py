@@ -46,6 +46,10 @@ _ERROR = re.compile(
     r"^(?=\S).*?(error|exception|panic\w*|fatal|caused by)\b(.*:\s*\S|$)|^exception in thread", re.IGNORECASE
 )
 """Matches a log line that reports an error. Indented lines are excluded, because they belong to stack traces."""
+_FRAME = re.compile(r"^(?:(?:goroutine .*\n)?(\S.*\n\t.+\.(?:go|s):\d+).*|[ \t]+(at \S.*))$", re.MULTILINE)
+"""Matches a frame of a stack trace that starts with the innermost call: two lines in Go, or one in Java and Node.js."""
+_RUNTIME_FRAME = re.compile(r"(internal/)?runtime[./]|panic\(|at (java\.base/|.*\bnode:internal/)")
+_QUOTED_FRAMES = 3
 
 _POSSIBLE_ERROR = re.compile(
     r"\b(error|exception|panic|fatal|abort(ed|ing)?|fail(ed|ure)?|cannot|can't|could ?n[o']t|unable|denied|refused|invalid|"
@@ -121,12 +125,18 @@ def last_output_of(log: str, count: int) -> str:
     line is prepended.
 
     Node.js, Java and Go print long stack traces after the error message, so the last lines alone often omit the cause.
+    Of such a trace, only the first frames outside the language's runtime are kept.
     """
     lines = [line for line in ANSI_COLOR.sub("", log).splitlines() if line.strip()]
-    errors = [line.strip() for line in lines if _ERROR.search(line)]
-    if not errors or any(_ERROR.search(line) for line in lines[-count:]):
+    errors = [number for number, line in enumerate(lines) if _ERROR.search(line)]
+    if not errors or errors[-1] >= len(lines) - count:
         return last_lines(log, count)
-    return f"{errors[-1]:.300} / ... / {last_lines(log, count)}"
+    error, *following = lines[errors[-1] :]
+    rest = "\n".join(following)
+    frames = [" ".join("".join(match).split()) for match in _FRAME.findall(rest)]
+    frames = [frame for frame in frames if not _RUNTIME_FRAME.match(frame)]
+    first = [f"{line:.300}" for line in (error.strip(), *frames[:_QUOTED_FRAMES])]
+    return " / ".join(filter(None, [*first, "...", last_lines(_FRAME.sub("", rest), count)]))
 
 
 def error_signature(log: str) -> str:
