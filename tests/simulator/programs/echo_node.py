@@ -31,6 +31,10 @@ def on_echo(request):
         print({"src": me}, flush=True)
     elif MODE == "body-only":
         print(json.dumps({"type": "echo_ok"}), flush=True)
+    elif MODE == "no-src":
+        print(json.dumps({"src": None, "dest": me, "body": {"type": "hello"}}), flush=True)
+    elif MODE == "empty-dest":
+        send("", {"type": "hello"})
     elif MODE == "no-in-reply-to":
         send(request["src"], {"type": "echo_ok", "echo": body["echo"]})
     elif MODE == "text-in-reply-to":
@@ -84,6 +88,8 @@ for line in sys.stdin:
         with open("starts", "a+") as starts:  # noqa: PTH123
             starts.write("x")
             print(f"I am {me} of {nodes}, start {starts.tell()}", file=sys.stderr, flush=True)
+        if MODE == "before-init":
+            print(json.dumps({"src": None, "dest": me, "body": {"type": "hello"}}), flush=True)
         if MODE == "hang":
             time.sleep(1000)
         if MODE != "no-init":

@@ -210,6 +210,7 @@ class ProgramClients:
             if self._world.on_replica_event is not None:
                 self._world.on_replica_event("send", str(response.get("type")), sender, sender)
         elif response.get("type") == f"{setup.type}_ok":
+            setup.node.is_initialized = True
             self._router.log_received(sender, client, text)
             self._world.loop.call_later(HOP_NS, self._continue_setup, setup)
         else:

@@ -39,13 +39,13 @@ _decode = msgspec.json.Decoder().decode
 encode_json = msgspec.json.Encoder().encode
 
 
-def parse_line(node: str, line: bytes) -> tuple[str, str, str, bytes]:
+def parse_line(node: str, line: bytes, is_initialized: bool = True) -> tuple[str, str, str, bytes]:
     """Return the source, destination, type and encoded body of a line that `node` printed. Raises `ProgramMistake`."""
     try:
         envelope = _decode_envelope(line)
         kind = _decode_type(envelope.body).type
     except (ValueError, RecursionError) as error:
-        raise _explain(node, line, error) from None
+        raise _explain(node, line, error, is_initialized) from None
     if type(kind) is not str or len(kind) > _MAX_TYPE_LENGTH:
         kind = UNTYPED
     return envelope.src, envelope.dest, kind, bytes(envelope.body)
@@ -77,7 +77,7 @@ def _is_too_deep(body: Body) -> bool:
     return True
 
 
-def _explain(node: str, line: bytes, error: Exception) -> mistakes.ProgramMistake:
+def _explain(node: str, line: bytes, error: Exception, is_initialized: bool) -> mistakes.ProgramMistake:
     if line.startswith(codecs.BOM_UTF8):
         return mistakes.byte_order_mark(node, line)
     if not line.lstrip().startswith(b"{"):
@@ -86,6 +86,9 @@ def _explain(node: str, line: bytes, error: Exception) -> mistakes.ProgramMistak
         message = json.loads(line)
     except (ValueError, RecursionError) as problem:
         return mistakes.invalid_json(node, line, getattr(problem, "msg", str(problem)))
+    body = message.get("body")
+    if not is_initialized and message.get("src") is None and isinstance(body, dict) and body.get("type") != "init_ok":
+        return mistakes.sent_before_init(node, line)
     for field, expected, noun in (("src", str, "a string"), ("dest", str, "a string"), ("body", dict, "an object")):
         if not isinstance(message.get(field), expected):
             problem_of_field = f"is not {noun}" if field in message else "is missing"

@@ -9,6 +9,10 @@ from rashomon.harness.simulator.world import ProtocolBug
 _MAX_QUOTED_BYTES = 300
 _MAX_LISTED_NAMES = 6
 _FLUSH_ADVICE = "flush after every message, as with `print(..., flush=True)` in Python or `fflush(stdout)` in C"
+_INIT_ADVICE = (
+    "a peer's message can arrive directly after `init`, so store the `node_id` of `init` before you handle any other "
+    "message, and do not handle `init` in a thread of its own"
+)
 
 
 class ProgramMistake(ProtocolBug):
@@ -57,9 +61,19 @@ def invalid_envelope(node: str, line: bytes, problem: str) -> ProgramMistake:
     )
 
 
+def sent_before_init(node: str, line: bytes) -> ProgramMistake:
+    return _with_line(f"{node} sent a message without a `src` before it had sent `init_ok`: {_INIT_ADVICE}", line)
+
+
 def unknown_destination(
     node: str, line: bytes, destination: str, nodes: Sequence[str], services: Sequence[str]
 ) -> ProgramMistake:
+    if not destination:
+        return _with_line(
+            f"{node} sent a message with an empty `dest`. If it responded to a message with an empty `src`, that sender had "
+            f"not finished `init`: {_INIT_ADVICE}",
+            line,
+        )
     names = ", ".join(nodes) if len(nodes) <= _MAX_LISTED_NAMES else f"{nodes[0]} to {nodes[-1]}"
     return _with_line(
         f"{node} sent a message to {destination!r:.60}, which does not exist: `dest` must be a node ({names}), a "

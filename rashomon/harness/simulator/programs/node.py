@@ -49,6 +49,8 @@ class Node:
         self.on_output: OutputObserver | None = None
         self.incarnation = 0
         """How many times the node was started."""
+        self.is_initialized = False
+        """Whether this incarnation has responded to `init`."""
         self.is_ready = False
         """Whether this incarnation has responded to `init` and the other setup requests."""
         self.handled = 0
@@ -98,6 +100,7 @@ class Node:
     def start(self) -> None:
         """Start the program. Raises `BadInput` or `RunFailed` if the operating system cannot execute it."""
         self.incarnation += 1
+        self.is_initialized = False
         self.partial_line.clear()
         self._asked_ns = self._loop.now
         self.log.start_incarnation(self.incarnation)

@@ -97,7 +97,7 @@ class Router:
 
     def _route(self, node: Node, line: bytes) -> None:
         sender = node.name
-        source, target, kind, body = parse_line(sender, line)
+        source, target, kind, body = parse_line(sender, line, node.is_initialized)
         number = self._count(source, target, body)
         if kind not in self._types:
             kind = self._add_type(kind)
