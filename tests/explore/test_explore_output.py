@@ -76,3 +76,16 @@ def test_coverage_adds_up() -> None:
     first.add(other)
     assert first.as_json() == {"roles": {"follower": {"pause": 1}, "leader": {"kill": 5}}}
     assert describe_coverage(first)[0] == snapshot("hit follower: pause 1; leader: kill 5")
+
+
+def test_the_summary_says_what_its_counts_are() -> None:
+    exploration, out = explored(), shown(100)
+    coverage = exploration.cases[0].coverage
+    coverage.count("messages", "gossip", "sent", 176)
+    coverage.count("messages", "gossip", "lost", 9)
+    for event, count in {"replicas lives": 4, "replicas handled": 726, "elections seen": 2}.items():
+        coverage.count("events", event, "count", count)
+    print_summary(out, exploration, Path("explore.json"))
+    words = " ".join(text(out).split())
+    assert snapshot("message sent lost (partitions not counted) late duplicated gossip 176 9 0 0") in wording(words)
+    assert snapshot("in all runs: starts of replicas 4, changes of leader 2") in wording(words)

@@ -6,7 +6,9 @@ import json
 from dataclasses import replace
 
 import pytest
+from rich.console import Console
 
+from rashomon.harness.cli.explore_real import _print_estimate
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass
 from rashomon.harness.explore.real.playbook import SHAPES
@@ -47,6 +49,16 @@ def test_the_estimate_uses_the_measured_overhead(tmp_path):
     assert estimate_first_pass(search, ExplorationBudget(runs=3))[:2] == (11, 2)
     play(search, lambda case: replace(VALID, overhead_seconds=110), 1)
     assert estimate_first_pass(search, budget)[:2] == (10, 4)
+
+
+def test_an_estimate_above_the_budget_is_not_said_to_fit(tmp_path):
+    search, out = search_of(describe(tmp_path)), Console(width=200)
+    play(search, lambda case: replace(VALID, overhead_seconds=110), 1)
+    minutes = estimate_first_pass(search, ExplorationBudget(minutes=1)).minutes
+    for budget, words in ((minutes, "this fits into the budget"), (minutes - 1, "the last run may end after it")):
+        with out.capture() as printed:
+            _print_estimate(out, search, ExplorationBudget(minutes=budget), "estimate")
+        assert words in printed.get()
 
 
 def test_further_faults_need_a_declaration_and_the_campaign_overrides_it(tmp_path):

@@ -361,6 +361,7 @@ def test_the_command_takes_a_description_a_built_in_system_or_a_campaign(tmp_pat
         done = CliRunner().invoke(explore_command, [name, "--dry-run", "--runs", "1"], catch_exceptions=False)
         (tmp_path / "first.yaml").write_text(done.output)
         assert load_campaign(tmp_path / "first.yaml")[0].nemesis.name == snapshot("the leader is isolated")
+    assert CliRunner().invoke(explore_command, [str(path), "--jobs", "1", "--dry-run", "--runs", "1"]).exit_code == 0
     with pytest.raises(BadInput, match="remove --jobs"):
         CliRunner().invoke(explore_command, [str(path), "--jobs", "2"], catch_exceptions=False)
     path.write_text(path.read_text() + "rnu: 1\n")

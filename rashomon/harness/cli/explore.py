@@ -64,7 +64,18 @@ _SLOW_PYTHON = (
     f"PYTHON_CONFIGURE_OPTS=--enable-optimizations pyenv install --force {platform.python_version()}"
 )
 _OUTCOMES = ("ok", "fail", "info")
-_DELIVERIES = ("sent", "lost", "late", "duplicated")
+_LABELS_BY_DELIVERY = {
+    "sent": "sent",
+    "lost": "lost (partitions not counted)",
+    "late": "late",
+    "duplicated": "duplicated",
+}
+_LABELS_BY_EVENT = {
+    "replicas lives": "starts of replicas",
+    "replicas deaths": "crashes",
+    "elections seen": "changes of leader",
+    "terms": "terms",
+}
 
 
 @click.command("explore")
@@ -134,7 +145,7 @@ def explore_command(
     with json_output("explore", print_json) as fields:
         cases = _cases_in_virtual_time(campaign, only, dry_run)
         if cases is None:
-            if jobs is not None or executor != "processes":
+            if jobs not in (None, 1) or executor != "processes":
                 raise BadInput(
                     "runs on real replicas execute one at a time on this machine: remove --jobs and --executor"
                 )
@@ -315,17 +326,16 @@ def describe_coverage(coverage: Coverage) -> list[str]:
     roles = [f"{role}: {_format_counts(faults)}" for role, faults in coverage.rows("roles").items()]
     if roles:
         lines.append("hit " + "; ".join(roles))
-    deliveries = {
-        delivery: sum(row.get(delivery, 0) for row in coverage.rows("messages").values()) for delivery in _DELIVERIES
-    }
+    messages = coverage.rows("messages").values()
+    deliveries = {label: sum(row.get(name, 0) for row in messages) for name, label in _LABELS_BY_DELIVERY.items()}
     if deliveries["sent"]:
         lines.append("messages " + _format_counts(deliveries))
     operations = coverage.rows("operations").values()
     outcomes = {outcome: sum(row.get(outcome, 0) for row in operations) for outcome in _OUTCOMES}
     lines.append("operations " + _format_counts(outcomes))
-    events = {name: row["count"] for name, row in coverage.rows("events").items()}
-    if events:
-        lines.append("cluster " + _format_counts(events))
+    events = coverage.rows("events")
+    if counts := {label: events[name]["count"] for name, label in _LABELS_BY_EVENT.items() if name in events}:
+        lines.append("in all runs: " + _format_counts(counts))
     sizes = {name: row["runs"] for name, row in coverage.rows("sizes").items()}
     lines.append("runs with " + _format_counts(sizes))
     return lines
@@ -364,7 +374,10 @@ def print_summary(out: Console, exploration: Exploration, saved: Path) -> None:
     _print_counts(out, "operation", coverage.rows("operations"), _OUTCOMES)
     messages = coverage.rows("messages")
     busiest = sorted(messages, key=lambda name: -messages[name].get("sent", 0))[:_MAX_MESSAGE_TYPES]
-    _print_counts(out, "message", {name: messages[name] for name in busiest}, _DELIVERIES)
+    rows = {
+        name: {_LABELS_BY_DELIVERY[delivery]: count for delivery, count in messages[name].items()} for name in busiest
+    }
+    _print_counts(out, "message", rows, list(_LABELS_BY_DELIVERY.values()))
     out.print()
     took = f"in {exploration.seconds:.0f} s on {counted(exploration.jobs, 'process', 'processes')}"
     for line in (*describe_coverage(coverage)[-2:], f"{format_progress(exploration)}, {took}"):

@@ -270,6 +270,10 @@ def _print_estimate(out: Console, search: Search, budget: ExplorationBudget, lab
     fit = "this fits into the budget"
     if estimate.fitting_shapes < estimate.shapes:
         fit = f"[yellow]the budget allows {estimate.fitting_shapes} of them[/], and the next invocation continues"
+    elif budget.minutes is not None and estimate.minutes > budget.minutes:
+        fit = "each starts within the budget, but the last run may end after it"
+    elif budget.runs is not None and estimate.runs > budget.runs:
+        fit = "the budget allows each of them, but not all the runs with triggers"
     print_indented(out, f"  {label}: {cost} for {counted(estimate.shapes, 'untried fault pattern')}; {fit}", "    ")
 
 
