@@ -13,6 +13,7 @@ from tests.support import ROOT
 @pytest.mark.parametrize(
     ("package", "first_working"),
     [
+        ("numpy", (1, 23, 2)),  # the first version with wheels for Python 3.11
         ("pydantic", (2, 7)),  # 2.6 cannot generate the schema of a campaign
         ("setuptools", (77,)),  # earlier versions reject `license = "MIT"` (PEP 639)
     ],

@@ -243,3 +243,8 @@ def test_a_compose_project_rejects_an_engine_on_another_kernel(monkeypatch: pyte
     )
     facts["KernelVersion"] = platform.release()
     assert docker_engine.Engine().foreign_system() is None
+
+
+def test_the_default_token_is_disclosed() -> None:
+    default = SERVICES["n1"]["environment"]["RASHOMON_TOKEN"].removeprefix("${RASHOMON_TOKEN:-").removesuffix("}")
+    assert f"`{default}`" in (ROOT / "SECURITY.md").read_text("utf-8")
