@@ -18,7 +18,7 @@ from rashomon.harness.report.narration.details import narrate_details
 from rashomon.harness.report.narration.story import read_story, story_of_finding
 from rashomon.harness.report.page import report_page
 from rashomon.harness.report.parse_results import parse_results
-from rashomon.harness.report.run_directory import RunDirectory
+from rashomon.harness.report.run_directory import RunDirectory, read_run_directory
 from rashomon.harness.report.trace_file import stream_steps
 from tests.simulator.programs.support import PYTHON, both_clocks, run_node, write_program
 from tests.support.programs import program
@@ -197,7 +197,7 @@ def test_a_response_is_shown_with_its_sender_and_its_error_code(tmp_path: Path, 
     result = run_node(
         tmp_path, options={"clock": clock}, workloads="lin-kv", duration_seconds=1, scenario={"operations": operations}
     )
-    stored = RunDirectory(tmp_path / "run", result)
+    stored = read_run_directory(tmp_path / "run")
     stories = read_story(stored), story_of_finding(stored.results.findings[0], [])
     for lines in (
         [line.split(maxsplit=1)[1] for line in result.findings[0].explanation.lines],
