@@ -12,6 +12,7 @@ from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.checkers.initial_value_hint import with_hints_for_programs
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.checkers.liveness import NO_PROGRESS, Liveness
+from rashomon.harness.checkers.loss_effects import mark_effects_of_losses
 from rashomon.harness.checkers.maelstrom_remarks import add_maelstrom_remarks
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.requirements.assessment import REQUIREMENTS
@@ -91,7 +92,7 @@ def run_checkers(checkers: Iterable[Checker], history: Sequence[Event], options:
     `unknown`.
     """
     checkers = list(checkers)
-    results = [run_checker(checker, history, options) for checker in checkers]
+    results = mark_effects_of_losses([run_checker(checker, history, options) for checker in checkers], history)
     if options.is_maelstrom_program:
         results = [add_maelstrom_remarks(with_hints_for_programs(result)) for result in results]
     client = next((result for result in results if result.checker == ClientErrors.name), None)

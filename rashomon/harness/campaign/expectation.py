@@ -3,10 +3,12 @@
     expect: violation                                         any violation
     expect: {violation: lost write}                           a lost write, and no other anomaly
     expect: {violation: [lost write, stale read]}             at least one of these, and no other anomaly
-    expect: {violation: lost write, tolerate: stale read}     a lost write, possibly with stale reads
+    expect: {violation: lost write, tolerate: stale read}     a lost write, possibly with unrelated stale reads
 
 A violated invariant is always tolerated. It is the cause of an anomaly rather than a second anomaly, and only some
 clusters can detect it. To require it, a case expects `broken invariant`.
+
+The anomalies that an expected loss of data explains are part of that loss (`rashomon.harness.checkers.loss_effects`).
 
 `lists differ` is tolerated whenever a lost write is expected. A list that loses an append necessarily contradicts
 earlier reads as soon as it grows again.
@@ -22,6 +24,7 @@ from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.anomalies import ANOMALIES, OTHER_ANOMALIES
 from rashomon.harness.checkers.invariants import ReportedViolations
 from rashomon.harness.checkers.isolation.models import Contradiction
+from rashomon.harness.checkers.loss_effects import is_lost_in_the_end
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.yaml_document import validation_error
@@ -95,27 +98,24 @@ def anomaly_name(checker: str, anomaly: str) -> str:
     return BROKEN_INVARIANT if checker == ReportedViolations.name else anomaly
 
 
-def anomalies_of(checks: Iterable[CheckResult]) -> list[str]:
-    """Return the names of the anomalies in all violations. A violation without findings is named after its checker."""
+def anomalies_of(checks: Iterable[CheckResult], expected: Collection[str] = ()) -> list[str]:
+    """Return the names of the anomalies in all violations. A violation without findings is named after its checker.
+
+    A finding that an `expected` loss explains has the name of that loss.
+    """
     names = [
         anomaly_name(check.checker, anomaly)
         for check in checks
         if check.verdict == "violation"
-        for anomaly in [_final_name(finding, check) for finding in check.findings] or [check.checker]
+        for anomaly in [_final_name(finding, check, expected) for finding in check.findings] or [check.checker]
     ]
     return list(dict.fromkeys(names))
 
 
-def _final_name(finding: Finding, check: CheckResult) -> str:
-    """Return the anomaly name of a finding, reclassifying a stale read as a lost write if the key's last writes were
-    lost.
-
-    A checker reports only the first contradiction on each key. That can be a stale read even if the final reads prove
-    that data was lost.
-    """
-    lost_writes = check.statistics.get("gone")
-    is_lost = isinstance(lost_writes, dict) and finding.key in lost_writes.get("by_key", ())
-    return "lost write" if finding.anomaly == "stale read" and is_lost else finding.anomaly
+def _final_name(finding: Finding, check: CheckResult, expected: Collection[str]) -> str:
+    if finding.caused_by in expected:
+        return finding.caused_by
+    return "lost write" if is_lost_in_the_end(finding, check) else finding.anomaly
 
 
 def parse_expectation(value: Any) -> Expectation:

@@ -128,6 +128,8 @@ class Finding:
     """The `summary`, `messages` and `lines` that explain a finding about a program. It is stored only if it is set."""
     maelstrom_gap: MaelstromGap | None = field(default=None, repr=False, compare=False, kw_only=True)
     """Why Maelstrom would let this violation pass, or None if it would not. This field is not stored in `results.json`."""
+    caused_by: str = field(default="", repr=False, compare=False, kw_only=True)
+    """The loss in the same run that explains this finding, such as `lost write`. This field is not stored in `results.json`."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "sentence", round_times(self.sentence))
@@ -230,7 +232,7 @@ class CheckResult:
         result = asdict(replace(self, linearization=None))
         del result["linearization"], result["rejected"]
         for finding in (*result["findings"], *result["allowed"]):
-            del finding["suggests_initial_value"], finding["maelstrom_gap"]
+            del finding["suggests_initial_value"], finding["maelstrom_gap"], finding["caused_by"]
             for optional in ("omission", "explanation"):
                 if finding[optional] is None:
                     del finding[optional]

@@ -127,7 +127,7 @@ def explore_run(case: RunSpec, seed: int) -> ExploredRun:
         simulated.virtual_seconds,
         ok_operations,
         seconds,
-        tuple(anomalies_of(results)),
+        tuple(anomalies_of(results, spec.expected_anomalies)),
         recording,
     )
 

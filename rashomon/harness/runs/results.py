@@ -136,7 +136,7 @@ class RunRecord:
         spec = self.spec
         verdict, reason = self._verdict(self.operations.ok)
         expectation = Expectation.from_spec(spec)
-        anomalies = anomalies_of(self.checks) if verdict == "violation" else []
+        anomalies = anomalies_of(self.checks, spec.expected_anomalies) if verdict == "violation" else []
         statistics = {check.checker: check.statistics for check in self.checks}
         liveness, availability = statistics.get(Liveness.name, {}), statistics.get(Availability.name, self.availability)
         return RunResult(
