@@ -590,8 +590,8 @@ def test_the_model_from_the_manual_checks_histories() -> None:
         ),
         (
             "late.csv",
-            "f,value,call,return\nwrite,1,5,1e400\n",
-            snapshot("late.csv:2: return '1e400' is not a time"),
+            "f,value,call,return\nwrite,1,1e400,1e400\n",
+            snapshot("late.csv:2: call '1e400' is not a time"),
         ),
         (
             "late.csv",

@@ -334,3 +334,27 @@ def test_transactions_are_never_valid_but_their_steps_are_checked(tmp_path: Path
         )
     )
     assert check_edn(tmp_path, f"{transaction} => fail", POLLS[0]).findings[0].anomaly == "failed write seen"
+
+
+def test_a_polled_message_must_stay_although_its_send_timed_out() -> None:
+    calls = [send(7, None, type="info"), poll(0, [0, 7]), poll_all()]
+    (finding,) = check(events_of(*calls)).findings
+    assert (finding.anomaly, [shown["f"] for shown in finding.operations]) == (
+        "lost entry",
+        ["send", "poll", "poll_all"],
+    )
+    assert keys_with_missing_messages(all_steps(pair_events(events_of(*calls)).operations)) == {"a"}
+    assert verdict(calls[0], calls[2], calls[1]) != "violation"
+
+
+@pytest.mark.parametrize("response", [["poll"], ["poll", None]])
+def test_a_poll_without_a_recorded_response_may_have_returned_anything(response: list[Any]) -> None:
+    def poll_of_consumer(result: list[Any]) -> Call:
+        return {"process": 1, "f": "poll", "value": [["poll"]], "result": [result]}
+
+    first, last = (poll_of_consumer(["poll", {"a": [pair]}]) for pair in ([0, 7], [2, 9]))
+    sends = [send(7, 0), send(8, 1), send(9, 2)]
+    result = check(events_of(*sends, first, poll_of_consumer(response), last))
+    assert result.verdict == "unknown"
+    assert "1 poll completed without a recorded response" in result.sentence
+    assert verdict(*sends, first, poll_of_consumer(["poll", {}]), last) == "violation"

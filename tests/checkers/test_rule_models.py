@@ -218,8 +218,8 @@ The violation is real, but Maelstrom would let this pass: it treats an integer a
 
 def test_the_total_of_a_bank_is_that_of_most_reads_unless_it_is_given() -> None:
     steps = [
-        read(0, [5, 4]),
         (0, "transfer", {"from": 0, "to": 1, "amount": 7}, None),
+        read(0, [5, 4]),
         read(0, [-2, 12]),
         read(0, [-2, 12]),
     ]
@@ -228,15 +228,16 @@ def test_the_total_of_a_bank_is_that_of_most_reads_unless_it_is_given() -> None:
         [
             """\
 A read saw a total of 9 in the accounts instead of 10.
-p0 read [5, 4] (n0) by 1.000 s, a total of 9.
+p0 read [5, 4] (n0) by 3.000 s, a total of 9.
 p0 read [-2, 12] (n0) by 5.000 s, a total of 10. Transfers cannot change that total.\
 """
         ]
     )
     assert result.statistics["negative balances"] == 2
+    assert "2 reads saw a negative balance" in result.sentence
     assert check(events_of(steps), initial=9).statistics["wrong totals"] == 2
     assert check_run("bank", steps).sentence == result.sentence
-    assert check(events_of([*steps[1:], read(0, [None, 10])])).findings[0].anomaly == "missing balance"
+    assert check(events_of([steps[0], *steps[2:], read(0, [None, 10])])).findings[0].anomaly == "missing balance"
 
 
 @pytest.mark.parametrize("checker", ["linearizable", "sequential", "consistency"])
@@ -353,3 +354,25 @@ def test_final_marks_are_read_from_tables_and_survive_conversion(tmp_path: Path)
     table.write_text(table.read_text().replace("TRUE", "soon"))
     with pytest.raises(BadInput, check=message_matches(snapshot("history.csv:3: the field `final` is"))):
         check(table)
+
+
+@pytest.mark.parametrize(
+    ("totals", "blamed"),
+    [
+        ([10, 10, 8, 8, 8], [8, 8, 8]),
+        ([10, 10, 9, 8, 8, 8], [9, 8, 8, 8]),
+        ([7, 10, 10], [7]),
+        ([7, 7, 10, 10, 7, 10, 10], [7, 7, 7]),
+    ],
+)
+def test_a_bank_blames_the_reads_after_a_lasting_change(totals: list[int], blamed: list[int]) -> None:
+    steps = [(0, "transfer", {"from": 0, "to": 1, "amount": 1}, None), *(read(0, [total - 1, 1]) for total in totals)]
+    sentences = [finding.sentence for finding in check(events_of(steps)).findings]
+    assert [int(sentence.split()[6]) for sentence in sentences] == blamed
+
+
+@pytest.mark.parametrize("model", ["set", "eventual-set"])
+def test_an_element_that_is_read_twice_is_mentioned(model: str) -> None:
+    steps = [(0, "add", [1], None), (0, "add", 2, None)]
+    assert "the element [1] more than once" in check(events_of([*steps, read(0, [2, [1], [1]])]), model).sentence
+    assert "more than once" not in check(events_of([*steps, read(0, [2, [1]])]), model).sentence

@@ -8,6 +8,8 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon import BadInput, check
+from rashomon.harness.checkers.model_choice import model_of_workload
+from rashomon.harness.workloads import WORKLOADS
 from tests.support.snapshots import message_matches, wording
 from tests.support.typed_transactions import rashomon
 
@@ -87,3 +89,74 @@ def test_the_results_of_jepsen_lead_to_the_history(store: Path) -> None:
     (store / "latest" / "history.edn").unlink()
     with pytest.raises(BadInput, match=r"check .*latest/history\.txt"):
         check(store / "latest" / "results.edn")
+
+
+EMPTY_READ = [(0, "invoke", "read", "nil"), (0, "ok", "read", "[]")]
+ONLY_ADD = [(0, "invoke", "add", 1), (0, "ok", "add", 1)]
+
+
+@pytest.mark.parametrize(
+    ("test", "events", "model"),
+    [
+        ("broadcast", EMPTY_READ, "eventual-set"),
+        ("pn-counter", ONLY_ADD, "eventual-counter"),
+        ("g-set", ONLY_ADD, "eventual-set"),
+        ("etcd 3.5 set partition", EMPTY_READ, "set"),
+        ("cassandra-counter", ONLY_ADD, "counter"),
+        ("set", STALE, "register"),
+        ("reset", EMPTY_READ, "register"),
+    ],
+)
+def test_the_name_of_a_test_chooses_among_the_models_that_fit(
+    tmp_path: Path, test: str, events: list[tuple[int, str, str, object]], model: str
+) -> None:
+    write_run(tmp_path / test / OLD, events)
+    (tmp_path / "latest").symlink_to(f"{test}/{OLD}")
+    assert check(tmp_path).statistics["model"] == model
+
+
+def test_the_log_of_a_copied_run_names_its_workload(tmp_path: Path) -> None:
+    write_run(tmp_path / "copy", ONLY_ADD)
+    (tmp_path / "copy" / "jepsen.log").write_text("Running test:\n{:args []\n :workload :g-counter\n :rate 5}\n")
+    assert check(tmp_path / "copy").statistics["model"] == "eventual-counter"
+
+
+@pytest.mark.parametrize(("level", "verdict"), [("strict-serializable", "violation"), ("serializable", "valid")])
+def test_the_log_names_the_required_isolation_level(tmp_path: Path, level: str, verdict: str) -> None:
+    steps = enumerate(["[[:w 1 5]]", "[[:r 1 nil]]"])
+    write_run(tmp_path / "run", [(process, kind, "txn", step) for process, step in steps for kind in ("invoke", "ok")])
+    (tmp_path / "run" / "jepsen.log").write_text(f"{{:args []\n :consistency-models (:{level})}}\n")
+    result = check(tmp_path / "run")
+    assert (result.verdict, result.statistics["demanded"]) == (verdict, level)
+    assert check(tmp_path / "run", "read-committed").verdict == "valid"
+
+
+def test_a_run_of_rashomon_names_its_workload(tmp_path: Path) -> None:
+    (tmp_path / "run.yaml").write_text("workload: {name: counter}\n")
+    lines = [f'{{"process": 0, "type": "{kind}", "f": "add", "value": 1}}\n' for kind in ("invoke", "ok")]
+    (tmp_path / "history.jsonl").write_text("".join(lines))
+    assert check(tmp_path).statistics["model"] == "counter"
+
+
+@pytest.mark.slow
+def test_the_model_of_every_workload_of_single_operations_is_known() -> None:
+    workloads = {name: WORKLOADS[name].model for name in WORKLOADS.paths}
+    models = {name: model for name, model in workloads.items() if model not in ("", "transactions")}
+    assert {name: model_of_workload(name) for name in models} == models
+
+
+@pytest.mark.parametrize(("logged", "verdict"), [('{"a" [[0 7]]}', "valid"), ("{}", "violation"), (None, "unknown")])
+def test_responses_that_history_edn_lacks_are_taken_from_history_txt(
+    tmp_path: Path, logged: str | None, verdict: str
+) -> None:
+    events: list[tuple[int, str, str, object]] = [
+        (0, "invoke", "send", '[[:send "a" 7]]'),
+        (0, "ok", "send", '[[:send "a" [0 7]]]'),
+        *((1, kind, "assign", '["a"] :seek-to-beginning? true') for kind in ("invoke", "ok")),
+        *((1, kind, "poll", "[[:poll]]") for kind in ("invoke", "ok")),
+    ]
+    write_run(tmp_path / "run", events)
+    log = tmp_path / "run" / "history.txt"
+    text = log.read_text().replace(" :seek-to-beginning? true", "")
+    log.write_text("" if logged is None else text.replace(":ok\t:poll\t[[:poll]]", f":ok\t:poll\t[[:poll {logged}]]"))
+    assert check(tmp_path / "run").verdict == verdict

@@ -536,7 +536,7 @@ OK_LINE = '{"type":"ok","process":0,"f":"read","result":1}\n'
         ("f,call,call_ms,return\n", "csv", snapshot("two columns are called call")),
         (CSV_OPERATIONS + "1,read,x\n", "csv", snapshot("/history:5: the row has 3 cells, but the table has 7 columns")),
         (CSV_OPERATIONS.replace("0.25", "soon"), "csv", snapshot("/history:2: return 'soon' is not a time")),
-        (CSV_OPERATIONS.replace("0.25", "inf"), "csv", snapshot("/history:2: return 'inf' is not a time")),
+        (CSV_OPERATIONS.replace("0.25", "-inf"), "csv", snapshot("/history:2: return '-inf' is not a time")),
         (CSV_OPERATIONS.replace("0.25", "0.1"), "csv", snapshot("/history:2: the operation returns at 0.1 s, before its call")),
         (CSV_OPERATIONS.replace(",0,0.1", ",-1,0.1"), "csv", snapshot("/history:3: the time of the call, -1 s, is negative")),
         (CSV_OPERATIONS.replace(",1,\n", ",0.05,0.2\n"), "csv", snapshot("/history:4: process 1 calls cas at 0.05 s, while")),

@@ -129,7 +129,7 @@ def test_a_written_word_that_also_means_null_is_rejected_if_it_matters(tmp_path)
         (STALE, ""),
         (STALE.replace("process,f", "client,op").replace("call,return", "start,end"),
          "client = process, op = f, start = call, end = return"),
-        ("node," + STALE.replace("\nc", "\nn1,c"), "ignored: node"),
+        ("region," + STALE.replace("\nc", "\neu,c"), "ignored: region"),
         ("," + STALE.replace("\nc", "\n7,c"), "ignored: a column without a name"),
         (STALE.replace("call,return", "startTime,End (s)"), "startTime = call, End (s) = return"),
         (STALE.replace("result,call", "latency_ms,call").replace(",,1,4", ",1,,4"), "ignored: latency_ms"),

@@ -400,7 +400,10 @@ def test_rows_have_the_times_and_errors_of_other_tables(tmp_path: Path, table: s
         ("client,transaction\nann,\nbob,\n", snapshot("history:2: the transaction has no steps")),
         ("client,transaction,call\nann,w x 1,0\n", snapshot("history:1: no column return")),
         ("client,transaction,result\nann,w x 1,5\n", snapshot("history:1: the field 'result' is not one of")),
-        ("transaction,call,return\nw x 1,0,1e999999999\n", snapshot("history:2: return '1e999999999' is not a time")),
+        (
+            "transaction,call,return\nw x 1,1e999999999,1e999999999\n",
+            snapshot("history:2: call '1e999999999' is not a time"),
+        ),
         (
             '{"transaction": "w x 1", "call": 0, "return": 1}\n{"transaction": "r x 1"}\n',
             snapshot("history:2: this row has no `call`"),

@@ -34,7 +34,14 @@ from rashomon.harness.checkers.isolation import STRONGEST, check_file, check_lis
 from rashomon.harness.checkers.limits import SECONDS_PER_REPORT
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.maelstrom_remarks import add_maelstrom_remarks
-from rashomon.harness.checkers.model_choice import Locate, detect_model, suggest_eventual_model, variant_of
+from rashomon.harness.checkers.model_choice import (
+    Locate,
+    detect_model,
+    eventual_variants,
+    model_of_workload,
+    suggest_eventual_model,
+    variant_of,
+)
 from rashomon.harness.checkers.models import MODELS, traits_by_name
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.rule_model import RuleModel, describe_missing_specification
@@ -45,6 +52,7 @@ from rashomon.harness.checkers.reading_notes import add_reading_notes, name_posi
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.rule_checker import check_by_rules
 from rashomon.harness.checkers.truncated_files import check_truncated_file
+from rashomon.harness.checkers.unrecorded import check_what_was_recorded
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import open_history
 from rashomon.harness.history.formats.directories import is_history_of_maelstrom, is_history_of_run
@@ -52,8 +60,9 @@ from rashomon.harness.history.formats.jepsen import JEPSEN_FORMATS, is_read_of_n
 from rashomon.harness.history.formats.python import record_from
 from rashomon.harness.history.formats.reader import HistoryReader
 from rashomon.harness.history.formats.rows import interpret_results
+from rashomon.harness.history.formats.run_settings import read_run_settings
 from rashomon.harness.history.formats.transactions import look_for_transactions
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, describe_missing_processes
 from rashomon.harness.history.values import show
 from rashomon.node.registry import unknown_name
 
@@ -138,17 +147,30 @@ def check(
         wants_order = consistency is not None or linearization
         named = model
         if model == AUTO:
-            promises_convergence = is_from_maelstrom or (not record.is_from_run and has_final_marks(record))
-            named = detect_model(record, locate, prefers_eventual=promises_convergence and not wants_order)
+            likely_model = None if reader is None else model_of_workload(read_run_settings(reader.path).workload)
+            promises_convergence = (
+                is_from_maelstrom
+                or likely_model in eventual_variants().values()
+                or (not record.is_from_run and has_final_marks(record))
+            )
+            named = detect_model(record, locate, promises_convergence and not wants_order, likely_model)
         chosen = _make_model(named, initial, reader and reader.initial_value)
         chosen = variant_of(chosen, record) or chosen
         if isinstance(chosen, RuleModel) and wants_order:
             option = "--linearization" if consistency is None else "--consistency"
             raise BadInput(f"{describe_missing_specification(chosen)}: remove {option}")
-        result = _run_checker(record, name, locate, chosen, checker, limits)
+        if consistency not in (None, "linearizable") and not record.has_processes:
+            raise BadInput(f"{name}: {describe_missing_processes(f'{consistency} consistency')}")
+        run_checker = partial(_run_checker, name=name, locate=locate, model=chosen, checker=checker, limits=limits)
+        # Runs record every response, but leave out most results of null.
+        is_run = record.is_from_run or (reader is not None and is_history_of_run(reader.path))
+        may_have_gaps = _is_builtin(model) and not is_run
+        result = check_what_was_recorded(record, locate, run_checker) if may_have_gaps else run_checker(record)
         if verdict_only and isinstance(chosen, RuleModel):
             result = replace(result, findings=[])
         traits = traits_of(chosen)
+        if traits.remark is not None and (remark := load_part(traits.remark)(record)):
+            result = replace(result, sentence=f"{result.sentence}; {remark}")
         if model == AUTO and result.verdict == "violation" and traits.doubt_guess is not None:
             doubt: str | None = load_part(traits.doubt_guess)(record, limits)
             if doubt is not None:
@@ -177,6 +199,9 @@ def check(
         else:
             reader = open_history(Path(history), format, progress_of_reading.report_bytes)
         if level := _isolation_level(model, consistency, lambda: reader.has_transactions):
+            required = read_run_settings(reader.path).consistency_models if model == AUTO else ()
+            if len(required) == 1 and required[0] in ISOLATION_LEVELS:
+                level = required[0]
             check_transactions = partial(
                 check_file, reader, level, limits, progress_of_reading.report_operations, initial
             )

@@ -95,7 +95,8 @@ class Consistency(OperationsChecker):
         results: dict[Level, CheckResult] = {
             "linearizable": linearizable.check_validated_record(record, model, share(2))
         }
-        if results["linearizable"].verdict == "valid":
+        can_skip_weaker = self.options.at_least == "linearizable" and not record.has_processes
+        if results["linearizable"].verdict == "valid" or can_skip_weaker:
             return results
         results["sequential"] = Sequential().check_validated_record(record, model, share(2), final_from)
         if results["sequential"].verdict == "valid":

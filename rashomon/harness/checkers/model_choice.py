@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from dataclasses import replace
 
@@ -20,10 +21,35 @@ Locate = Callable[[HistoryOperation], str]
 """A function that formats the location of an operation for error messages, such as `history.edn:7`."""
 
 
-def detect_model(record: PairedOperations, locate: Locate, prefers_eventual: bool = False) -> str:
+_MODEL_BY_WORKLOAD = {
+    "broadcast": "eventual-set",
+    "g-set": "eventual-set",
+    "g-counter": "eventual-counter",
+    "pn-counter": "eventual-counter",
+    "lin-kv": "register",
+    "causal": "register",
+    "mutex": "lock",
+}
+"""The models of the workloads of Maelstrom, Jepsen and Rashomon that are not named after their model."""
+
+
+def model_of_workload(workload: str) -> str | None:
+    """Return the built-in model of a workload, or of the only workload in a test's name such as `etcd 3.5 set`, or None."""
+    models = {name: name for name in MODELS.paths} | _MODEL_BY_WORKLOAD
+    if workload in models:
+        return models[workload]
+    names = "|".join(sorted(models, key=len, reverse=True))
+    found = {models[name] for name in re.findall(rf"(?<![a-z])({names})s?(?![a-z])", workload.lower())}
+    return found.pop() if len(found) == 1 else None
+
+
+def detect_model(
+    record: PairedOperations, locate: Locate, prefers_eventual: bool = False, likely_model: str | None = None
+) -> str:
     """Return the name of the built-in model that supports all operations in the history, or raise `BadInput` if unclear.
 
     If both a model and its eventually consistent variant support the operations, `prefers_eventual` decides.
+    `likely_model` is the model of the workload that recorded the history. It or its variant is chosen if it fits.
     """
     models: dict[str, type[Model]] = {name: MODELS[name] for name in MODELS.paths}
     functions = {operation.f for operation in (*record.operations, *record.failed)}
@@ -31,6 +57,8 @@ def detect_model(record: PairedOperations, locate: Locate, prefers_eventual: boo
     if not names:
         variants = {name: variant_of(kind, record) for name, kind in models.items()}
         names = [name for name, variant in variants.items() if variant and functions <= variant.functions.keys()]
+    family = next((pair for pair in eventual_variants().items() if likely_model in pair), (likely_model,))
+    names = [name for name in names if name in family and accepts_all(models[name](), record)] or names
     for name in names:
         if traits_of(models[name]).is_preferred_guess:
             return name
@@ -43,9 +71,10 @@ def detect_model(record: PairedOperations, locate: Locate, prefers_eventual: boo
     if len(names) == 1:
         return names[0]  # validation against this model will report the malformed operation
     listed = ", ".join(sorted(functions))
+    if fitting:
+        raise BadInput(f"the operations {listed} match the models {' and '.join(fitting)}: choose one with --model")
     if names:
-        choice = " and ".join(fitting or names)
-        raise BadInput(f"the operations {listed} match the models {choice}: choose one with --model")
+        raise BadInput(_describe_closest_rejection([models[name]() for name in names], record, locate))
     known = "; ".join(f"{name}: {', '.join(kind.functions)}" for name, kind in models.items())
     hint = f"({known}): provide your own model with --model package.module:Class"
     all_functions = {f for kind in models.values() for f in kind.functions}
@@ -54,6 +83,17 @@ def detect_model(record: PairedOperations, locate: Locate, prefers_eventual: boo
         first = min(foreign, key=lambda operation: operation.began)
         raise BadInput(f"{locate(first)}: no built-in model supports the operation {first.f} {hint}")
     raise BadInput(f"no built-in model supports all of the operations {listed} {hint}")
+
+
+def _describe_closest_rejection(models: list[Model], record: PairedOperations, locate: Locate) -> str:
+    """Return the error message for the first malformed operation, according to the model that accepts the longest prefix."""
+
+    def first_rejected(model: Model) -> HistoryOperation:
+        return next(operation for operation in record.operations if model.problem(operation) is not None)
+
+    closest = max(models, key=lambda model: first_rejected(model).began)
+    operation, names = first_rejected(closest), " and ".join(model.name for model in models)
+    return f"{locate(operation)}: {closest.problem(operation)} (none of the models {names} accepts this history)"
 
 
 def variant_of(model: Model | type[Model], record: PairedOperations) -> Model | None:

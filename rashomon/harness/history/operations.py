@@ -22,10 +22,11 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, BadHistory, Event
 from rashomon.harness.history.message_counts import MESSAGES
+from rashomon.harness.history.values import is_boolean_or_null
 
 Outcome = Literal["ok", "info", "fail"]
 
@@ -35,6 +36,14 @@ FINAL = "final?"
 """The field that is true in the invocation of a final read, as in Maelstrom's histories."""
 TXN = "txn"
 """Elle's function name for a transaction, and the default function in a history of transactions."""
+TAKES_VALUE = frozenset(("write", "put", "append", "cas", "add", "broadcast", "remove", "enqueue", "push", "send"))
+"""The functions that store or remove their value. A client may choose that value only while the operation runs."""
+
+
+class AnonymousProcess(str):
+    """The name that a reader gives to the process of an operation for which the history names no process."""
+
+    __slots__ = ()
 
 
 class HistoryOperation(Struct, eq=False, gc=False):
@@ -74,6 +83,8 @@ class HistoryOperation(Struct, eq=False, gc=False):
     """The client's error message if the operation did not succeed."""
     is_final: bool = False
     """Whether the operation is a final read: the history marks it so, or it follows the start of a run's final reads."""
+    has_result: bool = True
+    """False if the operation succeeded, but its record has no result at all, which is not the same as a result of null."""
 
     def as_json(self) -> dict[str, Any]:
         """Return the operation as a JSON object, in the form in which findings list their operations."""
@@ -117,6 +128,10 @@ class PairedOperations:
     """The line number on which each event or row ends. Empty if the history is not a file, or if several share a line."""
     is_from_programs: bool = False
     """Whether the history is that of a run of programs that speak Maelstrom's protocol."""
+    has_processes: bool = True
+    """Whether the history names the process of every successful operation. If not, such operations have their own processes."""
+    has_late_values: bool = False
+    """Whether some operation was invoked with null, and got its value only in its completion."""
 
 
 def pair_events(
@@ -140,7 +155,7 @@ def pair_events(
     """The pending operation of each process."""
     operations: list[HistoryOperation] = []
     last_time = 0
-    are_final = counts_messages = False
+    are_final = counts_messages = has_late_values = has_anonymous = False
     first_uninvoked = ""
     """The error message to raise if an invocation appears in a history that began with only completions."""
     has_invocations = needs_invocations
@@ -179,6 +194,13 @@ def pair_events(
             if completed is None or completed.f != event.get("f", completed.f):
                 raise BadHistory(_describe_uninvoked(event, position))
             complete(completed, kind, event.get("result"), event.get("replica"), position, time, event.get("error"))
+            if kind == "ok":
+                completed.has_result = "result" in event
+                has_anonymous = has_anonymous or isinstance(process, AnonymousProcess)
+                if (value := event.get("value")) is not completed.value and fills_in(
+                    completed.f, completed.value, value
+                ):
+                    completed.value, has_late_values = value, True
             if finished is not None:
                 finished(completed, event.get("index", position))
         else:
@@ -188,13 +210,38 @@ def pair_events(
             finished(operation, operation.index)
     record = without_failed(operations)
     record.has_invocations, record.is_from_run = not first_uninvoked, are_final
-    record.is_from_programs = counts_messages
+    record.is_from_programs, record.has_late_values = counts_messages, has_late_values
+    record.has_processes = not has_anonymous
     return record
+
+
+def fills_in(f: object, invoked: Any, completed: Any) -> bool:
+    """Return whether a completion's value replaces a null in its invocation: a write of null that completes with 5."""
+    if is_boolean_or_null(completed) or not isinstance(f, str) or f.lower() not in TAKES_VALUE:
+        return False
+    if f.lower() == "cas" and type(invoked) is type(completed) is list and len(invoked) == len(completed):
+        return invoked != completed and all(
+            old is None or old == new for old, new in zip(invoked, completed, strict=True)
+        )
+    return invoked is None
+
+
+def with_unknown_outcome(operation: HistoryOperation) -> HistoryOperation:
+    """Return a copy of an operation that has no response."""
+    return structs.replace(operation, type="info", result=None, return_ns=None, ended=None)
 
 
 def describe_decreasing_time(time: object, previous: object) -> str:
     """Return the error message for a time that is earlier than a previous one."""
     return f"time {time!r} follows {previous!r}: time must not go backward (if logs were merged, sort their events by time)"
+
+
+def describe_missing_processes(level: str) -> str:
+    """Return the error message for a history without processes, if `level` is about the order within each process."""
+    return (
+        f"{level} cannot be checked, because it depends on the order within each process, and not every operation names its "
+        "process: add the column or field `process`, with the client that sent the operation"
+    )
 
 
 def _describe_uninvoked(event: Event, position: int) -> str:

@@ -110,6 +110,14 @@ def json_value(value: Any) -> Any:
     raise TypeError(f"{value!r:.80} is not a JSON value")
 
 
+def whole_number(value: Any) -> Any:
+    """Convert a float such as 3.0 to an integer, and return any other value unchanged.
+
+    pandas stores a column of integers as floats if the column has an empty cell.
+    """
+    return int(value) if type(value) is float and value.is_integer() and abs(value) <= 2**53 else value
+
+
 def is_boolean_or_null(value: Any) -> bool:
     """Whether the value is true, false or null. 0 and 1 are numbers."""
     return value is None or isinstance(value, bool)

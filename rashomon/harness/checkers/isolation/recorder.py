@@ -288,6 +288,7 @@ class TransactionCollector:
             return_ns=_times([operation.return_ns if operation.type == "ok" else -1 for operation in operations]),
             replicas=[None if name is None else str(name) for name in replicas] if any(replicas) else (),
             has_clock_times=record.has_times,
+            has_processes=record.has_processes,
             notes=record.notes,
             warning=record.warning,
         )

@@ -22,6 +22,7 @@ from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.result import NEEDS_WHOLE_HISTORY, CheckResult, Finding, Verdict
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory
+from rashomon.harness.history.operations import describe_missing_processes
 
 
 def check_transactions(
@@ -47,6 +48,8 @@ def check_transactions(
             f"{required.model.name} cannot be checked, because the history does not show which transactions overlapped: add "
             "call and return times, or choose a level without `strict` or `strong`"
         )
+    if required.model.order == 1 and not history.has_processes:
+        raise BadInput(describe_missing_processes(required.model.name))
     budget = Budget(limits)
     try:
         history.set_initial(initial)
@@ -90,7 +93,8 @@ class _IsolationCheck:
         """Whether the history satisfies each model that was tried, or None if a limit was reached."""
 
     def result(self) -> CheckResult:
-        models = [model for model in MODELS if self._history.has_times or model.order < 2]
+        is_order_known = (True, self._history.has_processes, self._history.has_times)
+        models = [model for model in MODELS if is_order_known[model.order]]
         if not self._required.name and self._satisfies_within_half_the_time(models[-1]):
             verdict, findings, problem = _Outcome("valid", [], "")  # the usual case: no anomaly at all
         else:

@@ -106,6 +106,8 @@ class TransactionHistory:
     """The replica that each transaction was sent to. Empty if the history names no replicas."""
     has_clock_times: bool = True
     """Whether `call_ns` and `return_ns` are real times. If not, each event or row counts as one second."""
+    has_processes: bool = True
+    """Whether the history names the process of every committed transaction."""
     notes: str = ""
     """How the reader interpreted the columns and times of a table."""
     warning: str = ""

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from decimal import Decimal
 from typing import Any
 
@@ -14,15 +14,16 @@ from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel,
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.rule_checker import check_run_by_rules
 from rashomon.harness.history.events import Event
-from rashomon.harness.history.operations import HistoryOperation, PairedOperations
+from rashomon.harness.history.operations import NEVER, HistoryOperation, PairedOperations, end_of
 from rashomon.harness.history.values import describe_unexpected_value, show
 
 
 class BankAccounts(RuleModel):
     """Accounts between which clients transfer money, as in Jepsen's bank test. Every read must see the same total.
 
-    The total is the initial value if one is given (`--initial 100`), and otherwise the total that most reads saw. A read must
-    return a balance for each account that it names. Negative balances are only counted, because some tests allow them.
+    The total is the initial value if one is given (`--initial 100`), and otherwise the total that most reads saw, or the
+    earlier total if it changed for good. A read must return a balance for each account that it names. Negative balances are
+    only counted, because some tests allow them.
     """
 
     name = "bank"
@@ -52,23 +53,28 @@ class BankAccounts(RuleModel):
         for operations in operations_by_key(record).values():
             reads = [operation for operation in operations if operation.f == "read" and operation.type == "ok"]
             totals = {read: _total(read) for read in budget.checking(reads)}
-            expected, witness = self._expected_total(totals)
+            expected, witness = self._expected_total(totals, operations)
             wrong_reads = [read for read, total in totals.items() if total is None or total != expected]
             findings += [self._explain(read, expected, witness) for read in wrong_reads[: MAX_FINDINGS - len(findings)]]
             looks, wrong = looks + len(reads), wrong + len(wrong_reads)
             negative += sum(any((balance or 0) < 0 for balance in _balances(read).values()) for read in reads)
-        return summarize_totals(
+        result = summarize_totals(
             looks, wrong, findings, {"negative balances": negative}, subject="reads of the accounts"
         )
+        remark = (
+            f"; {negative:,} {'read' if negative == 1 else 'reads'} saw a negative balance, which this model allows"
+        )
+        return replace(result, sentence=result.sentence + remark) if negative else result
 
     def _expected_total(
-        self, totals: Mapping[HistoryOperation, Decimal | None]
+        self, totals: Mapping[HistoryOperation, Decimal | None], operations: Sequence[HistoryOperation]
     ) -> tuple[Decimal | None, HistoryOperation | None]:
         """Return the total that every read must see, and the first read that saw it if the total was not given."""
-        counts = Counter(total for total in totals.values() if total is not None)
-        if self.total is not None or not counts:
+        known = {read: total for read, total in totals.items() if total is not None}
+        if self.total is not None or not known:
             return self.total, None
-        expected = counts.most_common(1)[0][0]
+        transfers = (other for other in operations if other.f == "transfer" and other.type != "fail")
+        expected = _original_total(known, min((transfer.began for transfer in transfers), default=NEVER))
         return expected, next(read for read, total in totals.items() if total == expected)
 
     def _explain(self, read: HistoryOperation, expected: Decimal | None, witness: HistoryOperation | None) -> Finding:
@@ -82,6 +88,27 @@ class BankAccounts(RuleModel):
             f"{_describe(witness)} Transfers cannot change that total." if witness else "",
         ]
         return self.finding("wrong total", lines, [read, witness or read])
+
+
+def _original_total(totals: Mapping[HistoryOperation, Decimal], first_transfer: float) -> Decimal:
+    """Return the total that the accounts most likely began with. `totals` is in the order of the reads' invocations.
+
+    This is the most common total, unless an earlier total gave way to it for good. A single read that overlaps or follows a
+    transfer does not establish an earlier total, since it may have seen half of the transfer.
+    """
+    accounts = max(len(_balances(read)) for read in totals)
+    reads_by_total: dict[Decimal, list[HistoryOperation]] = {}
+    for read, total in totals.items():
+        reads_by_total.setdefault(total, []).append(read)
+    common = max(reads_by_total, key=lambda total: len(reads_by_total[total]))
+    changed_by = end_of(reads_by_total[common][0])
+    for total, reads in reads_by_total.items():
+        is_established = len(reads) > 1 or end_of(reads[0]) < first_transfer
+        if total == common or (
+            is_established and reads[-1].began < changed_by and len(_balances(reads[0])) == accounts
+        ):
+            return total
+    return common
 
 
 def check_transfers(history: Sequence[Event], limits: Limits) -> CheckResult:

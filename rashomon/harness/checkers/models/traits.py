@@ -60,6 +60,8 @@ class ModelTraits(NamedTuple):
     """The import path of a function `(record)` that returns the variant of the model that a history asks for, such as a
     lock with leases, or None.
     """
+    remark: str | None = None
+    """The import path of a function `(record)` that describes something suspicious that the model allows, or returns ""."""
 
 
 DEFAULT_TRAITS = ModelTraits()

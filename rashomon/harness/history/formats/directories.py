@@ -24,7 +24,7 @@ _JEPSEN_HISTORIES = ("history.edn", "history.txt")
 _MAELSTROM_FILES = ("node-logs", "net-journal", "messages.svg")
 """The names that only Maelstrom writes next to a history."""
 _LINKS = ("latest", "current")
-_START_TIME = re.compile(r"\d{8}T\d{6}(?:\.\d+)?(?:Z|[+-]\d\d(?::?\d\d)?)?")
+START_TIME = re.compile(r"\d{8}T\d{6}(?:\.\d+)?(?:Z|[+-]\d\d(?::?\d\d)?)?")
 """Matches the timestamp at the start of the directory name of a Jepsen run."""
 
 
@@ -82,13 +82,13 @@ def _latest_run(directory: Path) -> Path:
         link = directory / name
         if jepsen_history_in(link) or (link / "jepsen.log").is_file():
             return link
-    runs = [run for pattern in ("*/", "*/*/") for run in directory.glob(pattern) if _START_TIME.match(run.name)]
+    runs = [run for pattern in ("*/", "*/*/") for run in directory.glob(pattern) if START_TIME.match(run.name)]
     return max(runs, key=lambda run: (_start_time(run), run.name), default=directory)
 
 
 def _start_time(run: Path) -> datetime:
     """Return when a Jepsen run started, according to its name. A name without a time zone is taken as UTC."""
-    if name := _START_TIME.match(run.name):
+    if name := START_TIME.match(run.name):
         with suppress(ValueError):
             start = datetime.fromisoformat(name[0])
             return start if start.tzinfo else start.replace(tzinfo=UTC)

@@ -6,8 +6,15 @@ import math
 from collections.abc import Callable
 
 from rashomon.harness.history.events import Event
+from rashomon.harness.history.formats.jepsen import RETURNING
 from rashomon.harness.history.formats.text import BadLine, in_seconds
-from rashomon.harness.history.operations import FINAL, HistoryOperation, PairedOperations, set_positions_by_time
+from rashomon.harness.history.operations import (
+    FINAL,
+    AnonymousProcess,
+    HistoryOperation,
+    PairedOperations,
+    set_positions_by_time,
+)
 
 
 def return_late(operation: HistoryOperation, operations: list[HistoryOperation]) -> None:
@@ -48,6 +55,9 @@ def record_from_intervals(operations: list[HistoryOperation], line_of: Callable[
     return PairedOperations(
         [operation for operation in ordered if operation.type != "fail"],
         [operation for operation in ordered if operation.type == "fail"],
+        has_processes=not any(
+            operation.type == "ok" and isinstance(operation.process, AnonymousProcess) for operation in ordered
+        ),
     )
 
 
@@ -68,7 +78,8 @@ def events_of(record: PairedOperations) -> list[Event]:
         event |= {"replica": operation.replica} if operation.replica else {}
         event |= {FINAL: True} if operation.is_final else {}
         completion = {"type": operation.type, **event}
-        if operation.type == "ok" and operation.result is not None:
+        returns_null = operation.has_result and operation.f.lower() in RETURNING
+        if operation.type == "ok" and (operation.result is not None or returns_null):
             completion["result"] = operation.result
         if operation.ended is None or operation.return_ns is None:
             ended, time = next_call.get(operation.process, (math.inf, end))

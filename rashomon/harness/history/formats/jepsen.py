@@ -6,6 +6,7 @@ these separately, as `value` and `result`:
     Jepsen                                  Rashomon
     :read nil,  then :ok :read 5            value null, result 5
     :write 5,   then :ok :write 5           value 5, no result
+    :write nil, then :ok :write 5           value 5, no result
     :cas [1 2], then :ok :cas [1 2]         value [1, 2], result true
 
 `:fail` means that the operation did not happen, with one exception. In logs from 2014, whose lines begin with
@@ -31,7 +32,7 @@ from typing import Any
 from rashomon.harness.history.events import NEMESIS, Event
 from rashomon.harness.history.formats import edn
 from rashomon.harness.history.formats.text import BadLine, numbered_lines, open_text
-from rashomon.harness.history.operations import FINAL, TRANSACTION, HistoryOperation, PairedOperations
+from rashomon.harness.history.operations import FINAL, TRANSACTION, HistoryOperation, PairedOperations, fills_in
 from rashomon.harness.history.values import canonical, show
 
 RETURNING = frozenset({"read", "get", "dequeue", "pop", "contains", "echo", "generate"})
@@ -124,13 +125,16 @@ class ResultTracker:
         """Update and return the event. A completion gets its invocation's `value`, and a `result` if the operation has
         one.
         """
-        process, kind = event["process"], event["type"]
+        process, kind, has_value = event["process"], event["type"], "value" in event
+        event.setdefault("value", None)
         if not isinstance(process, int | str) or not isinstance(event["f"], str):
             return event  # `pair_events` will reject this event with a proper message
         if kind == "invoke":
             self._pending_values[process] = event["value"]
             return event
         value, event["value"] = event["value"], self._pending_values.pop(process, event["value"])
+        if kind == "ok" and fills_in(event["f"], event["value"], value):
+            event["value"] = value
         if "result" in event:
             event["type"] = "ok"
         elif kind == "ok":
@@ -138,7 +142,7 @@ class ResultTracker:
                 event["result"] = True
             elif event["f"] == "echo" and _is_echo_response(value) and canonical(value) != canonical(event["value"]):
                 event["result"] = value.get("echo")
-            elif (
+            elif has_value and (
                 event["f"] in RETURNING
                 or (event["f"] == TRANSACTION and is_transaction(value))
                 or canonical(value) != canonical(event["value"])
@@ -156,7 +160,23 @@ def _is_echo_response(value: Any) -> bool:
 
 def read_edn(path: Path) -> Iterator[tuple[int, Event]]:
     """Yield the line number and event for each entry of a file of Jepsen operation maps or log lines."""
-    return _with_results(raw_events(path), keyed=False)
+    return _with_results(_with_logged_polls(raw_events(path), path), keyed=False)
+
+
+def _with_logged_polls(events: Iterator[tuple[int, Event]], path: Path) -> Iterator[tuple[int, Event]]:
+    """Take the responses to polls that `history.edn` lacks from the same events in the `history.txt` next to it.
+
+    Maelstrom's `history.edn` has no responses for the final polls, and only `history.edn` marks these polls as final.
+    """
+    log = path.with_name("history.txt")
+    logged = enumerate(log_events(log) if path.name == "history.edn" and log.is_file() else ())
+    for position, (line, event) in enumerate(events):
+        if event["f"] == "poll" and event["type"] == "ok" and event.get("value") == [["poll"]]:
+            with suppress(BadLine, OSError):
+                twin = next((other for number, (_, other) in logged if number == position), {})
+                if all(twin.get(name) == event[name] for name in _REQUIRED):
+                    event["value"] = twin.get("value", event["value"])
+        yield line, event
 
 
 def read_keyed_edn(path: Path) -> Iterator[tuple[int, Event]]:
@@ -297,12 +317,11 @@ def _from_map(line: int, item: Any, required: Sequence[str]) -> Event:
     for name in required:
         if name not in item:
             raise BadLine(line, f"the operation {show(item)} has no :{name}")
-    event: Event = {
-        "process": item.get("process"),
-        "type": item.get("type"),
-        "f": item.get("f"),
-        "value": item.get("value"),
-    }
+    event: Event = {"process": item.get("process"), "type": item.get("type"), "f": item.get("f")}
+    if "value" in item or event["type"] != "ok":
+        event["value"] = item.get("value")
+    if type(item.get("node")) in (str, int):
+        event["replica"] = str(item["node"])
     for name in ("time", "key", "error", "replica", FINAL):
         if item.get(name) is not None:
             event[name] = item[name]
@@ -343,6 +362,8 @@ def log_events(path: Path) -> Iterator[tuple[int, Event]]:
         if len(values) < _CACHE_SIZE:
             values[text] = value
         event: Event = {"process": _process(process), "type": kind, "f": f, "value": value}
+        if kind == "ok" and not rest:
+            del event["value"]
         if error:
             event["error"] = error.strip()
         elif kind == "fail" and f == "cas" and is_old:

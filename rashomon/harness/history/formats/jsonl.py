@@ -10,6 +10,7 @@ builds the operations in one loop and takes a third of the time.
 from __future__ import annotations
 
 import json
+import re
 from array import array
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -23,13 +24,16 @@ from msgspec import UNSET, MsgspecError, Struct, UnsetType, field
 from msgspec.json import Decoder
 
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, Event
-from rashomon.harness.history.formats.jepsen import ResultTracker, has_keys, take_key
+from rashomon.harness.history.formats.jepsen import RETURNING, ResultTracker, has_keys, take_key
+from rashomon.harness.history.formats.never import is_never
 from rashomon.harness.history.formats.rows import (
     Rows,
     add_result,
+    find_field,
     has_results_as_values,
     is_operation,
     reject_changed_value,
+    with_documented_names,
 )
 from rashomon.harness.history.formats.text import (
     MAX_LINE_LENGTH,
@@ -53,9 +57,11 @@ from rashomon.harness.history.operations import (
 from rashomon.harness.history.values import MAX_DEPTH, canonical, parse_json, show
 
 _BLOCK_BYTES = 1 << 16
+_LINES_TO_SAMPLE = 100
 _BYTE_ORDER_MARK = b"\xef\xbb\xbf"
 _FUNCTIONS_OF_RUNS = (TRANSACTION, "note", "inject", "heal")
 """The functions that can appear in the first event when Rashomon itself recorded a history of transactions."""
+_INFINITE_FIELD = re.compile(r'"(\w+)"\s*:\s*(?:Infinity|1e\+?(?:309|400|999+))(?=\s*[,}])')
 _DECODER = json.JSONDecoder()
 _parse_plain = Decoder().decode
 
@@ -82,6 +88,7 @@ def read_jsonl(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOpe
                 number,
                 f"event {show(event['index'])} is at position {count} in the file: events are missing or out of order",
             )
+        with_documented_names(event)
         if keyed and event.get("process") != NEMESIS:
             take_key(number, event)
         if results is None and not rows.are_transactions:
@@ -90,10 +97,11 @@ def read_jsonl(path: Path, rows: Rows) -> Iterator[tuple[int, Event | HistoryOpe
 
 
 def _has_results_as_values(path: Path) -> bool:
-    try:
-        return has_results_as_values(event for _, event in json_objects(path))
-    except BadLine:
-        return False  # the error is raised again when the line is read
+    def readable_events() -> Iterator[Event]:
+        with suppress(BadLine):  # the error is raised again when the line is read
+            yield from (event for _, event in json_objects(path))
+
+    return has_results_as_values(readable_events())
 
 
 def json_objects(path: Path) -> Iterator[tuple[int, dict[str, Any]]]:
@@ -145,11 +153,15 @@ def _items_in_lines(path: Path) -> Iterator[tuple[int, Any]]:
 
 
 def _parse_quickly(text: str) -> Any:
-    """Parse JSON exactly like `parse_json`, but try the faster `msgspec` decoder first."""
+    """Parse JSON like `parse_json`, but try the faster `msgspec` decoder first, and accept `Infinity` as a time."""
     if text.count("[") + text.count("{") <= MAX_DEPTH:
         with suppress(MsgspecError):
             return _parse_plain(text)
-    return parse_json(text)
+    return parse_json(_INFINITE_FIELD.sub(_quote_infinite_time, text))
+
+
+def _quote_infinite_time(match: re.Match[str]) -> str:
+    return f'"{match[1]}": "Infinity"' if find_field(match[1])[0] in ("return", "time") else match[0]
 
 
 def _items_in_any_lines(path: Path) -> Iterator[tuple[int, Any]]:
@@ -189,7 +201,7 @@ class _EventLine(Struct, gc=False):
     type: Literal["invoke", "ok", "info", "fail"]
     f: str | None = None
     value: Any = UNSET
-    result: Any = None
+    result: Any = UNSET
     key: str = ""
     replica: str | None = None
     time: int | UnsetType = UNSET
@@ -218,7 +230,7 @@ def read_operations(
     operations: list[HistoryOperation] = []
     pending_operations: dict[int | str, HistoryOperation] = {}
     """The pending operation of each process."""
-    has_times = are_final = counts_messages = False
+    has_times = are_final = counts_messages = has_results = lacks_results = False
     latest = 0
     try:
         for position, event in enumerate(chain.from_iterable(lines)):
@@ -264,9 +276,14 @@ def read_operations(
                 operation = pending_operations.pop(process)
                 if event.f is not None and event.f != operation.f:
                     return None
-                value = event.value
+                value, result = event.value, event.result
+                if result is UNSET:
+                    result, operation.has_result = None, kind != "ok"
+                    lacks_results = lacks_results or (kind == "ok" and operation.f in RETURNING)
+                else:
+                    has_results = True
                 if collector is not None:
-                    result = value if event.result is None else event.result
+                    result = value if result is None else result
                     if type(operation.value) is not list or (kind == "ok" and type(result) is not list):
                         return None
                     complete(operation, kind, result, event.replica, position, time, event.error)
@@ -274,9 +291,9 @@ def read_operations(
                     continue
                 if value is not UNSET and value is not operation.value and not _is_same(value, operation.value):
                     return None
-                if event.result is None and kind == "ok" and operation.f == "cas":
+                if result is None and kind == "ok" and operation.f == "cas":
                     return None  # its value may be its result, as in Jepsen's histories
-                complete(operation, kind, event.result, event.replica, position, time, event.error)
+                complete(operation, kind, result, event.replica, position, time, event.error)
         if collector is not None:
             for operation in pending_operations.values():
                 collector.add(operation, operation.index)
@@ -285,7 +302,8 @@ def read_operations(
     record = without_failed(operations)
     record.has_times, record.lines = has_times or not operations, line_numbers
     record.is_from_run, record.is_from_programs = are_final, counts_messages
-    return None if latest > MAX_TIME_NS else record
+    # If no event has a result, the values of the completions may be the results.
+    return None if latest > MAX_TIME_NS or is_never(latest) or (lacks_results and not has_results) else record
 
 
 def _lines(
@@ -307,12 +325,19 @@ def _lines(
         long_lines = (line for line in lines if len(line) > 2 * MAX_DEPTH)
         if limits_depth and any(line.count(b"[") + line.count(b"{") > MAX_DEPTH for line in long_lines):
             raise ValueError("it may be nested too deeply")
+        if b'"final"' in block or (not count and any(map(_has_other_names, lines[:_LINES_TO_SAMPLE]))):
+            raise ValueError("a field may have another name than in Rashomon's own histories")
         events = decode(block)
         if len(events) != len(numbers):
             raise ValueError("an event is not on a separate line")
         line_numbers.fromlist(numbers)
         yield events
         count += len(events)
+
+
+def _has_other_names(line: bytes) -> bool:
+    event = _parse_plain(line) if line.strip() else {}
+    return bool(with_documented_names(dict(event)) != event)
 
 
 def _is_same(first: Any, second: Any) -> bool:

@@ -19,9 +19,10 @@ from rashomon.harness.history.events import Event
 from rashomon.harness.history.formats import edn
 from rashomon.harness.history.formats.jepsen import ResultTracker
 from rashomon.harness.history.formats.jsonl import json_objects
+from rashomon.harness.history.formats.never import is_never
 from rashomon.harness.history.formats.rows import make_operation
 from rashomon.harness.history.formats.text import BadLine, numbered_lines
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import AnonymousProcess, HistoryOperation
 from rashomon.harness.history.values import show
 
 LOG_LINE = re.compile(
@@ -30,8 +31,6 @@ LOG_LINE = re.compile(
 )
 _FUNCTIONS = ("get", "put", "append")
 """The functions of Porcupine's key-value model. A numeric `Op` is an index into this tuple."""
-_NEVER = 2**63 - 1
-"""Go's largest integer, which is used as the `Return` time of an operation that never returned."""
 _MISSING_KEY = ("ErrNoKey", "key not found")
 _USE_TABLE_HINT = "write a table with the columns f, key, value, result, call and return instead"
 
@@ -80,20 +79,21 @@ def _read_json(path: Path) -> Iterator[tuple[int, HistoryOperation]]:
         if type(client) is not int or type(call) is not int or type(returned) is not int:
             raise BadLine(line, "ClientId, Call and Return must be integers, with the times in nanoseconds")
         is_free = call >= busy_until.get(client, 0)
-        busy_until[client] = max(returned, busy_until.get(client, 0))
+        has_returned = not is_never(returned, call)
+        busy_until[client] = max(returned if has_returned else call, busy_until.get(client, 0))
         yield (
             line,
             make_operation(
                 line=line,
                 # Porcupine does not require distinct client IDs, so all may be 0.
-                process=client if is_free else f"{client} in line {line}",
+                process=client if is_free else AnonymousProcess(f"{client} in line {line}"),
                 f=f,
                 key=key,
                 value=value,
                 result=result,
-                type="info" if returned == _NEVER else outcome,
+                type=outcome if has_returned else "info",
                 call=call,
-                returned=None if returned == _NEVER else returned,
+                returned=returned if has_returned else None,
                 replica=None,
             ),
         )

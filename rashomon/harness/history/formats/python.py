@@ -18,6 +18,7 @@ from rashomon.harness.history.formats.rows import (
     has_results_as_values,
     is_operation,
     reject_changed_value,
+    with_documented_names,
     with_plain_values,
 )
 from rashomon.harness.history.formats.text import BadLine
@@ -133,6 +134,7 @@ def _events(items: Iterable[Mapping[str, Any] | HistoryOperation]) -> Iterator[E
     results = ResultTracker() if keyed or has_results_as_values(events) else None
     pending_values: dict[Any, Any] = {}
     for number, event in enumerate(events):
+        with_documented_names(event)
         if keyed and event.get("process") != NEMESIS:
             take_key(number, event)
         if results is None:

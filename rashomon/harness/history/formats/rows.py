@@ -20,11 +20,19 @@ from functools import lru_cache
 from typing import Any, Literal, NamedTuple
 
 from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
-from rashomon.harness.history.formats.jepsen import ResultTracker
+from rashomon.harness.history.formats.jepsen import RETURNING, ResultTracker
+from rashomon.harness.history.formats.never import is_never
 from rashomon.harness.history.formats.steps import StepParser
 from rashomon.harness.history.formats.text import MAX_TIME_NS, NULL_WORDS, SECOND, BadLine, in_seconds
-from rashomon.harness.history.operations import TXN, HistoryOperation, PairedOperations
-from rashomon.harness.history.values import PLAIN_TYPES, canonical, json_value, show
+from rashomon.harness.history.operations import (
+    FINAL,
+    TXN,
+    AnonymousProcess,
+    HistoryOperation,
+    PairedOperations,
+    fills_in,
+)
+from rashomon.harness.history.values import PLAIN_TYPES, canonical, json_value, show, whole_number
 
 FIELDS = {
     "process": (
@@ -57,14 +65,15 @@ _FIELD_BY_NAME = {name: field for field, others in FIELDS.items() for name in (f
 _FIELD_BY_NAME |= dict.fromkeys((STEPS, "txn", "steps"), STEPS)
 _TIMES = ("call", "return", "time")
 _REMARKS = {"comment", "comments", "note", "notes", "remark", "remarks"}
+_OTHER_NAMES_OF_REPLICA = ("replica_id", "node", "node_id", "server", "server_id", "host")
+"""The first of these columns that a history has names the replica, unless the history has the column `replica`."""
 _IGNORED_COLUMNS = _REMARKS | {
     "index",
     "id",
     "row",
     "line",
     "unnamed_0",
-    "node",
-    "host",
+    *_OTHER_NAMES_OF_REPLICA,
     "region",
     "latency",
     "duration",
@@ -169,8 +178,7 @@ def find_field(name: str) -> tuple[str | None, int | None]:
 
     The field is "" if the column can be ignored, and None if the name is unknown.
     """
-    plain = re.sub(r"(?<=[a-z])(?=[A-Z])", "_", name)
-    plain = re.sub(r"[\W_]+", "_", plain).strip("_").lower()
+    plain = _plain_name(name)
     if plain in _FIELD_BY_NAME:
         return _FIELD_BY_NAME[plain], None
     base, _, unit = plain.rpartition("_")
@@ -179,6 +187,27 @@ def find_field(name: str) -> tuple[str | None, int | None]:
     return "" if not plain or plain in _IGNORED_COLUMNS or (
         unit in _UNIT_BY_NAME and base in _IGNORED_COLUMNS
     ) else None, None
+
+
+def _plain_name(name: str) -> str:
+    return re.sub(r"[\W_]+", "_", re.sub(r"(?<=[a-z])(?=[A-Z])", "_", name)).strip("_").lower()
+
+
+@lru_cache(maxsize=1024)
+def _name_of_replica(names: tuple[str, ...]) -> str | None:
+    """Return the name of the column or field that holds the replica, or None if there is none."""
+    by_plain_name = {_plain_name(str(name)): name for name in names}
+    return next((by_plain_name[name] for name in ("replica", *_OTHER_NAMES_OF_REPLICA) if name in by_plain_name), None)
+
+
+def with_documented_names(event: Event) -> Event:
+    """Update and return an event, so that fields such as `node` and `final` mean the same as they do in a row."""
+    name = _name_of_replica(tuple(event))
+    if name is not None and type(event[name]) in (str, int):
+        event["replica"] = str(event[name])
+    if event.get("final") is True:
+        event[FINAL] = True
+    return event
 
 
 class Rows:
@@ -221,7 +250,7 @@ class Rows:
             allowed = ["process", STEPS, "type", "replica", "error", "call", "return"]
         steps_position = _position_of_steps(names)
         for number, name in enumerate(names):
-            field, unit = find_field(name)
+            field, unit = ("replica", None) if name == _name_of_replica(names) else find_field(name)
             if field == STEPS and STEPS in allowed and number != steps_position:
                 field = ""
             if field is None or (field and field not in allowed):
@@ -249,7 +278,7 @@ class Rows:
         return columns
 
     def notes(self) -> str:
-        """Describe how nonstandard names were interpreted, as in `start = call; ignored: node`. Return "" if there were
+        """Describe how nonstandard names were interpreted, as in `start = call; ignored: index`. Return "" if there were
         none.
         """
         parts = [", ".join(f"{name} = {field}" for name, field in self._field_by_synonym.items())]
@@ -278,27 +307,31 @@ class Rows:
         process, key, returned, error = row.get("process"), row.get("key", ""), row.get("return"), row.get("error")
         if error is not None and is_no_error(str(error)):
             error = None
+        never_returned = is_never(returned, row.get("call"))
         outcome = self.outcome(row.get("type"), returned is not None or not is_timed, error is not None, number)
+        if never_returned:
+            outcome, returned = "fail" if outcome == "fail" else "info", None
         if is_timed:
             call = self.nanoseconds(row["call"], columns.units["call"], "call", number)
             if returned is not None:
                 returned = self.nanoseconds(returned, columns.units["return"], "return", number)
         else:
             call = returned = self.time_of_untimed_row(number)
-        has_steps = STEPS in columns.positions
+        has_steps, replica = STEPS in columns.positions, row.get("replica")
         return make_operation(
             line=number,
-            process=f"operation {number}" if process is None else process,
+            process=AnonymousProcess(f"operation {number}") if process is None else process,
             f=self.function(row.get("f")),
             key=key if isinstance(key, str) else show(key, limit=1 << 20),
-            value=self.steps_in_cell(row.get(STEPS), outcome, number) if has_steps else row.get("value"),
-            result=row.get("result"),
+            value=self.steps_in_cell(row.get(STEPS), outcome, number) if has_steps else whole_number(row.get("value")),
+            result=whole_number(row.get("result")),
             type=outcome,
             call=call,
             returned=returned,
-            replica=row.get("replica"),
+            replica=None if replica is None else str(whole_number(replica)),
             error=None if error is None else str(error),
             is_final=is_final_mark(row.get("final"), number),
+            has_result="result" in columns.positions,
         )
 
     @property
@@ -546,13 +579,13 @@ def make_operation(
     replica: str | None,
     error: str | None = None,
     is_final: bool = False,
+    has_result: bool = True,
 ) -> HistoryOperation:
     """Validate a row's fields and create an operation. Raises `BadLine` if a field is invalid.
 
     Times are in nanoseconds. The operation's position in the history (`began` and `ended`) is set later.
     """
-    if isinstance(process, float) and process.is_integer():
-        process = int(process)  # pandas stores integers as floats
+    process = whole_number(process)
     if not isinstance(process, int | str) or isinstance(process, bool):
         raise BadLine(line, f"process {process!r} is neither a number nor a name")
     if not isinstance(f, str) or not f:
@@ -560,14 +593,19 @@ def make_operation(
     if call < 0:
         raise BadLine(line, f"the time of the call, {in_seconds(call)}, is negative")
     if returned is not None and returned < call:
-        raise BadLine(line, f"the operation returns at {in_seconds(returned)}, before its call at {in_seconds(call)}")
+        advice = ": leave `return` empty if there was no response" if returned <= 0 else ""
+        raise BadLine(
+            line, f"the operation returns at {in_seconds(returned)}, before its call at {in_seconds(call)}{advice}"
+        )
     if max(call, returned or 0) > MAX_TIME_NS:
         raise BadLine(line, f"the time {in_seconds(max(call, returned or 0))} is too large")
     if type != "ok":
         result = None
     if type == "info":
         returned = None
-    return HistoryOperation(process, f, key, value, result, type, call, returned, replica, 0, 0, None, error, is_final)
+    return HistoryOperation(
+        process, f, key, value, result, type, call, returned, replica, 0, 0, None, error, is_final, has_result
+    )
 
 
 def interpret_results(record: PairedOperations, initial: Any = None, write_may_return_false: bool = True) -> None:
@@ -581,6 +619,7 @@ def interpret_results(record: PairedOperations, initial: Any = None, write_may_r
     if any(read.value is not None for read in reads) and all(read.result is None for read in reads):
         for read in reads:
             read.value, read.result = None, read.value if read.type == "ok" else None
+            read.has_result = True
     written: set[str] | None = None
     for operation in record.operations:
         result = operation.result
@@ -648,7 +687,8 @@ def has_results_as_values(events: Iterable[Event]) -> bool:
         elif process in pending_values:
             value = pending_values.pop(process)
             is_cas = event.get("type") == "ok" and event.get("f") == "cas"
-            if is_cas or ("value" in event and canonical(event["value"]) != canonical(value)):
+            returns_value = event.get("type") == "ok" and str(event.get("f")) in RETURNING
+            if is_cas or ("value" in event and (returns_value or canonical(event["value"]) != canonical(value))):
                 has_result_as_value = True
     return has_result_as_value
 
@@ -657,7 +697,7 @@ def add_result(event: Event, results: ResultTracker) -> Event:
     """Convert a Jepsen-style event to Rashomon's form, with separate `value` and `result`. Only client events are changed."""
     if event.get("process") in (NEMESIS, HARNESS):
         return event
-    return results.add_result({"process": None, "type": None, "f": None, "value": None, **event})
+    return results.add_result({"process": None, "type": None, "f": None, **event})
 
 
 def reject_changed_value(line: int, event: Event, pending_values: dict[Any, Any]) -> None:
@@ -669,7 +709,8 @@ def reject_changed_value(line: int, event: Event, pending_values: dict[Any, Any]
         pending_values[process] = event.get("value")
     elif process in pending_values:
         value = pending_values.pop(process)
-        if "value" in event and canonical(event["value"]) != canonical(value):
+        is_changed = "value" in event and canonical(event["value"]) != canonical(value)
+        if is_changed and not fills_in(event.get("f"), value, event["value"]):
             raise BadLine(
                 line,
                 f"an operation with the value {show(value)} completes with the value {show(event['value'])}: put the "

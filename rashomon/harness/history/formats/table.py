@@ -8,7 +8,7 @@ All rows of a table are of one kind:
 | transaction | `transaction` | `call` and `return`, `process`, `type`, `replica`, `error` |
 | event | `process`, `type`, `f` | `value`, `result`, `key`, `time`, `error`, `replica`, `final` |
 
-An empty `return` means that there was no response.
+An empty or infinite `return` means that there was no response.
 The `type` of an event is invoke, ok, fail or info. The `type` of an operation is ok, fail or info. The module `rows`
 lists the accepted synonyms for these words and for the column names. Lines above the header, such as a title, are
 skipped.
@@ -16,16 +16,19 @@ skipped.
 Operations can be in any order, but events must be in the order in which they happened. If a table of events has no
 `result` column, the `value` of a completion is its result, as in Jepsen's histories.
 
-A cell is parsed as JSON if possible, and is otherwise a string. An empty cell is null, as are words such as `None` and
-`nil`. Keys are always strings. Times are in seconds with any number of decimals, unless the column name has a unit, as
-in `call_ns`, `return_ms` or `time_us`.
+A cell is parsed as JSON or as a Python collection if possible, and is otherwise a string. An empty cell is null, as are
+words such as `None` and `nil`. Keys are always strings. Times are in seconds with any number of decimals, unless the column
+name has a unit, as in `call_ns`, `return_ms` or `time_us`.
 """
 
 from __future__ import annotations
 
+import ast
 import csv
 import json
+import math
 import re
+import warnings
 from collections.abc import Iterable, Iterator
 from decimal import Decimal
 from itertools import islice
@@ -35,7 +38,8 @@ from typing import Any
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import NEMESIS, Event
-from rashomon.harness.history.formats.jepsen import ResultTracker
+from rashomon.harness.history.formats.jepsen import RETURNING, ResultTracker
+from rashomon.harness.history.formats.never import is_never
 from rashomon.harness.history.formats.rows import (
     FIELDS,
     NUMBER,
@@ -53,8 +57,8 @@ from rashomon.harness.history.formats.rows import (
     make_operation,
 )
 from rashomon.harness.history.formats.text import MAX_TIME_NS, NULL_WORDS, BadLine, numbered_lines
-from rashomon.harness.history.operations import FINAL, HistoryOperation
-from rashomon.harness.history.values import parse_json, visible
+from rashomon.harness.history.operations import FINAL, AnonymousProcess, HistoryOperation
+from rashomon.harness.history.values import parse_json, visible, whole_number
 
 _DELIMITERS = ",;\t|"
 _MAX_LINES_ABOVE = 20
@@ -63,6 +67,8 @@ _NO_ROW = re.compile(r"[-+|:=\s]+|\(\d+ rows?\)\s*")
 _NO_TIME = frozenset(("", "-", *NULL_WORDS))
 _NOT_IN_NAMES = re.compile("[\0\r\ud800-\udfff]")
 """Characters that a cell can only hold as JSON escapes."""
+_NEVER_RETURN_NULL = ("poll", "poll_all", "echo", "generate")
+"""The functions for which an empty cell is a missing result, because null is not an ordinary result."""
 _BOOLEANS = {"true": True, "false": False}
 
 
@@ -180,6 +186,7 @@ class _Cells:
         string.
         """
         self._has_read_nothing = False
+        self._first_time = ""
 
     def operation(self, row: list[str], line: int) -> HistoryOperation:
         """Convert a row into an operation. The row must end with an extra empty cell, which stands in for missing columns."""
@@ -192,6 +199,8 @@ class _Cells:
         if error and is_no_error(error):
             error = ""
         outcome = self._rows.outcome(kind, bool(returned) or not self._is_timed, bool(error), line)
+        if returned and self._is_never(returned, call):
+            outcome, returned = "fail" if outcome == "fail" else "info", ""
         process = parse_cell(process)
         if self._steps_position is None:
             value = self._value(f, value, line)
@@ -204,7 +213,7 @@ class _Cells:
             call = returned = self._rows.time_of_untimed_row(line)
         return make_operation(
             line=line,
-            process=f"row {line}" if process is None else process,
+            process=AnonymousProcess(f"row {line}") if process is None else process,
             f=self._rows.function(f),
             key=key,
             value=value,
@@ -215,6 +224,7 @@ class _Cells:
             replica=replica or None,
             error=error or None,
             is_final=bool(final) and is_final_mark(final, line),
+            has_result=self._records_result(f, result),
         )
 
     def event(self, row: list[str], line: int) -> Event:
@@ -222,14 +232,16 @@ class _Cells:
         process, kind, f, key, value, result, replica, error, _, _, time, final = self._pick(row)
         if self._nameless:
             self._reject_unnamed_cells(row, line)
-        process, f = parse_cell(process), f.strip()
+        process, f = whole_number(parse_cell(process)), f.strip()
         if process != NEMESIS and kind != "invoke":
             is_invocation = kind.strip().lstrip(":").casefold() == "invoke"
             kind = "invoke" if is_invocation else self._rows.outcome(kind, True, not is_no_error(error), line)
         event: Event = {"process": process, "type": kind, "f": f, "value": self._value(f, value, line)}
         if time.strip():
-            event["time"] = self._nanoseconds(time, "time", line)
-        if result:
+            self._first_time = self._first_time or time
+            never_returned = kind != "invoke" and self._is_never(time, self._first_time)
+            event["time"] = math.inf if never_returned else self._nanoseconds(time, "time", line)
+        if result or (kind == "ok" and f.lower() in RETURNING and self._records_result(f, result)):
             event["result"] = self._result(f, result)
         for name, cell in (("key", key), ("replica", replica), ("error", error)):
             if cell:
@@ -237,6 +249,9 @@ class _Cells:
         if final and is_final_mark(final, line):
             event[FINAL] = True
         return event
+
+    def _records_result(self, f: str, cell: str) -> bool:
+        return bool(cell) or (self.has_result and f.lower() not in _NEVER_RETURN_NULL)
 
     def _reject_unnamed_cells(self, row: list[str], line: int) -> None:
         for number in self._nameless:
@@ -249,7 +264,7 @@ class _Cells:
         """Parse a cell of the `value` column. A written word such as `None` is kept as a string, and remembered as
         ambiguous.
         """
-        value = parse_cell(cell)
+        value = _parse_value(f, cell)
         if value is None and cell and f.lower() not in TAKES_NO_VALUE and cell.strip() not in ("", "null"):
             self._written_word = self._written_word or (line, cell)
             return cell
@@ -257,13 +272,18 @@ class _Cells:
 
     def _result(self, f: str, cell: str) -> Any:
         """Parse a cell of the `result` column for an operation that completed."""
-        value = parse_cell(cell)
+        value = _parse_value(f, cell)
         if f.lower() in RETURNS_VALUE:
             self._has_read_nothing = self._has_read_nothing or value is None
         elif type(value) is str:
             word = cell.strip()  # a user-defined function may return the string `True`
             return _BOOLEANS.get(word.casefold(), value) if word.isupper() or f.lower() in RETURNS_NO_TEXT else value
         return value
+
+    def _is_never(self, time: str, start: str) -> bool:
+        if self._allows_decimal_comma:
+            time, start = time.replace(",", "."), start.replace(",", ".")
+        return is_never(time, start)
 
     def _nanoseconds(self, cell: str, name: str, line: int) -> int:
         text = cell.strip()
@@ -314,8 +334,16 @@ class _Cells:
             )
 
 
+def _parse_value(f: str, cell: str) -> Any:
+    """Parse the value or the result of a function. An ID such as `2.10` stays text, because it is not the ID `2.1`."""
+    value = parse_cell(cell)
+    if type(value) is not float:
+        return value
+    return cell.strip() if f.lower() == "generate" else whole_number(value)
+
+
 def parse_cell(text: str) -> Any:
-    """Parse a cell as JSON. Return None if it is empty or a word such as `nil`, and the text itself if it is not JSON."""
+    """Parse a cell as JSON. Return None if it is empty or a word such as `nil`, and the text itself if it is no value."""
     if not text:
         return None
     if text.isdecimal() and text.isascii() and text[0] != "0" and len(text) < 20:
@@ -323,7 +351,26 @@ def parse_cell(text: str) -> Any:
     try:
         return parse_json(text)
     except ValueError:
+        if text.lstrip().startswith(("[", "(", "{", "set()")) and (items := _parse_python_collection(text)) is not None:
+            return items
         return None if text.isspace() or text.strip().casefold() in NULL_WORDS else text
+
+
+def _parse_python_collection(text: str) -> Any:
+    """Parse a list, tuple, set or dictionary as Python's `csv` module and pandas write it. Return None for any other text."""
+    try:
+        with warnings.catch_warnings(action="ignore"):  # about invalid escapes
+            value = ast.literal_eval(text.strip())
+        plain = parse_json(json.dumps(value, default=_elements_of_set))
+    except (ValueError, SyntaxError, TypeError, MemoryError, RecursionError):
+        return None
+    return plain if isinstance(plain, list | dict) else None
+
+
+def _elements_of_set(value: object) -> list[Any]:
+    if not isinstance(value, set):
+        raise TypeError(f"{value!r:.80} is not a JSON value")
+    return sorted(value, key=repr)
 
 
 def format_cell(value: Any) -> str:

@@ -9,6 +9,7 @@ from itertools import chain, count
 from typing import Any, Literal
 
 from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
+from rashomon.harness.history.formats.never import is_never
 from rashomon.harness.history.formats.rows import NUMBER, Rows, origin_of_times, unit_divisor
 from rashomon.harness.history.formats.text import MAX_TIME_NS, SECOND, BadLine, in_seconds
 from rashomon.harness.history.operations import describe_decreasing_time
@@ -59,7 +60,8 @@ class Timestamps:
 
     def __init__(self, order: TimeOrder, sample: Sequence[Event] = (), are_transactions: bool = False) -> None:
         clients = [event for event in sample if event.get("process") not in (NEMESIS, HARNESS)] or sample
-        times = [_unquoted(event["time"]) for event in clients if "time" in event]
+        self._first_time = next((event["time"] for event in clients if "time" in event), 0)
+        times = [_unquoted(event["time"]) for event in clients if "time" in event and not self._never_completed(event)]
         self._must_be_sorted = order == "sorted"
         """Whether the format requires sorted times. Transactions still get some tolerance, as they may come from Jepsen."""
         self._latest_completion = 0
@@ -86,6 +88,10 @@ class Timestamps:
         self._last_by_process: dict[int | str, tuple[int, Any]] = {}
         """The last time of each process, in nanoseconds and as written. Used only for histories that have no invocations."""
 
+    def _never_completed(self, event: Event) -> bool:
+        """Whether the event is a completion whose time means that there was no response."""
+        return event.get("type") in ("ok", "info", "fail") and is_never(event.get("time"), self._first_time)
+
     def _choose_scale(self, times: list[Any], may_be_negative: bool) -> None:
         parsed = []
         for time in times:
@@ -106,7 +112,7 @@ class Timestamps:
         latest time so far. The event then gets that latest time.
         """
         process = event.get("process")
-        if type(process) is not int and type(process) is not str:
+        if type(process) is not int and not isinstance(process, str):
             raise BadHistory(f"process {show(process)} is neither a number nor a name")
         event["index"] = position
         written = event.get("time", _NO_TIME)
@@ -116,7 +122,11 @@ class Timestamps:
         if not self.has_times:
             event["time"] = position * SECOND
             return event
-        if written is _NO_TIME or self._order == "any":
+        if is_client and self._order != "any" and self._never_completed(event):
+            time = self._latest
+            event["type"] = "fail" if event.get("type") == "fail" else "info"
+            event.pop("result", None)
+        elif written is _NO_TIME or self._order == "any":
             time = self._latest = max(self._latest, written) if type(written) is int else self._latest
         elif is_client:
             time = self._time_of_client(process, event.get("type") == "invoke", written, position)

@@ -20,7 +20,7 @@ from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
 from rashomon.harness.history.formats.jepsen import is_keyed_transaction, is_transaction
 from rashomon.harness.history.formats.rows import find_field, has_steps_column, is_error_result
 from rashomon.harness.history.formats.steps import READ_FUNCTIONS
-from rashomon.harness.history.operations import TRANSACTION, TXN, HistoryOperation
+from rashomon.harness.history.operations import TRANSACTION, TXN, AnonymousProcess, HistoryOperation
 from rashomon.harness.history.values import show
 
 ITEMS_TO_RECOGNIZE = 100
@@ -94,7 +94,7 @@ def with_defaults(events: Iterable[Event]) -> Iterator[Event]:
                 )
             anonymous_count += not is_anonymous_open
             is_anonymous_open = is_invocation
-            event["process"] = f"client {anonymous_count}"
+            event["process"] = AnonymousProcess(f"client {anonymous_count}")
         if is_keyed_transaction(event.get("value")):
             outer_key, steps = event["value"]
             event["value"] = _with_outer_key(outer_key, steps)

@@ -27,7 +27,7 @@ from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.formats import edn
 from rashomon.harness.history.formats.jepsen import KEYED, RESULT_ENTRY, RETURNING, is_transaction
 from rashomon.harness.history.formats.table import write_csv
-from rashomon.harness.history.operations import FINAL
+from rashomon.harness.history.operations import FINAL, fills_in
 from rashomon.harness.history.values import canonical, show
 from rashomon.node.registry import unknown_name
 
@@ -112,7 +112,7 @@ def _completion(event: Event) -> tuple[str, Any]:
     result = event.get("result")
     if f in _FAILING_RESULTS and result is _FAILING_RESULTS[f]:
         return "fail", value
-    if f in RETURNING or (f != "cas" and result is not None):
+    if f in RETURNING or (f != "cas" and result is not None and not fills_in(f, value, result)):
         return "ok", result
     return "ok", value
 
@@ -122,7 +122,8 @@ def _implies_result(event: Event, kind: str) -> bool:
     result = event.get("result")
     if kind != "ok" or event["f"] in RETURNING or event["f"] == "cas":
         return kind == "ok"
-    return result is None or canonical(result) != canonical(event.get("value"))
+    value = event.get("value")
+    return result is None or (canonical(result) != canonical(value) and not fills_in(event["f"], value, result))
 
 
 def _clients(events: Iterable[Event]) -> Iterable[Event]:

@@ -110,7 +110,7 @@ class KafkaWorkload(EventualWorkload):
         ]
 
     def keys_with_missing_writes(self, history: Sequence[Event], since: int) -> Collection[str]:
-        record = pair_events(history, lambda operation: operation.f in (SEND, POLL_ALL))
+        record = pair_events(history, lambda operation: operation.f in (SEND, POLL, POLL_ALL))
         return keys_with_missing_messages(all_steps(record.operations))
 
     def _assign(self, keys: Sequence[str], committed_by_key: Mapping[str, Any], memory: Memory) -> None:

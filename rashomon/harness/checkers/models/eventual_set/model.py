@@ -23,6 +23,7 @@ from rashomon.harness.checkers.models.shared.convergence import (
     node_of,
     split_operations,
 )
+from rashomon.harness.checkers.models.shared.repeated_elements import describe_repeated_elements
 from rashomon.harness.checkers.models.shared.wording import acknowledged, fact, failed_write_seen, invoked
 from rashomon.harness.checkers.result import CheckResult, Finding, Omission
 from rashomon.harness.checkers.rule_checker import RuleChecker, check_run_by_rules
@@ -61,7 +62,8 @@ class EventualSet(EventualModel):
         stability = measure_stability(
             (element for elements in sets for element in elements.added.values()), record.has_times
         )
-        return replace(result, statistics=result.statistics | stability.as_statistics())
+        sentence = "; ".join(filter(None, (result.sentence, describe_repeated_elements(record))))
+        return replace(result, sentence=sentence, statistics=result.statistics | stability.as_statistics())
 
     def _assess(self, operations: KeyOperations, elements: Elements) -> KeyAssessment:
         missing = [element for element in elements.added.values() if element.lacking_reads]

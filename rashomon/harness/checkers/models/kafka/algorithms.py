@@ -5,7 +5,7 @@ The check makes a fixed number of passes over the history, and sorts the offsets
     steps.py      converts operations into sends, polls and assignments
     logs.py       reconstructs each log, and compares its messages with the sends
     clients.py    follows each client through the logs
-    lost.py       looks for the acknowledged messages
+    lost.py       looks for the messages that were acknowledged or polled
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ def check_logs(
     logs.check_origins()
     ClientOrder(logs, findings).check(budget.checking(steps))
     check_committed_offsets(steps, logs, findings)
-    unseen = LostMessages(steps, logs, findings).check(budget.checking(steps), final_polls_are_complete)
+    unseen = LostMessages(steps, logs, findings).check(budget, final_polls_are_complete)
     sent = sum(isinstance(step, SendStep) and step.operation.type == "ok" for step in steps)
     polls = sum(isinstance(step, PollStep) and step.operation.type == "ok" for step in steps)
     keys = sum(bool(log.send_by_message or log.entry_by_offset) for log in logs.by_key.values())
@@ -47,7 +47,7 @@ def check_logs(
         counts = ", ".join(f"{anomaly}: {count:,}" for anomaly, count in findings.counts.items())
         sentence = f"{summary}; {counts}"
         return CheckResult(model.name, "violation", sentence, sort_findings(findings.described), statistics)
-    if doubt := _transaction_doubt(steps) or _repetition_doubt(logs) or _unseen_doubt(unseen, record):
+    if doubt := _transaction_doubt(steps) or _repetition_doubt(logs) or _unseen_doubt(unseen, steps, record):
         return CheckResult(model.name, "unknown", f"no anomaly was found, but {doubt}", statistics=statistics)
     sentence = f"{summary}; none was lost, repeated, reordered or skipped"
     return CheckResult(model.name, "valid", sentence, statistics=statistics)
@@ -58,7 +58,7 @@ def _counted(count: int, noun: str) -> str:
 
 
 def _transaction_doubt(steps: Sequence[Step]) -> str:
-    if all(first.operation is not second.operation for first, second in pairwise(steps)):
+    if all(first.operation.began != second.operation.began for first, second in pairwise(steps)):
         return ""
     return "the history has transactions, whose isolation is not checked: use one send or poll per operation"
 
@@ -74,7 +74,7 @@ def _repetition_doubt(logs: Logs) -> str:
     return ""
 
 
-def _unseen_doubt(unseen: Sequence[SendStep], record: PairedOperations) -> str:
+def _unseen_doubt(unseen: Sequence[SendStep], steps: Sequence[Step], record: PairedOperations) -> str:
     if not unseen:
         return ""
     advice = (
@@ -82,6 +82,11 @@ def _unseen_doubt(unseen: Sequence[SendStep], record: PairedOperations) -> str:
         if record.is_from_run
         else "end the test with final polls that read each log from its start to its end"
     )
+    if unrecorded := sum(isinstance(step, PollStep) and step.lacks_response for step in steps):
+        advice = (
+            f"{_counted(unrecorded, 'poll')} completed without a recorded response; record the responses, or keep "
+            "Maelstrom's history.txt, which has them, next to its history.edn"
+        )
     return (
         f"no poll confirms {_counted(len(unseen), 'acknowledged message')}, such as {show(unseen[0].message)} in log "
         f"{show(unseen[0].key)}, which may be lost or only late: {advice}"

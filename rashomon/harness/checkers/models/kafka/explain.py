@@ -13,7 +13,7 @@ from rashomon.harness.checkers.models.kafka.steps import POLL_ALL, AssignStep, P
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel
 from rashomon.harness.checkers.models.shared.wording import action
 from rashomon.harness.checkers.result import Finding
-from rashomon.harness.history.operations import HistoryOperation
+from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 
 _PAIRS_AROUND = 2
@@ -141,6 +141,8 @@ class Findings:
         if self._count("lost entry", send.key, canonical(send.message)):
             note = "The final polls reached the end of the log, and none of them returned the message."
             facts = [_send(send), _response(final, send.key, send.offset or 0)]
+            if polled is not None and not precedes(send.operation, final.operation):
+                facts.append(_entry(polled))
             gap = None if polled is None else MaelstromGap.POLLED_ONCE
             self._add("lost entry", send.key, f"{_subject(send)} was lost.", facts, note, gap)
 
@@ -189,7 +191,7 @@ def _send(send: SendStep) -> _Fact:
     operation, message = send.operation, _message(send.message)
     if operation.type == "fail":
         return operation, action(operation, f"failed to send {message}")
-    offset = "" if send.offset is None else f" and was given offset {send.offset}"
+    offset = "" if send.offset is None or operation.type != "ok" else f" and was given offset {send.offset}"
     return operation, action(operation, f"sent {message}{offset}")
 
 

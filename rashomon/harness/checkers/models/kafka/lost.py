@@ -1,4 +1,4 @@
-"""Finds the acknowledged messages that are lost.
+"""Finds the lost messages among those that were acknowledged, or that a consumer has received.
 
 A log may take any time to show a message, so a message that no poll returned is lost only if the history proves it:
 
@@ -12,6 +12,7 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
 
+from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.models.kafka.explain import Findings
 from rashomon.harness.checkers.models.kafka.logs import Logs
 from rashomon.harness.checkers.models.kafka.steps import ASSIGN, POLL_ALL, AssignStep, PollStep, SendStep, Step
@@ -47,23 +48,33 @@ def _whole_logs(steps: Iterable[Step]) -> dict[str, _WholeLog]:
     return whole_logs
 
 
-def _acknowledged(steps: Iterable[Step]) -> list[SendStep]:
-    return [step for step in steps if isinstance(step, SendStep) and step.operation.type == "ok"]
+def _appended(steps: Sequence[Step]) -> list[SendStep]:
+    """Return the sends that were acknowledged, and those with an unknown outcome whose message a poll has returned."""
+    sends = [step for step in steps if isinstance(step, SendStep)]
+    uncertain = {(send.key, canonical(send.message)): send for send in sends if send.operation.type == "info"}
+    appended = [send for send in sends if send.operation.type == "ok"]
+    for poll in steps if uncertain else ():
+        for key, pairs in poll.pairs_by_key.items() if isinstance(poll, PollStep) else ():
+            for offset, message in pairs:
+                if (send := uncertain.pop((key, canonical(message)), None)) is not None:
+                    appended.append(send._replace(offset=offset))
+    return appended
 
 
 def keys_with_missing_messages(steps: Sequence[Step]) -> set[str]:
-    """Return the keys with an acknowledged message that no `poll_all` has returned, and that is worth waiting for.
+    """Return the keys with an appended message that no `poll_all` has returned, and that is worth waiting for.
 
     Waiting cannot change the verdict if every replica has skipped the message's offset, or has another message there.
     """
     whole_logs = _whole_logs(steps)
-    return {send.key for send in _acknowledged(steps) if whole_logs[send.key].may_still_show(send)}
+    return {send.key for send in _appended(steps) if whole_logs[send.key].may_still_show(send)}
 
 
 class LostMessages:
-    """Decides for each acknowledged message whether it was polled, is lost, or may only be late."""
+    """Decides for each appended message whether it was polled, is lost, or may only be late."""
 
     def __init__(self, steps: Sequence[Step], logs: Logs, findings: Findings) -> None:
+        self._sends = _appended(steps)
         self._logs = logs.by_key
         self._findings = findings
         self._whole_logs = _whole_logs(steps)
@@ -78,10 +89,10 @@ class LostMessages:
         self._empty_poll_by_key = _last_empty_polls(steps)
         self._furthest_by_key = _furthest_polls(steps)
 
-    def check(self, steps: Iterable[Step], final_polls_are_complete: bool) -> list[SendStep]:
+    def check(self, budget: Budget, final_polls_are_complete: bool) -> list[SendStep]:
         """Report the lost messages. Return the sends whose messages are missing, but may only be late."""
         undecided = []
-        for send in _acknowledged(steps):
+        for send in budget.checking(self._sends):
             key, message = send.key, canonical(send.message)
             if message in self._whole_logs[key].messages:
                 continue
@@ -89,7 +100,8 @@ class LostMessages:
                 continue  # that finding explains the loss
             polled = self._logs[key].first_polled.get(message)
             final = self._final_poll_by_key.get(key) or (None if polled else self._empty_poll_by_key.get(key))
-            if final is not None and precedes(send.operation, final.operation):
+            proofs = [send.operation] if polled is None else [send.operation, polled.witness]
+            if final is not None and any(precedes(proof, final.operation) for proof in proofs):
                 if final_polls_are_complete:
                     self._findings.missing_at_the_end(send, final, polled)
                 else:

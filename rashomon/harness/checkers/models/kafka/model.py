@@ -20,7 +20,7 @@ class Kafka(RuleModel):
 
     Each key is a log, in which every message has its own offset. Offsets may have gaps. The offsets that a client is
     given must increase. A poll may return any number of messages, even none, but they must be consecutive and start at the
-    consumer's position. Every acknowledged message must appear in the final polls.
+    consumer's position. Every message that was acknowledged or polled must appear in the final polls.
 
     Operations may also be lists of micro-operations, as Jepsen and Maelstrom write them. The sends and polls of a
     transaction are checked, but its isolation is not, so a history with transactions is never `valid`.

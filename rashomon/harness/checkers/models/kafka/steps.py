@@ -12,6 +12,8 @@ Jepsen and Maelstrom write lists of micro-operations, and leave the start of a p
 
     send              [["send", "a", 7]]    [["send", "a", [3, 7]]]
     poll              [["poll"]]            [["poll", {"a": [[3, 7], [5, 8]]}]]
+
+A poll that completes as `["poll"]` has no recorded response. It may have returned anything, so its outcome is unknown.
 """
 
 from __future__ import annotations
@@ -21,7 +23,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from rashomon.harness.history.operations import TXN, HistoryOperation
+from rashomon.harness.history.operations import TXN, HistoryOperation, with_unknown_outcome
 from rashomon.harness.history.values import show
 
 SEND, POLL, POLL_ALL, ASSIGN, SUBSCRIBE = "send", "poll", "poll_all", "assign", "subscribe"
@@ -44,6 +46,8 @@ class PollStep(NamedTuple):
     """The requested offsets, or None if the history does not record them."""
     pairs_by_key: Mapping[str, Pairs]
     """The response, which is empty unless the poll succeeded."""
+    lacks_response: bool = False
+    """Whether the poll was recorded as successful, but without its response."""
 
 
 class AssignStep(NamedTuple):
@@ -125,7 +129,11 @@ def _micro_operation(operation: HistoryOperation, request: list[Any], result: li
     if request[0] == POLL:
         done = request if result is None else result  # a table may have the response in its only column of values
         _expect(done[:1] == [POLL] and len(done) <= 2, "a poll returns [:poll {key [[offset message] ...]}]", done)
-        return PollStep(operation, None, _response(done[1]) if done[1:] and operation.type == "ok" else {})
+        if operation.type != "ok":
+            return PollStep(operation, None, {})
+        if not done[1:] or done[1] is None:
+            return PollStep(with_unknown_outcome(operation), None, {}, lacks_response=True)
+        return PollStep(operation, None, _response(done[1]))
     _expect(len(request) == 3, "a send has the form [:send key message]", request)
     _, key, message = request
     if result is None or result == request:

@@ -28,6 +28,7 @@ class Set(Model):
         algorithms="rashomon.harness.checkers.models.set.algorithms:SetAlgorithms",
         explainer="rashomon.harness.checkers.models.set.explain:SetExplainer",
         lost_operations_rule="rashomon.harness.checkers.models.set.lost:count_lost",
+        remark="rashomon.harness.checkers.models.shared.repeated_elements:describe_repeated_elements",
         is_faster_with_unique_values=True,
     )
 
