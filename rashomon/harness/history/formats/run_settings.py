@@ -11,7 +11,6 @@ from typing import NamedTuple
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats.directories import START_TIME, is_history_of_run
 from rashomon.harness.history.formats.text import open_text
-from rashomon.harness.yaml_document import read_document
 
 _HEAD_CHARACTERS = 1 << 16
 _WORKLOAD = re.compile(r"^[ {]:workload :([\w-]+)", re.MULTILINE)
@@ -30,6 +29,8 @@ class RunSettings(NamedTuple):
 def read_run_settings(history: Path) -> RunSettings:
     """Return the settings in `run.yaml`, in the test that `jepsen.log` prints first, or in the name `store/TEST/TIME`."""
     if is_history_of_run(history):
+        from rashomon.harness.yaml_document import read_document  # slow to import
+
         with suppress(BadInput, KeyError, TypeError):
             return RunSettings(str(read_document(history.parent / "run.yaml").data["workload"]["name"]))
         return RunSettings()
