@@ -9,16 +9,16 @@ from collections.abc import Iterator
 import click
 
 from docs.tools.markdown import code_block, escape, sentence
-from rashomon.harness.cli.main import COMMAND_GROUPS, COMMANDS, main
+from rashomon.harness.cli.main import COMMAND_GROUPS, main
 from rashomon.harness.report.markdown import markdown_table
 
 _MIN_SHARING_COMMANDS = 3
 
 
 def command_overview() -> str:
-    """Format a table of the commands for each group of `rashomon --help`."""
-    return "\n\n".join(
-        markdown_table((title, ""), [(f"[`{name}`](#rashomon-{name})", COMMANDS[name][1]) for name in names])
+    """Format a line of links for each group of `rashomon --help`."""
+    return "\n".join(
+        f"- **{title}:** " + ", ".join(f"[`{name}`](#rashomon-{name})" for name in names)
         for title, names in COMMAND_GROUPS.items()
     )
 
@@ -56,7 +56,8 @@ def _shared_rows() -> list[tuple[str, str]]:
 def _section(context: click.Context, links_by_row: dict[tuple[str, str], str]) -> Iterator[str]:
     """Format a command. `links_by_row` says where options are already described, and gains the command's own options."""
     yield f"## `{context.command_path}`"
-    yield code_block([" ".join([context.command_path, *context.command.collect_usage_pieces(context)])])
+    if (usage := context.command.collect_usage_pieces(context)) != ["[OPTIONS]"]:
+        yield code_block([" ".join([context.command_path, *usage])])
     for paragraph in inspect.cleandoc(context.command.help or "").split("\n\n"):
         if not paragraph.startswith(("Example", "\b")):  # in a help text, \b marks the lines of the examples
             yield escape(paragraph)

@@ -19,13 +19,8 @@ _MIN_SHARING_PARTS = 3
 _SHARED_LINK = "[Shared options](#shared-options)"
 
 
-def overview(registry: Registry, heading: str, summary_attribute: str) -> str:
-    """Format a table that links to the section of each built-in part."""
-    rows = [(f"[`{name}`](#{name})", sentence(getattr(registry[name], summary_attribute))) for name in registry.paths]
-    return markdown_table((heading, "Summary"), rows)
-
-
 def index(registry: Registry) -> str:
+    """Format a link to the section of each built-in part."""
     return ", ".join(f"[`{name}`](#{name})" for name in registry.paths)
 
 
@@ -49,7 +44,10 @@ def sections(
         defaults_by_link: dict[str, list[str]] = {}
         for row in _rows(kind):
             meaning = row.name, row.description
-            if link := _SHARED_LINK if row.name in general else links_by_meaning.get(meaning):
+            link = _SHARED_LINK if row.name in general else links_by_meaning.get(meaning)
+            if row.description.startswith("The weight of "):
+                link = "[Weights](#shared-options)"
+            if link:
                 defaults_by_link.setdefault(link, []).append(f"`{row.name}: {row.default.strip('`')}`")
             else:
                 own_rows.append(row)

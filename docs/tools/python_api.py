@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 import rashomon
-from docs.tools.markdown import attributes, class_definition, code_block, from_docstring, sentence
+from docs.tools.markdown import attributes, class_definition, code_block, from_docstring
 
 # Each exported name with the members that users call or implement. Members that only Rashomon uses are left out, so that
 # adding a hook to a base class does not add to the stable API.
@@ -52,8 +52,8 @@ SECTIONS = {
     },
     "Protocols": {
         "Protocol": "promises consistency roles leader_role progresses_with recognizes_repetitions Options invariants_class "
-        "changes_members recover on_request on_message on_timer on_change status",
-        "Io": "id peers random replicas majority now send append compact reply set_timer cancel_timer log",
+        "changes_members background_messages recover on_request on_message on_timer on_change status",
+        "Io": "id peers random replicas majority now send append compact reply set_timer cancel_timer log state_changed",
         "Request": "operation",
         "Outcome": "ok fail info",
         "Status": "role leader term log_index commit_index digest members",
@@ -70,7 +70,7 @@ SECTIONS = {
         "Place": "replica host port folder peers",
         "Client": "open invoke close",
     },
-    "Workloads": {"Workload": "Options plan bind observe final_operations"},
+    "Workloads": {"Workload": "Options plan bind observe is_read final_operations"},
     "Faults": {
         "Fault": "Options inject verify heal verify_healed",
         "FaultContext": "",
@@ -79,7 +79,7 @@ SECTIONS = {
     },
 }  # fmt: skip
 
-# The exported names that the page describes in one sentence.
+# The exported names that the page only lists.
 SUPPORTING = (
     "CheckerOptions", "CheckOptions", "ProtocolOptions", "ProtocolVariant", "SystemOptions", "RequestId", "WorkloadOptions",
     "WorkloadTraits", "FaultOptions", "FaultTraits", "TargetIsolation", "Link", "Condition", "Mode",
@@ -95,12 +95,8 @@ def public_names() -> str:
         parts.append(f"## {title}")
         for name, members in members_by_name.items():
             parts += [f"### `{name}`", *describe(getattr(rashomon, name), members.split())]
-    summaries = [f"- `{name}`: {sentence(_first_sentence(getattr(rashomon, name)))}" for name in SUPPORTING]
-    return "\n\n".join(filter(None, [*parts, "## Supporting classes", "\n".join(summaries)]))
-
-
-def _first_sentence(kind: type) -> str:
-    return " ".join((kind.__doc__ or "").split()).partition(". ")[0]
+    supporting = f"`help()` describes these classes: {', '.join(f'`{name}`' for name in SUPPORTING)}."
+    return "\n\n".join(filter(None, [*parts, "## Supporting classes", supporting]))
 
 
 def describe(value: Any, members: Sequence[str]) -> Iterator[str]:
