@@ -40,6 +40,7 @@ from tests.support.histories import MAKERS, linearizable_history
 from tests.support.mutate import ODD_VALUES, mutate_bytes, mutate_value
 from tests.support.references import REFERENCES, random_history
 from tests.support.sample_run import SampleRun, sample_spec, some_faults
+from tests.support.verdicts import verdict_of_checker
 
 COUNT = int(os.environ.get("RASHOMON_FUZZ", "12"))
 FIRST_SEED = int(os.environ.get("RASHOMON_FUZZ_SEED", "0"))
@@ -97,7 +98,7 @@ def test_short_histories_have_the_verdict_of_brute_force() -> None:
         name = rng.choice(list(REFERENCES))
         history = random_history(rng, REFERENCES[name], rng.randint(1, 8), crashed=0.2, spoiled=0.7)
         verdict = "valid" if linearizable(history, MODELS[name]()) else "violation"
-        assert check(save(history, rng.choice(["jsonl", "csv"])), name).verdict == verdict, name
+        assert verdict_of_checker(check(save(history, rng.choice(["jsonl", "csv"])), name)) == verdict, name
 
     fuzz("short", try_input)
 

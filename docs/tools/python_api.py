@@ -36,7 +36,7 @@ SECTIONS = {
     },
     "Checking histories": {
         "check": "",
-        "CheckResult": "checker verdict sentence findings statistics linearization allowed assert_valid as_json",
+        "CheckResult": "checker verdict sentence findings statistics linearization allowed unmet assert_valid as_json",
         "Finding": "anomaly sentence key operations minimal",
         "Limits": "time_seconds memory_mb",
         "HistoryOperation": "process f key value result type",
@@ -47,12 +47,12 @@ SECTIONS = {
         "",
     ),
     "Models and checkers": {
-        "Model": "name functions initial step pure partition problem",
+        "Model": "name functions changes observations initial step pure partition problem",
         "Checker": "name question Options check",
     },
     "Protocols": {
         "Protocol": "promises consistency roles leader_role progresses_with recognizes_repetitions Options invariants_class "
-        "changes_members background_messages recover on_request on_message on_timer on_change status",
+        "changes_members background_messages recover on_request on_message on_timer on_change status stale_seconds",
         "Io": "id peers random replicas majority now send append compact reply set_timer cancel_timer log state_changed",
         "Request": "operation",
         "Outcome": "ok fail info",
@@ -66,7 +66,7 @@ SECTIONS = {
         "Executed": "result effect",
     },
     "Systems and clients": {
-        "System": "Options leader_role command client is_ready status",
+        "System": "Options leader_role command client is_ready status stale_seconds",
         "Place": "replica host port folder peers",
         "Client": "open invoke close",
     },

@@ -230,6 +230,8 @@ class RunResult:
     _: KW_ONLY
     client_bug: str | None = None
     """The bug that `rashomon check-client` found in the system's client. If set, the verdict is not `valid`."""
+    unmet: str | None = None
+    """The name of the condition for `valid` that the run does not meet, if that is the reason for its verdict."""
 
     def __post_init__(self) -> None:
         if describe_disqualification(self):

@@ -761,6 +761,7 @@ class RunSpec(ExtensibleSpec):
         "names",
         "parts",
         "patient_final_reads",
+        "verifies_recovery",
         "expected_anomalies",
         "tolerated_anomalies",
         "require",
@@ -827,12 +828,17 @@ class RunSpec(ExtensibleSpec):
         "for up to `recovery_seconds`. It is true for every case of a campaign except scenarios. Runs stored by earlier "
         "versions lack this field, and are replayed without waiting.",
     )
+    verifies_recovery: bool = Field(
+        default=False,
+        description="Whether the run tests after healing that the system works again, that all keys can be read, and that "
+        "the replicas catch up. Like `patient_final_reads`, it is true except in scenarios and in older runs.",
+    )
     minimum_operations: int = Field(
         default=50,
         ge=0,
         description="The number of operations that must succeed for the run to be `valid`. With fewer, the verdict is "
-        "`unknown`. It is also `unknown` if a function, such as `cas`, was tried at least 20 times and never succeeded. 0 "
-        "disables both rules, and is the default in a scenario.",
+        "`unknown`. 0, the default in a scenario, also drops the conditions that the deciding operations worked and that "
+        "the system works again.",
     )
     simulation: SimulationSpec = Field(
         default_factory=SimulationSpec,

@@ -410,6 +410,14 @@ class Protocol(ABC):
         return cls.progresses_with == "all"
 
     @classmethod
+    def stale_seconds(cls, options: Any) -> float:
+        """Return how long, with these options, a replica may by design serve a stale value while there are no faults.
+
+        That is the time to live of a cache, or `math.inf` if the replicas do not promise to converge.
+        """
+        return 0.0
+
+    @classmethod
     def unsupported_reason(cls, machine: type[Machine], functions: Iterable[str] = ()) -> str | None:
         """Return a sentence that says why the protocol cannot replicate these functions of the machine, or None if it can."""
         if cls.machines is None:

@@ -79,15 +79,16 @@ def test_the_example_of_the_manual_does_what_it_says(capsys: pytest.CaptureFixtu
         assert wording(capsys.readouterr().out).startswith(snapshot("violation\nstale read A read returned ")), code
 
 
-def test_an_empty_history_is_valid_with_a_warning(tmp_path: Path) -> None:
+def test_an_empty_history_is_unknown(tmp_path: Path) -> None:
     result = check([], "queue")
-    assert result.verdict == "valid"
-    assert snapshot("nothing to check") in wording(result.statistics["warning"])
+    assert (result.verdict, result.sentence) == (
+        "unknown",
+        snapshot("there is nothing to check: no operation succeeded"),
+    )
     (tmp_path / "empty.edn").write_text("; nothing\n")
     completed = rashomon("check", tmp_path / "empty.edn")
     assert (completed.exit_code, completed.stdout.split()[0]) == (2, "unknown")
-    assert "warning" in completed.stderr
-    assert snapshot("empty.edn contains no successful operation") in wording(completed.stderr)
+    assert result.sentence in completed.stdout
 
 
 def test_a_result_is_true_only_if_something_was_checked_and_is_valid() -> None:
@@ -530,7 +531,7 @@ def test_a_dash_is_standard_input(tmp_path: Path) -> None:
 def test_dev_null_is_an_empty_history() -> None:
     completed = rashomon("check", "/dev/null")
     assert completed.exit_code == 2
-    assert snapshot("/dev/null contains no successful operation") in wording(completed.stderr)
+    assert snapshot("there is nothing to check") in wording(completed.stdout)
 
 
 def test_a_check_can_be_cancelled_while_it_waits_on_a_pipe() -> None:

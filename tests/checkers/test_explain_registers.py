@@ -16,6 +16,7 @@ from rashomon.harness.checkers.models.lock import ReentrantLock
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.errors import BadInput
 from tests.support.snapshots import message_contains, wording
+from tests.support.verdicts import verdict_of_checker
 
 Row = tuple[str, object, object, float, float | None]
 """f, value, result, call, return: the processes are `row 0`, `row 1` and so on."""
@@ -394,7 +395,7 @@ def test_a_reentrant_lock(name: str) -> None:
         {"f": f, "value": value, "result": result, "call": call, "return": returned}
         for f, value, result, call, returned in rows
     ]
-    assert check(history, ReentrantLock).verdict == verdict
+    assert verdict_of_checker(check(history, ReentrantLock)) == verdict
 
 
 def test_times_that_look_equal_get_enough_digits_to_differ() -> None:

@@ -204,7 +204,7 @@ def test_no_level_is_named_if_no_transaction_succeeded(tmp_path: Path, text: str
     completed = rashomon("check", write(tmp_path, "jsonl", events(text)))
     assert completed.exit_code == 2
     assert "serializable" not in completed.output
-    assert snapshot("no transaction succeeded") in wording(completed.stdout)
+    assert snapshot("no operation succeeded") in wording(completed.stdout)
 
 
 def test_too_many_choices_are_undecided_and_advice_is_given(monkeypatch: pytest.MonkeyPatch) -> None:

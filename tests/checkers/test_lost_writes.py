@@ -72,7 +72,8 @@ def test_a_level_that_is_named_keeps_its_meaning(name):
 @pytest.mark.parametrize("name", STALE)
 def test_a_stale_read_is_an_allowed_anomaly(name):
     result = check(one_after_the_other(STALE[name]))
-    assert (result.verdict, [finding.anomaly for finding in result.allowed]) == ("valid", ["stale read"])
+    verdict = "unknown" if name.startswith("another process's") else "valid"  # no read ever confirms these writes
+    assert (result.verdict, [finding.anomaly for finding in result.allowed]) == (verdict, ["stale read"])
 
 
 def test_without_times_only_the_order_of_each_process_counts(tmp_path):

@@ -357,7 +357,7 @@ def test_allowed_anomalies_have_readable_times(tmp_path):
 
 def test_keys_that_are_not_read_prove_nothing(tmp_path):
     spec = spec_for(tmp_path, LoadsItsDataLate, "{list-append: {final_keys: 0}}", options="{seconds: 1000}")
-    (result,) = run_checkers(make_checkers(spec)[:1], simulate(spec).events, check_options(spec))
+    result, *_ = run_checkers(make_checkers(spec)[:1], simulate(spec).events, check_options(spec))
     assert (result.checker, result.verdict) == ("isolation", "valid")
 
 

@@ -305,9 +305,9 @@ PUT = go(0, "put", "1", 0, 10, {"Value": ""})
         ([go(1, "get", "", 0, 3, {"Value": ""}), PUT], "valid"),  # a missing key holds the empty string
         ([PUT, go(0, 2, "2", 5, 30, None), go(0, 0, "", 40, 50, {"Value": "12"})], "valid"),  # all clients are 0
         ([PUT, go(1, "get", "", 20, 30, {"Value": "", "Err": "ErrNoKey"})], "violation"),
-        ([PUT, go(1, "get", "", 20, 30, {"Value": "", "Err": "timeout"})], "valid"),
-        ([go(0, "Put", "1", 0, 2**63 - 1, {}), go(1, "Get", "", 20, 30, {"Value": ""})], "valid"),
-        ([go(0, 1, "1", 0, 9, {"Err": "timeout"}), go(1, 0, "", 20, 30, {"Value": "", "Err": "OK"})], "valid"),
+        ([PUT, go(1, "get", "", 20, 30, {"Value": "", "Err": "timeout"})], "unknown"),
+        ([go(0, "Put", "1", 0, 2**63 - 1, {}), go(1, "Get", "", 20, 30, {"Value": ""})], "unknown"),
+        ([go(0, 1, "1", 0, 9, {"Err": "timeout"}), go(1, 0, "", 20, 30, {"Value": "", "Err": "OK"})], "unknown"),
     ],
 )
 def test_operations_of_porcupine_as_json(tmp_path: Path, history: list[object], verdict: str, shape: str) -> None:

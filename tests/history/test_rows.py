@@ -21,6 +21,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import open_history, write_history
 from rashomon.harness.history.operations import PairedOperations
 from tests.support.snapshots import message_contains, wording
+from tests.support.verdicts import verdict_of_checker
 
 STALE = "process,f,value,result,call,return\nc1,write,1,,0,1\nc1,write,2,,2,3\nc2,read,,1,4,5\n"
 """A stale read."""
@@ -83,7 +84,7 @@ def test_a_string_that_looks_like_an_error_is_a_value_if_a_client_wrote_it(tmp_p
     table = "f,value,result,call,return\nwrite,{},,0,1\nwrite,2,,2,3\nread,,{},4,5\n"
     assert run_check(tmp_path, table.format("failed", "failed"))[0] == 1
     code, _, output = run_check(tmp_path, table.format("1", "failed"))
-    assert (code, output) == (0, snapshot('rashomon: history.csv: result "failed" = unknown outcome'))
+    assert (code, output) == (2, snapshot('rashomon: history.csv: result "failed" = unknown outcome'))
     door = [{"f": "cas", "value": ["ok", "failed"], "result": True, "call": 0, "return": 1}]
     door += [{"f": "read", "result": "failed", "call": 2, "return": 3}]
     assert check(door, initial="ok").verdict == "valid"
@@ -276,7 +277,7 @@ def test_lists_of_pandas_and_of_datetimes():
         {"process": 0.0, "f": "write", "value": 1.0, "result": nan, "call": NOON, "return": nan},
         {"process": 1.0, "f": "read", "value": nan, "result": nan, "call": NOON, "return": NOON + timedelta(seconds=1)},
     ]
-    assert check(rows).verdict == "valid"
+    assert verdict_of_checker(check(rows)) == "valid"
     assert check([{**rows[0], "return": NOON}, {**rows[1], "call": NOON + timedelta(seconds=1)}]).verdict == "violation"
 
 

@@ -23,6 +23,7 @@ from rashomon.harness.history.formats.steps import StepParser
 from tests.support.mutate import mutate_value
 from tests.support.snapshots import message_contains, message_matches, wording
 from tests.support.typed_transactions import events, rashomon, write
+from tests.support.verdicts import verdict_of_checker
 
 STRICT = "strict-serializable"
 
@@ -390,7 +391,7 @@ def test_an_aborted_single_operation_is_not_taken_for_a_failure(tmp_path: Path) 
     ],
 )
 def test_rows_have_the_times_and_errors_of_other_tables(tmp_path: Path, table: str, verdict: str) -> None:
-    assert check_text(tmp_path, table, STRICT).verdict == verdict
+    assert verdict_of_checker(check_text(tmp_path, table, STRICT)) == verdict
 
 
 @pytest.mark.parametrize(

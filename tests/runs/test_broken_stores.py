@@ -16,6 +16,7 @@ from rashomon.harness.simulator.run import simulate
 from rashomon.harness.workloads import WORKLOADS, default_candidates
 from tests.support.broken_stores import (
     BROKEN_STORES,
+    STAND_INS,
     AppliesWritesAgainLater,
     AppliesWritesTwice,
     Correct,
@@ -25,16 +26,6 @@ from tests.support.broken_stores import (
 )
 from tests.support.rule_stores import AppliesHalfOfATransfer
 
-STAND_INS = {
-    "kafka": "tests.support.kafka_store:KafkaOnMachine",
-    "broadcast": "tests.support.rule_stores:SetOnMachine",
-    "g-set": "tests.support.rule_stores:SetOnMachine",
-    "g-counter": "tests.support.rule_stores:GrowingCounterOnMachine",
-    "pn-counter": "tests.support.rule_stores:CounterOnMachine",
-    "unique-ids": "tests.support.rule_stores:IdsOnMachine",
-    "echo": "tests.support.rule_stores:EchoOnMachine",
-}
-"""The workloads that have no built-in state machine, each with a subclass that has a state machine for tests."""
 TRANSFERS = "tests.support.rule_stores:TransfersOnMachine"
 _KILL = "faults: {kill: {at_seconds: [4], for_seconds: 1}}\n"
 _OVERWRITE = "writing the same value again at once changes nothing"

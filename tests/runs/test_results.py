@@ -11,13 +11,14 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.harness.campaign.checks import check_options, run_checkers
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.cli.terminal import console
 from rashomon.harness.cli.verdict import print_verdict
 from rashomon.harness.errors import RunFailed
-from rashomon.harness.history.events import FINAL_READS, Event
+from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import count_operations
 from rashomon.harness.runs.results import RunRecord, count_faults, write_results
@@ -39,6 +40,11 @@ def account(**fields: Any) -> RunRecord:
     fields = {"spec": spec_of(), **fields}
     record = RunRecord(directory=Path("results/a b"), started=datetime(2024, 5, 6, tzinfo=UTC), **fields)
     record.read(events)
+    if record.checks and all(check.verdict != "violation" for check in record.checks):
+        record.checks = [
+            *record.checks,
+            *run_checkers([], events, replace(check_options(record.spec), faults_expected=False)),
+        ]
     return record
 
 
@@ -80,7 +86,7 @@ VIOLATION = CheckResult("c", "violation", "something is wrong", [Finding("c", "l
         ({"checks": [VALID, VALID]}, "valid", snapshot("all is well")),
         ({"checks": [VALID, UNKNOWN]}, "unknown", "too large"),
         ({"checks": [UNKNOWN, VIOLATION, VALID]}, "violation", "x was lost"),
-        ({"checks": []}, "unknown", snapshot("no checker was run")),
+        ({"checks": []}, "unknown", snapshot("the history is empty")),
         (
             {"checks": [VALID], "events": []},
             "unknown",
@@ -90,7 +96,7 @@ VIOLATION = CheckResult("c", "violation", "something is wrong", [Finding("c", "l
         ({"checks": [VIOLATION], "tainted": "a restart"}, "unknown", snapshot("can't be trusted: a restart")),
         ({"checks": [VIOLATION], "audit": ["a gap"]}, "unknown", snapshot("the history is malformed: a gap")),
         ({"checks": [VIOLATION], "error": "no disk"}, "unknown", snapshot("the run failed: no disk")),
-        ({"checks": [VALID], "events": [], "interrupted": True}, "unknown", snapshot("the run ended early")),
+        ({"checks": [VALID], "events": [], "interrupted": True}, "unknown", snapshot("the run was interrupted")),
     ],
 )
 def test_a_doubtful_history_is_unknown_regardless_of_the_checkers(
@@ -102,28 +108,17 @@ def test_a_doubtful_history_is_unknown_regardless_of_the_checkers(
     assert results.as_expected == (verdict == "valid")
 
 
-def test_an_interrupted_run_says_that_it_did_not_check_for_lost_writes() -> None:
-    assert account(checks=[VALID]).results().caveats == []
-    assert account(checks=[VALID], interrupted=True).results().caveats == snapshot(
-        ["not checked: whether acknowledged writes were kept, because the run was interrupted before its final reads"]
-    )
-    events = [
-        operation("invoke"),
-        operation("ok"),
-        {"type": "info", "process": "harness", "f": "note", "value": FINAL_READS},
-    ]
-    assert account(checks=[VALID], events=events, interrupted=True).results().caveats == snapshot(
-        ["the run was interrupted, so its final reads may be incomplete and may have missed a lost write"]
-    )
-
-
 def test_a_function_that_never_succeeds_proves_nothing() -> None:
     reads = [operation(kind) for _ in range(40) for kind in ("invoke", "ok")]
     writes = [{**operation(kind, "write"), "error": "status\n 405"} for _ in range(20) for kind in ("invoke", "info")]
     results = account(events=[*reads, *writes], checks=[VALID]).results()
     assert results.verdict == "unknown"
     assert wording(results.reason).startswith(snapshot("none of 20 write operations succeeded (status 405)"))
-    assert account(events=[*reads, *writes[:-2]], checks=[VALID]).results().verdict == "valid"
+    assert "no write took effect" in account(events=[*reads, *writes[:2]], checks=[VALID]).results().reason
+    failed_cas = [{**operation(kind, "cas"), "value": [1, 2]} for _ in range(20) for kind in ("invoke", "fail")]
+    working = [*reads, operation("invoke", "write"), operation("ok", "write")]
+    assert account(events=[*working, *failed_cas], checks=[VALID]).results().verdict == "unknown"
+    assert account(events=[*working, *failed_cas[:-2]], checks=[VALID]).results().verdict == "valid"
     assert account(events=[*reads, *writes], checks=[VIOLATION]).results().verdict == "violation"
 
 

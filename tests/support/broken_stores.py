@@ -4,6 +4,16 @@ from __future__ import annotations
 
 from rashomon.node.protocol import Outcome, Protocol
 
+STAND_INS = {
+    "kafka": "tests.support.kafka_store:KafkaOnMachine",
+    "broadcast": "tests.support.rule_stores:SetOnMachine",
+    "g-set": "tests.support.rule_stores:SetOnMachine",
+    "g-counter": "tests.support.rule_stores:GrowingCounterOnMachine",
+    "pn-counter": "tests.support.rule_stores:CounterOnMachine",
+    "unique-ids": "tests.support.rule_stores:IdsOnMachine",
+    "echo": "tests.support.rule_stores:EchoOnMachine",
+}
+"""The workloads that have no built-in state machine, each with a subclass that has a state machine for tests."""
 _EVERY = 25
 """A broken store mishandles one of so many writes."""
 
@@ -63,12 +73,7 @@ class InventsValues(Correct):
     """Stores another value than the client sent."""
 
     def mishandle(self, operation):
-        f, value = operation["f"], operation["value"]
-        if f == "transaction":
-            value = [[step, key, None if step == "r" else _other(written)] for step, key, written in value]
-        else:
-            value = [*value[:-1], _other(value[-1])] if f in ("cas", "bid", "open", "close") else _other(value)
-        self.store({**operation, "value": value})
+        self.store(with_other_value(operation))
 
 
 class AppliesWritesTwice(Correct):
@@ -91,6 +96,15 @@ class AppliesWritesAgainLater(Correct):
 
     def on_timer(self, name):
         self.store(self.delayed[int(name.split()[1])])
+
+
+def with_other_value(operation):
+    f, value = operation["f"], operation["value"]
+    if f == "transaction":
+        value = [[step, key, None if step == "r" else _other(written)] for step, key, written in value]
+    else:
+        value = [*value[:-1], _other(value[-1])] if f in ("cas", "bid", "open", "close") else _other(value)
+    return {**operation, "value": value}
 
 
 def _other(value):

@@ -11,6 +11,7 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import replace
 from typing import Any
 
 from rashomon.harness.explore.coverage import Coverage
@@ -61,7 +62,7 @@ def case_b_is_broken(case: RunSpec, seed: int) -> ExploredRun:
 
 
 def few_operations_succeed(case: RunSpec, seed: int) -> ExploredRun:
-    return _result(ok_operations=3)
+    return replace(_result(ok_operations=3), shortcoming="only 3 operations succeeded, but a verdict needs at least 10")
 
 
 def third_is_undecided(case: RunSpec, seed: int) -> ExploredRun:

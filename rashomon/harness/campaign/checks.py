@@ -8,6 +8,8 @@ from dataclasses import replace
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker, CheckOptions, ExpectedOperation, Limits, run_checker
 from rashomon.harness.checkers.client_errors import ClientErrors
+from rashomon.harness.checkers.conditions import Conditions
+from rashomon.harness.checkers.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.checkers.initial_value_hint import with_hints_for_programs
 from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
@@ -82,6 +84,9 @@ def check_options(spec: RunSpec, limits: Limits | None = None) -> CheckOptions:
         clients_reach_all_replicas=spec.replicas == 1 or spec.clients.reach_all_replicas(spec.replicas),
         liveness_test_at_seconds=spec.duration_seconds if tests_liveness else None,
         is_maelstrom_program=spec.cluster_kind.runs_programs,
+        minimum_operations=spec.minimum_operations,
+        every_function_must_succeed=workload.every_function_must_succeed,
+        verifies_recovery=spec.verifies_recovery and spec.patient_final_reads,
     )
 
 
@@ -89,19 +94,26 @@ def run_checkers(checkers: Iterable[Checker], history: Sequence[Event], options:
     """Run each checker on the history and return the results. All checking of runs goes through this function.
 
     If the `client` checker finds that a violation may be caused by a bug in the client, the violation is downgraded to
-    `unknown`.
+    `unknown`. If there is no violation, a result is added for the conditions of `valid` that are not met.
     """
-    checkers = list(checkers)
+    checkers = [checker for checker in checkers if not isinstance(checker, Conditions)]
     results = mark_effects_of_losses([run_checker(checker, history, options) for checker in checkers], history)
     if options.is_maelstrom_program:
         results = [add_maelstrom_remarks(with_hints_for_programs(result)) for result in results]
     client = next((result for result in results if result.checker == ClientErrors.name), None)
-    if client is None:
+
+    def confirmed(result: CheckResult, checker: Checker) -> CheckResult:
+        if client is None or result.verdict != "violation":
+            return result
+        return _without_client_errors(result, checker, client)
+
+    results = list(map(confirmed, results, checkers))
+    if any(result.verdict == "violation" for result in results):
         return results
-    return [
-        _without_client_errors(result, checker, client) if result.verdict == "violation" else result
-        for checker, result in zip(checkers, results, strict=True)
-    ]
+    names = {checker.name for checker in checkers}
+    required = [checker() for checker in (FaultsChecker, Conditions) if checker.name not in names]
+    added = (confirmed(run_checker(checker, history, options), checker) for checker in required)
+    return [*results, *(result for result in added if result.verdict != "valid")]
 
 
 def _without_client_errors(result: CheckResult, checker: Checker, client: CheckResult) -> CheckResult:

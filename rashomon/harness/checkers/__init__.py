@@ -11,6 +11,7 @@ CHECKERS = Registry(
         "bank": "rashomon.harness.checkers.bank:Bank",
         "causal": "rashomon.harness.checkers.causal:Causal",
         "client": "rashomon.harness.checkers.client_errors:ClientErrors",
+        "conditions": "rashomon.harness.checkers.conditions:Conditions",
         "consistency": "rashomon.harness.checkers.consistency:Consistency",
         "convergent": "rashomon.harness.checkers.causal:Convergent",
         "counter": "rashomon.harness.checkers.models.counter.single_pass:CounterChecker",

@@ -94,6 +94,9 @@ OTHER_ANOMALIES: tuple[str, ...] = (
     # Liveness
     "no progress",
     "replica crashed",
+    # The state after healing
+    "unreadable key",
+    "replica behind",
     # Limits under `require`
     "slow failover",
     "long outage",
@@ -103,8 +106,8 @@ OTHER_ANOMALIES: tuple[str, ...] = (
     "too many messages",
     "slow propagation",
 )
-"""The names of further anomalies, which rule models and the `isolation`, `bank`, `liveness` and `requirements` checkers
-report.
+"""The names of further anomalies, which rule models and the `isolation`, `bank`, `liveness`, `conditions` and
+`requirements` checkers report.
 
 A campaign can list any of these names under `expect`.
 """

@@ -29,6 +29,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rashomon.harness.checkers.checker import CheckProgress, Limits, crashed
+from rashomon.harness.checkers.conditions import require_operations
 from rashomon.harness.checkers.isolation import MODEL_NAMES as ISOLATION_LEVELS
 from rashomon.harness.checkers.isolation import STRONGEST, check_file, check_list
 from rashomon.harness.checkers.limits import SECONDS_PER_REPORT
@@ -48,9 +49,11 @@ from rashomon.harness.checkers.models.rule_model import RuleModel, describe_miss
 from rashomon.harness.checkers.models.shared.convergence import has_final_marks
 from rashomon.harness.checkers.models.traits import load_part, traits_of
 from rashomon.harness.checkers.models.user_model import guard_model, model_by_name, model_from_class
+from rashomon.harness.checkers.operation_evidence import collect_evidence, operations_of_record
 from rashomon.harness.checkers.reading_notes import add_reading_notes, name_positions
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.rule_checker import check_by_rules
+from rashomon.harness.checkers.stored_outcome import with_stored_conditions
 from rashomon.harness.checkers.truncated_files import check_truncated_file
 from rashomon.harness.checkers.unrecorded import check_what_was_recorded
 from rashomon.harness.errors import BadInput
@@ -95,8 +98,7 @@ def check(
 ) -> Result:
     """Check a history for linearizability, another consistency model or an isolation level, and return the result.
 
-    In a test, call `check(history).assert_valid()`. It fails unless the verdict is `valid` and at least one operation
-    succeeded.
+    In a test, call `check(history).assert_valid()`. It fails unless the verdict is `valid`.
 
     - `history`: a list of operations or events, or the path of a file, a pipe, or a directory written by Rashomon,
       Jepsen or Maelstrom.
@@ -161,11 +163,13 @@ def check(
             raise BadInput(f"{describe_missing_specification(chosen)}: remove {option}")
         if consistency not in (None, "linearizable") and not record.has_processes:
             raise BadInput(f"{name}: {describe_missing_processes(f'{consistency} consistency')}")
-        run_checker = partial(_run_checker, name=name, locate=locate, model=chosen, checker=checker, limits=limits)
+        run_checker = partial(_run_checker, locate=locate, model=chosen, checker=checker, limits=limits)
         # Runs record every response, but leave out most results of null.
         is_run = record.is_from_run or (reader is not None and is_history_of_run(reader.path))
         may_have_gaps = _is_builtin(model) and not is_run
         result = check_what_was_recorded(record, locate, run_checker) if may_have_gaps else run_checker(record)
+        if result.verdict != "violation":
+            result = require_operations(result, collect_evidence(operations_of_record(record), chosen))
         if verdict_only and isinstance(chosen, RuleModel):
             result = replace(result, findings=[])
         traits = traits_of(chosen)
@@ -215,7 +219,7 @@ def check(
             if is_history_of_run(reader.path):
                 from rashomon.harness.checkers.isolation.of_runs import with_lost_writes_of_run  # slow to import
 
-                return with_lost_writes_of_run(result, reader.path)
+                return with_stored_conditions(with_lost_writes_of_run(result, reader.path), reader.path.parent)
             return result
         if nil_is_unknown and reader.format not in JEPSEN_FORMATS:
             raise BadInput(
@@ -232,7 +236,8 @@ def check(
                 result = name_positions(result, record.lines)
             return _explain_nil(result, nil_reads, nil_is_unknown) if nil_reads else result
 
-        return check_truncated_file(reader, check_opened_file) if reader.may_be_truncated else check_opened_file(True)
+        result = check_truncated_file(reader, check_opened_file) if reader.may_be_truncated else check_opened_file(True)
+        return with_stored_conditions(result, reader.path.parent) if is_history_of_run(reader.path) else result
     except _Canceled:
         return Result(Linearizable.name, "unknown", f"the check was canceled while {history} was being read")
 
@@ -309,13 +314,12 @@ def _explain_nil(result: Result, nil_reads: int, is_unknown: bool) -> Result:
 
 def _run_checker(
     record: PairedOperations,
-    name: str,
     locate: Locate,
     model: Model,
     checker: Linearizable | Consistency,
     limits: Limits,
 ) -> Result:
-    """Check a history's operations against the model. `name` identifies the history in messages."""
+    """Check a history's operations against the model."""
     chosen = guard_model(model)
     _reject_unsupported_operations(record, chosen, locate)
     began = time.monotonic()
@@ -328,8 +332,7 @@ def _run_checker(
         raise
     except Exception as error:
         result = crashed(chosen.name if isinstance(model, RuleModel) else checker.name, error)
-    has_responses = any(operation.type == "ok" for operation in record.operations)
-    add_reading_notes(result, name, has_responses, record.warning, record.notes)
+    add_reading_notes(result, record.warning, record.notes)
     result.statistics.setdefault("model", chosen.name)
     result.statistics.setdefault("seconds", round(time.monotonic() - began, 3))
     return result

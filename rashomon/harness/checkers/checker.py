@@ -150,6 +150,12 @@ class CheckOptions:
     """When the simulator began to impair replicas for its liveness test, or None if the run had no such test."""
     is_maelstrom_program: bool = False
     """Whether the system speaks Maelstrom's protocol. If so, a finding says when Maelstrom would let it pass."""
+    minimum_operations: int = 0
+    """The number of operations that must succeed. With 0, the verdict does not need any operation to work."""
+    every_function_must_succeed: bool = False
+    """Whether a function that was tried must succeed once, however rarely it was tried."""
+    verifies_recovery: bool = False
+    """Whether the history must record that the system works again, and that its data was seen on the replicas."""
 
 
 class CheckerTraits(NamedTuple):

@@ -20,6 +20,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from rashomon.harness.checkers.checker import Checker, CheckOptions
+from rashomon.harness.checkers.conditions import TEST_SOUND
 from rashomon.harness.checkers.result import CheckResult, Verdict
 from rashomon.harness.history.events import HARNESS, Event
 from rashomon.harness.history.faults import Proof, RecordedInjection, find_injections
@@ -44,7 +45,8 @@ class FaultsChecker(Checker):
             verdict, sentence = "unknown", f"no fault took effect: {'; '.join(missed)}"
         if failure := describe_failed_healings(injections):
             sentence += f"; {failure}"
-        return CheckResult(self.name, verdict, sentence, statistics=_statistics(injections))
+        unmet = None if verdict == "valid" else TEST_SOUND
+        return CheckResult(self.name, verdict, sentence, statistics=_statistics(injections), unmet=unmet)
 
 
 def never_triggered(sentence: str) -> Event:

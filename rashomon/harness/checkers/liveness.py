@@ -66,7 +66,7 @@ class Liveness(Checker):
         for event in _with_logs(history):
             f = event.get("f")
             if event.get("process") == NEMESIS:
-                wiped = wiped or (f == "inject" and recorded_fault_traits(str(event.get("fault"))).loses_data)
+                wiped = wiped or destroys_data(event)
             elif f in (DIED, STALLED):
                 doubt = event.get("doubt") or (_AFTER_WIPE if wiped else None)
                 if doubt is None:
@@ -88,6 +88,12 @@ class Liveness(Checker):
         if statistics:
             sentence += f"; {', '.join(statistics['silent_replicas'])} served no operation after healing"
         return CheckResult(self.name, "valid", sentence, statistics=statistics)
+
+
+def destroys_data(event: Event) -> bool:
+    """Return whether an event is the injection of a fault such as `wipe` or `corrupt`."""
+    is_injection = (event.get("process"), event.get("f")) == (NEMESIS, "inject")
+    return is_injection and recorded_fault_traits(str(event.get("fault"))).loses_data
 
 
 def silent_replicas(history: Sequence[Event]) -> list[str]:

@@ -11,10 +11,8 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.history.formats.text import SECOND
 
 
-def add_reading_notes(result: CheckResult, name: str, has_responses: bool, warning: str, notes: str) -> None:
-    """Add the reader's warning and notes to the statistics of a result. `name` identifies the history in messages."""
-    if not has_responses:
-        warning = f"{name} contains no successful operation: there is nothing to check"
+def add_reading_notes(result: CheckResult, warning: str, notes: str) -> None:
+    """Add the reader's warning and notes to the statistics of a result."""
     if warning:
         result.statistics["warning"] = warning
     if notes:

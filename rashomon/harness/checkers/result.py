@@ -199,18 +199,18 @@ class CheckResult:
     """Anomalies that occurred but are allowed by the required consistency level. They do not affect the verdict."""
     rejected: RejectedOperation | None = field(default=None, repr=False)
     """The malformed operation that prevented the check, if that is why the verdict is `unknown`. `as_json` omits it."""
+    unmet: str | None = field(default=None, kw_only=True)
+    """The name of the condition for `valid` that the history does not meet, if that is the reason for the verdict."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "sentence", round_times(self.sentence, are_compared=False))
 
     def __bool__(self) -> bool:
-        """Return True if the verdict is `valid`. However, return False if the statistic `ok` is 0, which means that no
-        operation succeeded.
-        """
-        return self.verdict == "valid" and self.statistics.get("ok") != 0
+        """Return True if the verdict is `valid`."""
+        return self.verdict == "valid"
 
     def assert_valid(self) -> None:
-        """Raise `UnexpectedVerdict`, an `AssertionError`, unless the verdict is `valid` and an operation succeeded.
+        """Raise `UnexpectedVerdict`, an `AssertionError`, unless the verdict is `valid`.
 
         The error message shows the first finding with a timeline of its operations. If there are no findings, it shows
         `sentence`.
@@ -218,8 +218,6 @@ class CheckResult:
         __tracebackhide__ = True  # for pytest
         if self:
             return
-        if self.verdict == "valid":
-            raise UnexpectedVerdict("there is nothing to check: no operation succeeded")
         if not self.findings:
             raise UnexpectedVerdict(self.sentence)
         first, *others = self.findings
@@ -231,6 +229,8 @@ class CheckResult:
         """Return the result as a JSON-compatible dictionary. The key `linearization` is omitted if there is none."""
         result = asdict(replace(self, linearization=None))
         del result["linearization"], result["rejected"]
+        if self.unmet is None:
+            del result["unmet"]
         for finding in (*result["findings"], *result["allowed"]):
             del finding["suggests_initial_value"], finding["maelstrom_gap"], finding["caused_by"]
             for optional in ("omission", "explanation"):

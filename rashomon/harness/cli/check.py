@@ -8,7 +8,6 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import replace
 from io import TextIOWrapper
 from pathlib import Path
 from typing import Any
@@ -128,7 +127,7 @@ def check_command(
     rashomon check history.edn --html report.html
     cat history.edn | rashomon check -
 
-    Exit codes: 0 valid, 1 violation, 2 unknown or no successful operation to check, 3 FILE is not a history that can be
+    Exit codes: 0 valid, 1 violation, 2 unknown, 3 FILE is not a history that can be
     checked, or OUT cannot be written.
     """
     if isinstance(sys.stdout, TextIOWrapper):
@@ -161,7 +160,6 @@ def check_command(
                 consistency=consistency,
             )
             results = [result]
-    results = [_unknown_if_nothing_was_checked(result) for result in results]
     for result in results:
         if notes := result.statistics.get("read_as"):
             click.echo(f"rashomon: {visible(f'{history}: {notes}')}", err=True)
@@ -171,19 +169,13 @@ def check_command(
         click.echo(json_text([result.as_json() for result in results]))
     else:
         out = console()
-        for result in results:
+        for result in sorted(results, key=lambda result: result.unmet is None):  # an unmet condition decides
             _print_result(out, result, explain)
         _print_linearizations(out, results)
     if html is not None:
         write_check_report(html, source, results)
     verdicts = {result.verdict for result in results}
     sys.exit(EXIT_VIOLATION if "violation" in verdicts else EXIT_UNKNOWN if "unknown" in verdicts else EXIT_AS_EXPECTED)
-
-
-def _unknown_if_nothing_was_checked(result: CheckResult) -> CheckResult:
-    return (
-        replace(result, verdict="unknown") if result.verdict == "valid" and result.statistics.get("ok") == 0 else result
-    )
 
 
 @click.command("convert")

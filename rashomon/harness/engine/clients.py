@@ -10,10 +10,17 @@ from rashomon.harness.engine.runtime import TaskRuntime
 from rashomon.harness.engine.scenario import scenario_clients
 from rashomon.harness.history.events import Event
 from rashomon.harness.spec import ClientsSpec, ScenarioSpec
-from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, OutcomeCounts, WorkloadClient
+from rashomon.harness.workloads.client_process import (
+    ClientContext,
+    ClientProcess,
+    OperationKind,
+    OutcomeCounts,
+    WorkloadClient,
+)
 from rashomon.harness.workloads.final_readers import FinalReadRound, ReplicaReader, used_keys
 from rashomon.harness.workloads.lease_clients import LeaseClient, SharedLocks
 from rashomon.harness.workloads.pacing import Pace, first_unused_process
+from rashomon.harness.workloads.probe_client import ProbeClient
 from rashomon.harness.workloads.replica_activity import ReplicaActivity
 from rashomon.harness.workloads.workload import FinalOperation, Workload
 
@@ -126,15 +133,25 @@ class Clients:
         """Return every key that the clients have used, ordered from least to most recently used."""
         return used_keys(self._clients)
 
+    def changed_keys(self) -> set[str]:
+        """Return the keys with an acknowledged change."""
+        return {key for client in self._clients for key in client.changed_keys}
+
+    def probe(self, timeout_seconds: float) -> dict[OperationKind, str]:
+        """Test whether the system works again. Returns the error of each kind of operation that keeps failing."""
+        probe = ProbeClient(self._context, self._clients, timeout_seconds)
+        self._run_to_the_end([probe], timeout_seconds)
+        return probe.errors
+
     def send_final_reads_once(self, timeout_seconds: float) -> int:
         """Send the workload's final operations once, from new clients. Returns the number that did not succeed in time."""
         return self.send_final_operations(None, timeout_seconds).failed_count
 
     def send_final_operations(
-        self, operations: Sequence[FinalOperation] | None, timeout_seconds: float
+        self, operations: Sequence[FinalOperation] | None, timeout_seconds: float, only_once: bool = False
     ) -> FinalReadRound:
         """Send one round of final operations from new clients, wait until the round is over, and return it."""
-        reads = FinalReadRound(self._context, self._clients, timeout_seconds, operations)
+        reads = FinalReadRound(self._context, self._clients, timeout_seconds, operations, only_once)
         self._run_to_the_end(reads.readers, timeout_seconds)
         return reads
 

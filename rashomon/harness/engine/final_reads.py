@@ -7,7 +7,8 @@
   3. While an acknowledged write is missing, its key is read again on every replica. A lagging replica may still catch up,
      and a starting server may not have loaded its data yet.
 
-`rashomon.harness.checkers.final_reads` describes the events that step 3 records.
+`rashomon.harness.checkers.final_reads` describes the events that step 3 records. New runs use the subclass in
+`recovery_evidence.py`. This class alone replays the runs that were stored without `verifies_recovery`.
 """
 
 from __future__ import annotations
@@ -22,12 +23,13 @@ from rashomon.harness.engine.runtime import History, Tick
 from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
 from rashomon.harness.history.values import canonical
 from rashomon.harness.spec import RunSpec
+from rashomon.harness.workloads.final_readers import FinalReadRound
 from rashomon.harness.workloads.workload import FinalOperation, Workload, keys_of
 from rashomon.node.machine import Operation
 
 _FIRST_PAUSE_SECONDS = 0.25
 _MAX_PAUSE_SECONDS = 4.0
-_RETRY_PAUSE_SECONDS = 1.0
+RETRY_PAUSE_SECONDS = 1.0
 
 
 class PatientFinalReads:
@@ -56,29 +58,49 @@ class PatientFinalReads:
 
     def run(self) -> int:
         """Send the final reads, and return how many of them never succeeded."""
-        keys, replicas = self._clients.used_keys(), self._clients.present_replicas
+        keys = self._clients.used_keys()
+        operations = self._planned_operations(keys)
+        if self._workload.has_transactions():
+            self._note_keys_left_out(keys, {key for final in operations for key in keys_of(final.operation)})
+        failed = self._read(operations)
+        if operations and failed == len(operations):
+            return self._retry_until_any_succeeds(operations)
+        if operations:
+            self._repeat_while_writes_are_missing([final.operation for final in operations])
+        return failed
+
+    def _planned_operations(self, keys: Sequence[str]) -> list[FinalOperation]:
+        replicas = self._clients.present_replicas
         operations = self._workload.final_operations(keys, replicas)
-        operations = [*operations, *self._workload.further_final_operations(keys, replicas, self._history.recorded)]
-        self._note_keys_left_out(keys, operations)
-        reads = self._clients.send_final_operations(operations, self._seconds_left)
+        return [*operations, *self._workload.further_final_operations(keys, replicas, self._history.recorded)]
+
+    def _read(self, operations: Sequence[FinalOperation], seconds: float | None = None) -> int:
+        """Perform steps 1 and 2, and return the number of operations that did not succeed."""
+        reads = self._send(operations, self._seconds_left if seconds is None else seconds)
         failed_ids = {id(final) for final in reads.unsuccessful_operations}
         awaited = {replica for replica in {final.replica for final in reads.diverted} if self._may_respond(replica)}
         if awaited and self._tick(self._seconds_left):
             pending = [final for final in reads.diverted if final.replica in awaited]
-            succeeded = self._clients.wait_for_replicas(pending, reads.responsive, self._seconds_left)
-            failed_ids -= set(map(id, succeeded))
-        if operations and len(failed_ids) == len(operations):
-            return self._retry_until_any_succeeds(operations)
-        if operations:
-            self._repeat_while_writes_are_missing([final.operation for final in operations])
+            for final in self._clients.wait_for_replicas(pending, reads.responsive, self._seconds_left):
+                failed_ids.discard(id(final))
+                self._add_success(final)
         return len(failed_ids)
+
+    def _send(self, operations: Sequence[FinalOperation], seconds: float, only_once: bool = False) -> FinalReadRound:
+        return self._clients.send_final_operations(operations, seconds, only_once)
+
+    def _add_success(self, final: FinalOperation) -> None:
+        """Take note of an operation that succeeded in step 2."""
+
+    def _after_last_round(self, events: Sequence[Event], since: int) -> None:
+        """Examine the last round of step 3, which begins at the position `since`."""
 
     def _retry_until_any_succeeds(self, operations: Sequence[FinalOperation]) -> int:
         """Repeat all final operations until at least one succeeds or time runs out.
 
         Returns the number of operations that failed in the last round.
         """
-        while self._pause(_RETRY_PAUSE_SECONDS) and self._seconds_left:
+        while self._pause(RETRY_PAUSE_SECONDS) and self._seconds_left:
             failed = self._clients.send_final_operations(operations, self._seconds_left).failed_count
             if failed < len(operations):
                 self._repeat_while_writes_are_missing([final.operation for final in operations])
@@ -102,17 +124,18 @@ class PatientFinalReads:
     def _seconds_left(self) -> float:
         return max(0.0, self._deadline - self._runtime.now())
 
-    def _note_keys_left_out(self, keys: Sequence[str], operations: Sequence[FinalOperation]) -> None:
-        """Add a note to the history if the final reads skip keys of a transactional workload, since lost writes there
-        would go unnoticed.
-        """
-        if not self._workload.has_transactions() or not self._workload.requires_durability:
-            return
-        read = {key for final in operations for key in keys_of(final.operation)}
-        if left_out := sum(key not in read for key in keys):
+    def _note_keys_left_out(self, keys: Sequence[str], read: Collection[str]) -> None:
+        """Add a note to the history if the final reads skip some of the keys, since lost writes there would go unnoticed."""
+        left_out = sum(key not in read for key in keys)
+        if (
+            left_out
+            and self._workload.requires_durability
+            and (left_out < len(keys) or self._workload.has_transactions())
+        ):
             advice = "raise the workload's option `final_keys`"
             self._history.note(
                 f"the final reads leave out {left_out:,} of {len(keys):,} keys, which may hide lost writes: {advice}"
+                f"{'' if self._seconds_left > self._spec.recovery_seconds / 2 else ' and `recovery_seconds`'}"
             )
 
     def _may_respond(self, replica: str) -> bool:
@@ -124,7 +147,7 @@ class PatientFinalReads:
         keys = self._keys_with_missing_writes(events, 0)
         if not keys:
             return
-        events = [event for event in events if event["process"] == HARNESS or _has_any_key(event, keys)]
+        events = self._events_of_keys(events, keys)
         self._record(REPEATING, "acknowledged writes are missing, so the final reads are repeated")
         self._show_phase("repeating final reads")
         pause_seconds, previous_state = _FIRST_PAUSE_SECONDS, self._settled_state()
@@ -138,15 +161,18 @@ class PatientFinalReads:
                 why = "all replicas report the same state" if has_settled else "`recovery_seconds` has expired"
                 self._record(LAST_ROUND, f"acknowledged writes are still missing, and {why}")
             seconds = self._spec.recovery_seconds if is_last else self._seconds_left
-            reads = self._clients.send_final_operations(self._on_every_replica(operations, keys), seconds)
-            if is_last:
-                return
             began = len(events)
-            events += reads.events
+            events += self._send(self._on_every_replica(operations, keys), seconds).events
+            if is_last:
+                self._after_last_round(events, began)
+                return
             # A transaction may also read other keys, but the writes to these keys were filtered out of `events`.
             keys = {key for key in self._keys_with_missing_writes(events, began) if key in keys}
             pause_seconds, previous_state = min(2 * pause_seconds, _MAX_PAUSE_SECONDS), state
         self._record(FOUND_AGAIN, "no acknowledged write is missing any more")
+
+    def _events_of_keys(self, events: Sequence[Event], keys: Collection[str]) -> list[Event]:
+        return [event for event in events if event["process"] == HARNESS or _has_any_key(event, keys)]
 
     def _keys_with_missing_writes(self, events: Sequence[Event], since: int) -> Collection[str]:
         try:

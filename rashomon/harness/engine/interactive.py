@@ -232,9 +232,9 @@ class InteractivePhases(Phases):
 
     def _await_recovery(self) -> bool:
         # If none of the program's operations succeeded, the run must not become valid through the harness's own reads.
-        if not self.clients.outcomes.counts()["ok"] or self.clients.probe_operation() is None:
+        if not self.clients.outcomes.counts()["ok"]:
             return False
-        return super()._await_recovery()
+        return self.clients.probe_operation() is None or super()._await_recovery()
 
     def wait_for_recovery(self, since: int, seconds: float) -> int | None:
         if operation := self.clients.probe_operation():

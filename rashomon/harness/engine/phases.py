@@ -3,8 +3,9 @@
     working        clients send operations while the nemesis injects and heals faults
     healing        all faults are healed while the clients keep working
     recovering     the run waits for an operation to succeed that was sent after the healing
-    quiet period   only for eventually consistent workloads: the clients stop, and the replicas get time to converge
-    final reads    the clients stop, and new clients read the data that the cluster has kept (`final_reads.py`)
+    probe          the clients stop, and a new client tests whether the system works again (`probe_client.py`)
+    quiet period   only for eventually consistent workloads: the replicas get time to converge
+    final reads    new clients read the data that the cluster has kept (`final_reads.py`)
 
 If the cluster does not recover, the final reads are skipped or tried only briefly. A run that is interrupted or stopped
 early ends after the healing phase. A scenario also ends there, because it lists all its reads itself. A shrunk scenario
@@ -20,6 +21,7 @@ from functools import partial
 from typing import ClassVar, Protocol
 
 from rashomon.faults.fault import RunContext
+from rashomon.harness.checkers.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN, condition_event
 from rashomon.harness.checkers.liveness import PROGRESS, SILENT, STALLED, observation
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.final_reads import PatientFinalReads
@@ -27,6 +29,7 @@ from rashomon.harness.engine.machine_watch import watch_machine
 from rashomon.harness.engine.monitor import Leaders, LinkPings, RunCluster, role_of
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.ordering import StepOrder
+from rashomon.harness.engine.recovery_evidence import VerifiedFinalReads
 from rashomon.harness.engine.replica_recovery import ReplicaRecovery
 from rashomon.harness.engine.runtime import History, TaskRuntime
 from rashomon.harness.engine.scenario import planned_injections
@@ -195,6 +198,11 @@ class Phases:
         if self._stall is not None:
             self._record_stall(*self._stall)
         recovered = recovered and not self._must_end() and self._scripts.wait_until_ready(self._tick)
+        if self._verifies_recovery and not self._must_end():
+            if recovered:
+                self._probe()
+            else:
+                self._record_no_recovery()
         if recovered and not self._must_end():
             self._stay_quiet()
         if recovered and not self._must_end():
@@ -337,6 +345,30 @@ class Phases:
             return f"no client sent requests to the other replicas: {advice}"
         return None
 
+    @property
+    def _verifies_recovery(self) -> bool:
+        return self._spec.verifies_recovery and self._spec.patient_final_reads
+
+    def _probe(self) -> None:
+        if self._spec.scenario is not None or not self._spec.minimum_operations:
+            return
+        seconds, problem = self._spec.recovery_seconds, None
+        if errors := self.clients.probe(seconds):
+            kind, error = min(errors.items())
+            problem = (
+                f"no {kind.f} succeeded again within {seconds:g} s after everything was healed ({error}), which can be "
+                "correct after a disk error: restart the replicas after such a fault, or raise `recovery_seconds`"
+            )
+        if not self._must_end():
+            self._history.append(condition_event(WORKS_AGAIN, problem))
+
+    def _record_no_recovery(self) -> None:
+        problem = f"{self._stall_sentence}: raise `recovery_seconds` if the system needs more time"
+        has_final_reads = bool(self._workload.final_operations(self.clients.used_keys(), self.clients.present_replicas))
+        self._history.append(condition_event(WORKS_AGAIN, problem))
+        for condition in (DATA_SEEN_AGAIN, CAUGHT_UP):
+            self._history.append(condition_event(condition, problem if has_final_reads else None))
+
     def _stay_quiet(self) -> None:
         if seconds := self._workload.quiet_seconds:
             show_phase(self._progress, "quiet period")
@@ -351,7 +383,10 @@ class Phases:
             recovery.run(self._history, self._tick)
         if self._spec.patient_final_reads:
             show = partial(show_phase, self._progress)
-            failed = PatientFinalReads(
+            reads = (
+                partial(VerifiedFinalReads, unhealed=self._unhealed) if self._verifies_recovery else PatientFinalReads
+            )
+            failed = reads(
                 self._spec, self._workload, self._cluster, self._history, self.clients, self._tick, show
             ).run()
             self._record_silent_replicas()

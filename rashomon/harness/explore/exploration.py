@@ -102,6 +102,8 @@ class CaseResult:
     runs: int = 0
     runs_with_enough_operations: int = 0
     """The number of runs in which enough operations succeeded to support a verdict."""
+    shortcoming: str = ""
+    """Why the latest of the other runs tested too little."""
     findings: dict[FindingKind, DistinctFinding] = field(default_factory=dict)
     violations: int = 0
     """The number of runs with at least one finding."""
@@ -180,8 +182,7 @@ class CaseResult:
         if not self.runs:
             return "no run was completed"
         if not self.runs_with_enough_operations:
-            minimum = self.spec.minimum_operations
-            return f"none of {self.runs} runs had the {minimum} successful operations that a verdict requires"
+            return f"none of {self.runs} runs tested enough for a verdict; in the last one, {self.shortcoming}"
         scope = "; the limits were checked only for odd seeds, which run the case as written" * bool(self.spec.require)
         return f"no finding in {self.runs:,} runs, {self.virtual_seconds:,.0f} simulated seconds{scope}"
 
@@ -200,7 +201,8 @@ class CaseResult:
         self.coverage.add(result.coverage)
         self.virtual_seconds += result.virtual_seconds
         self.seconds += result.seconds
-        self.runs_with_enough_operations += result.ok_operations >= self.spec.minimum_operations
+        self.runs_with_enough_operations += result.shortcoming is None
+        self.shortcoming = result.shortcoming or self.shortcoming
         if result.findings:
             self.violations += 1
             self.anomalies += [name for name in result.anomalies if name not in self.anomalies]
@@ -216,7 +218,7 @@ class CaseResult:
             return "failed"
         if result.findings:
             return "violation"
-        return "unknown" if result.undecided or result.ok_operations < self.spec.minimum_operations else "valid"
+        return "unknown" if result.undecided or result.shortcoming else "valid"
 
     def _describe_failure(self, seed: int, error: BaseException) -> str:
         """Describe why a run failed. For a timeout, also list the randomized options, since they may be the cause."""

@@ -11,6 +11,8 @@ from rashomon.harness.campaign.checks import check_options, make_checkers, run_c
 from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckerTraits, Limits
+from rashomon.harness.checkers.conditions import OPERATIONS_WORKED, TEST_SOUND, Conditions
+from rashomon.harness.checkers.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.errors import BadInput, RunFailed
@@ -99,6 +101,8 @@ class ExploredRun:
     """The names of the anomalies that were found, as used in a campaign's `expect`."""
     recording: SimulationResult | None = None
     """The history and logs of a program's run with a finding, which may be impossible to repeat."""
+    shortcoming: str | None = None
+    """Why the run tested too little to be `valid` by itself, or None."""
 
 
 def explore_run(case: RunSpec, seed: int) -> ExploredRun:
@@ -129,6 +133,7 @@ def explore_run(case: RunSpec, seed: int) -> ExploredRun:
         seconds,
         tuple(anomalies_of(results, spec.expected_anomalies)),
         recording,
+        next((result.sentence for result in results if _is_too_short(result)), None),
     )
 
 
@@ -204,9 +209,14 @@ def _summarize(
                     frozenset(str(operation.get("key")) for operation in finding.operations),
                 ),
             )
-        if result.verdict == "unknown":
+        if result.verdict == "unknown" and not _is_too_short(result):
             undecided.append(f"{result.checker}: {result.sentence}")
     return tuple(findings.values()), tuple(undecided)
+
+
+def _is_too_short(result: CheckResult) -> bool:
+    """Return whether a result says that the run tested too little. That is normal for some of the randomized runs."""
+    return result.checker in (Conditions.name, FaultsChecker.name) and result.unmet in (OPERATIONS_WORKED, TEST_SOUND)
 
 
 def _run_checkers(spec: RunSpec, simulated: SimulationResult, interrupt: threading.Event | None) -> list[CheckResult]:

@@ -16,6 +16,7 @@ from typing import Any
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.traits import FaultTraits
+from rashomon.harness.checkers.conditions import Conditions
 from rashomon.harness.checkers.finding_lines import is_invariant
 from rashomon.harness.checkers.requirements.assessment import REQUIREMENTS
 from rashomon.harness.fault_catalog import recorded_fault_traits
@@ -250,7 +251,7 @@ def headline(result: RunResult, causes: Causes, point: CheckedPoint | None = Non
     if is_invariant(first.checker):
         # The anomaly's name is the rule that was violated. A finding with a single line is too long for a headline.
         return first.lines.headline.rstrip(".") if "\n" in first.sentence else "A protocol invariant was violated"
-    if first.checker == REQUIREMENTS:
+    if first.checker in (REQUIREMENTS, Conditions.name):
         return first.lines.headline.rstrip(".")
     anomaly = first.anomaly
     return f"{_LOST[anomaly]} was lost" if anomaly in _LOST else f"{anomaly[:1].upper()}{anomaly[1:]}"

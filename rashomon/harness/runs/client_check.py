@@ -16,6 +16,7 @@ from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.checkers.client_advice import points_at_system, question_of_client
 from rashomon.harness.checkers.client_errors import ClientErrors
 from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS, Liveness
+from rashomon.harness.checkers.operation_evidence import MANY
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
     EXIT_BAD_INPUT,
@@ -30,7 +31,6 @@ from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.report.page import is_http
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.checked_clients import known_failure, mark_failed, mark_passed, marker_file
-from rashomon.harness.runs.results import MIN_FAILED_ATTEMPTS
 from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.spec import Named, RunSpec
 from rashomon.harness.systems.by_name import make_system
@@ -180,7 +180,7 @@ def describe_unusable_operation(result: RunResult) -> str | None:
         return NO_ROLLBACK
     for f, counts in result.operations.by_function.items():
         error = next((error for error in result.client_errors if error.f == f), None)
-        if counts.ok or counts.unsuccessful < MIN_FAILED_ATTEMPTS or error is None:
+        if counts.ok or counts.unsuccessful < MANY or error is None:
             continue
         if error.is_mistake or not (error.typical.is_network_error or error.typical.suggests_missing_replicas):
             return f"`{f}` never succeeds: {error.text}"
@@ -226,11 +226,11 @@ def _has_failing_function(result: RunResult) -> bool:
     """Return whether some type of operation never succeeded, for a reason other than an exception in the client's own
     code.
 
-    If other types of operation did succeed, a type counts only after `MIN_FAILED_ATTEMPTS` attempts.
+    If other types of operation did succeed, a type counts only after `MANY` attempts.
     """
     functions_with_bugs = {error.f for error in result.client_errors if error.is_mistake}
     functions = result.operations.by_function
-    min_attempts = MIN_FAILED_ATTEMPTS if any(counts.ok for counts in functions.values()) else 1
+    min_attempts = MANY if any(counts.ok for counts in functions.values()) else 1
     return any(
         not counts.ok and counts.unsuccessful >= min_attempts and f not in functions_with_bugs
         for f, counts in functions.items()

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker, Limits
 from rashomon.harness.checkers.client_errors import ClientErrors
+from rashomon.harness.checkers.conditions import Circumstances, Conditions, decide
 from rashomon.harness.checkers.consistency import Consistency
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.stored_outcome import stored_circumstances
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory, Event, read_history
 from rashomon.harness.history.validate import validate
@@ -64,12 +67,21 @@ def check_run(
     checkers = [linearizable if type(checker) is Linearizable else checker for checker in checkers]
     if consistency is not None:
         checkers = [Consistency(consistency), *(checker for checker in checkers if isinstance(checker, ClientErrors))]
-    results = run_checkers(checkers, events, options)
+    results = _with_circumstances(run_checkers(checkers, events, options), stored_circumstances(history.parent))
     if missing:
         results[0].statistics["warning"] = (
             f"run.yaml has format {format} and lacks {', '.join(missing)}: defaults were used"
         )
     return results
+
+
+def _with_circumstances(results: list[CheckResult], circumstances: Circumstances) -> list[CheckResult]:
+    """Return results whose worst verdict is the verdict of the run."""
+    verdict, reason, unmet = decide(results, circumstances)
+    if any((result.verdict, result.unmet) == (verdict, unmet) for result in results):
+        return results
+    doubted = [replace(result, verdict="unknown") if result.verdict == "violation" else result for result in results]
+    return [*doubted, CheckResult(Conditions.name, verdict, reason, unmet=unmet)]
 
 
 def _import_code(spec: RunSpec, directory: Path, trust: bool) -> None:

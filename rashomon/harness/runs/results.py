@@ -21,10 +21,11 @@ from rashomon.harness.campaign.checks import check_options, checker_names
 from rashomon.harness.campaign.expectation import Expectation, anomalies_of
 from rashomon.harness.checkers.availability import Availability
 from rashomon.harness.checkers.checker import run_checker
+from rashomon.harness.checkers.conditions import UNDECLARED_MODEL, Circumstances, decide
 from rashomon.harness.checkers.error_counts import ErrorCount, count_errors
-from rashomon.harness.checkers.final_reads import final_reads_begin
 from rashomon.harness.checkers.liveness import Liveness
-from rashomon.harness.checkers.result import CheckResult, Verdict, worst
+from rashomon.harness.checkers.operation_evidence import has_declarations
+from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.files import write_atomically
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, Event, SavedHistory
@@ -37,14 +38,11 @@ from rashomon.harness.runs.checked_clients import has_passed
 from rashomon.harness.runs.evidence_summary import CRASH, LEADER, NETWORK, caveats, summarize_evidence
 from rashomon.harness.spec import RunSpec
 from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.workloads import WORKLOADS
 
 _log = logging.getLogger(__name__)
 
 SECONDS = tuple(duration.name for duration in fields(Durations))
 _MAX_ERROR_KINDS = 20
-MIN_FAILED_ATTEMPTS = 20
-"""If this many operations of one type are attempted and none succeeds, that is treated as a problem rather than bad luck."""
 _PACKAGES = ("rashomon", "flask", "requests", "urllib3", "waitress", "toxiproxy-python")
 
 
@@ -77,8 +75,6 @@ class RunRecord:
     interrupted: bool = False
     client_bug: str | None = None
     """The bug that the client check found in the system's client."""
-    has_final_reads: bool = False
-    """Whether the history shows that the final reads began."""
     error: str | None = None
     tainted: str | None = None
     replayable: bool | None = None
@@ -123,18 +119,20 @@ class RunRecord:
         self.evidence_summary = self._summarize_evidence(successes, non_client_events)
         self.caveats = caveats(history)
         self.messages = message_counts(non_client_events)
-        self.has_final_reads = final_reads_begin(non_client_events) is not None
         self.injections = find_injections(non_client_events)
         if self.injections and Availability.name not in checker_names(self.spec):
             self.availability = run_checker(Availability(), history, check_options(self.spec)).statistics
         with suppress(OSError):
             self.log_warnings = new_warnings(self.directory, self.injections, min(successes, default=0))
         self.notes = [*notes_in(non_client_events), *self.notes]
+        if successes and self.spec.minimum_operations and not has_declarations(check_options(self.spec).model):
+            self.notes.append(UNDECLARED_MODEL)
 
     def results(self) -> RunResult:
         """Return the result of the run so far."""
         spec = self.spec
-        verdict, reason = self._verdict(self.operations.ok)
+        circumstances = Circumstances(self.error, self.audit, self.tainted, self.interrupted, self.client_bug)
+        verdict, reason, unmet = decide(self.checks, circumstances)
         expectation = Expectation.from_spec(spec)
         anomalies = anomalies_of(self.checks, spec.expected_anomalies) if verdict == "violation" else []
         statistics = {check.checker: check.statistics for check in self.checks}
@@ -162,7 +160,7 @@ class RunRecord:
             failover=availability.get("failover"),
             reason=reason,
             rests_on=self.evidence_summary if verdict == "valid" else None,
-            caveats=[*self._describe_interruption(), *self.caveats] if verdict != "violation" else [],
+            caveats=self.caveats if verdict != "violation" else [],
             headline=self.headline,
             question=self.question,
             client_checked=has_passed(spec.system.name),
@@ -190,19 +188,8 @@ class RunRecord:
             versions=versions(),
             injections=self.injections,
             client_bug=self.client_bug,
+            unmet=unmet,
         )
-
-    def _describe_interruption(self) -> list[str]:
-        """Return a caveat about what an interrupted run did not check. The list is empty for a run that finished."""
-        if not self.interrupted or not self.checks:
-            return []
-        if self.has_final_reads:
-            return ["the run was interrupted, so its final reads may be incomplete and may have missed a lost write"]
-        if self.spec.scenario is not None and not self.spec.patient_final_reads:
-            return ["the run was interrupted, so later operations of the scenario may not have been sent"]
-        return [
-            "not checked: whether acknowledged writes were kept, because the run was interrupted before its final reads"
-        ]
 
     def _summarize_evidence(self, successes: Sequence[int], non_client_events: Sequence[Event]) -> str:
         spec = self.spec
@@ -213,39 +200,6 @@ class RunRecord:
         if spec.cluster_kind.simulates_protocol and network.liveness_seconds:  # the liveness test kills replicas
             tried |= {CRASH, LEADER}
         return summarize_evidence(successes, non_client_events, leader_role, tried)
-
-    def _verdict(self, succeeded: int) -> tuple[Verdict, str]:
-        """Return the verdict and its reason. If the history cannot be trusted, the verdict is `unknown` despite any
-        findings.
-        """
-        if self.error is not None:
-            return "unknown", f"the run failed: {self.error}"
-        if self.audit:
-            return "unknown", f"the history is malformed: {self.audit[0]}"
-        if self.tainted is not None:
-            return "unknown", f"the network of this run can't be trusted: {self.tainted}"
-        verdict = worst(check.verdict for check in self.checks)
-        decisive = [check for check in self.checks if check.verdict == verdict]
-        if verdict == "violation":
-            return verdict, decisive[0].findings[0].sentence if decisive[0].findings else decisive[0].sentence
-        if succeeded < self.spec.minimum_operations:
-            early = "the run ended early, and " if self.interrupted else ""
-            minimum = self.spec.minimum_operations
-            return "unknown", f"{early}only {succeeded} operations succeeded, but a verdict needs at least {minimum}"
-        workload = WORKLOADS.trusted(self.spec.workload.name)
-        min_attempts = 1 if getattr(workload, "every_function_must_succeed", False) else MIN_FAILED_ATTEMPTS
-        for f, counts in self.operations.by_function.items():
-            tried = counts.unsuccessful
-            if self.spec.minimum_operations and not counts.ok and tried >= min_attempts:
-                why = next((f" ({error.text})" for error in self.errors if error.f == f), "")
-                return "unknown", f"none of {tried:,} {f} operations succeeded{why}, so the run proves little"
-        if not decisive:
-            return "unknown", "no checker was run"
-        if verdict == "valid" and self.interrupted:
-            return "unknown", "the run was interrupted, so it may have missed a violation"
-        if verdict == "valid" and self.client_bug:
-            return "unknown", f"the client failed its check, so the run proves nothing: {self.client_bug}"
-        return verdict, decisive[0].sentence
 
 
 def count_faults(injections: Iterable[RecordedInjection]) -> FaultCounts:

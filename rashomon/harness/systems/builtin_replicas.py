@@ -104,6 +104,9 @@ class BuiltinReplicas(System):
         is_strict = level in (ConsistencyLevel.LINEARIZABLE, ConsistencyLevel.STRICTLY_SERIALIZABLE)
         return "strict-serializable" if is_strict else ""
 
+    def stale_seconds(self, options: Mapping[str, Any]) -> float:
+        return self.protocol.stale_seconds(self.protocol.Options.model_validate(options))
+
     def command(self, place: Place) -> Sequence[str]:
         ports = ["--port", str(place.port), "--control-port", str(place.control_port)]
         where = ["--id", place.replica, "--host", place.host, *ports, "--data", str(place.folder)]

@@ -297,6 +297,17 @@ class Description(BaseModel):
         "key, faults can use the target `leader`, and `clients: {mode: leader}` sends all operations to the leader. If a "
         "sharded system has several leaders, faults target one of them. By default, no replica is treated as the leader.",
     )
+    converges: bool = Field(
+        default=True,
+        description="Whether every replica that serves reads eventually has every acknowledged write. If so, a replica that "
+        "still lacks a write when `recovery_seconds` end is a violation.",
+    )
+    cache_seconds: float = Field(
+        default=0.0,
+        ge=0,
+        description="The time to live of the system's caches. If it is longer than `recovery_seconds`, a replica that still "
+        "lacks a write makes the verdict `unknown` instead.",
+    )
     options: dict[str, Any] = Field(
         default={},
         description="The system's options and their default values. A campaign overrides them with "

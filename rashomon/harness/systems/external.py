@@ -172,6 +172,9 @@ class ExternalSystem(System):
     def isolation_level(self, options: Mapping[str, Any]) -> str:
         return level_of_setting(str(options.get("isolation", "")), self.description.levels).level
 
+    def stale_seconds(self, options: Mapping[str, Any]) -> float:
+        return self.description.cache_seconds if self.description.converges else float("inf")
+
     def isolation_level_reason(self, options: Mapping[str, Any]) -> str:
         return level_of_setting(str(options.get("isolation", "")), self.description.levels).reason
 

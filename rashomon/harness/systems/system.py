@@ -302,6 +302,13 @@ class System(ABC):
         """
         return ""
 
+    def stale_seconds(self, options: Mapping[str, Any]) -> float:
+        """Return how long, with these options, a replica may by design serve a stale value while there are no faults.
+
+        That is the time to live of a cache, or `math.inf` if the replicas do not promise to converge.
+        """
+        return 0.0
+
     def isolation_level_reason(self, options: Mapping[str, Any]) -> str:
         """Return the reason why the system is checked against `isolation_level`, as a clause that can follow "because"."""
         return "the system promises it"

@@ -40,7 +40,7 @@ from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.spec import ClientsSpec
 from rashomon.harness.workloads.pacing import Pace, client_of, next_process
 from rashomon.harness.workloads.replica_activity import ReplicaActivity
-from rashomon.harness.workloads.workload import Memory, Workload, keys_of
+from rashomon.harness.workloads.workload import Memory, Workload, keys_of, written_keys
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
@@ -369,6 +369,11 @@ class ClientContext:
         return self.replicas if self.members is None else self.members()
 
 
+class OperationKind(NamedTuple):
+    f: str
+    is_read: bool
+
+
 class ClientProcess(ABC):
     """A client that has at most one pending operation at a time. `run` may be called only once."""
 
@@ -379,6 +384,9 @@ class ClientProcess(ABC):
         self.name = f"client-{process}"
         self.last_used: dict[str, int] = {}
         """Maps each key that the client has used to the invocation time of its latest operation on that key."""
+        self.successful_kinds: set[OperationKind] = set()
+        self.changed_keys: set[str] = set()
+        """The keys on which the client has made an acknowledged change."""
         self._number = 0
         """The number of operations that the client has sent, across all its process numbers."""
         self._lag = 0
@@ -434,9 +442,15 @@ class ClientProcess(ABC):
         context.outcomes.add(outcome, called, completed["time"])
         if outcome.type == "ok":
             context.workload.observe(operation, outcome.result, self._memory)
+            self.successful_kinds.add(kind := self.kind_of(operation))
+            if not kind.is_read and outcome.result is not False:
+                self.changed_keys.update(written_keys(operation))
         elif outcome.type == "info":
             self.continue_as(next_process(self.process, context.spec.concurrency))
         return outcome
+
+    def kind_of(self, operation: Operation) -> OperationKind:
+        return OperationKind(operation["f"], self.context.workload.is_read(operation))
 
     def record_attempt(self, replica: str, outcome: Outcome, called: int) -> None:
         """Record a replica's response to one attempt of an operation. `called` is the operation's invocation time."""

@@ -32,12 +32,16 @@ class FinalReadRound:
         clients: Iterable[ClientProcess],
         timeout_seconds: float,
         operations: Sequence[FinalOperation] | None = None,
+        only_once: bool = False,
     ) -> None:
         """Prepare a round of final reads. `clients` lists all clients that the run has had so far.
 
         If `operations` is None, the workload's final operations for the used keys are sent once, as in runs without
-        `patient_final_reads`.
+        `patient_final_reads`. With `only_once`, an operation is not retried, and so reaches only its own replica.
         """
+        self.attempts = 1 if only_once else _MAX_FINAL_ATTEMPTS
+        if only_once:
+            context = replace(context, spec=context.spec.model_copy(update={"attempts": 1}))
         clients = list(clients)
         self.is_patient = operations is not None
         if operations is None:
@@ -54,7 +58,7 @@ class FinalReadRound:
         self.diverted: list[FinalOperation] = []
         """The operations whose intended replica gave no healthy response, such as a success or a redirect to the leader."""
         self._events: list[Event] = []
-        first = _first_new_process(context, clients)
+        first = first_new_process(context, clients)
         self._append = context.append
         context = replace(context, append=self._record)
         self.readers: Sequence[FinalReader] = [
@@ -122,7 +126,7 @@ class FinalReader(ClientProcess):
         )
         selector = self._any_replica if bypasses_leader else self.selector
         selector.select(self._reachable(final.replica))
-        for _ in range(_MAX_FINAL_ATTEMPTS):
+        for _ in range(self._round.attempts):
             if self.context.now() > self._round.until or (yield Wait(selector.delay_seconds())):
                 return False
             outcome = yield from self.perform(final.operation, selector)
@@ -161,7 +165,7 @@ class ReplicaReader(ClientProcess):
         """Prepare the reader. `clients` lists all clients so far, and `responsive` the replicas that have responded to
         a final read.
         """
-        process = _first_new_process(context, clients)
+        process = first_new_process(context, clients)
         super().__init__(context, process, moves=False)
         self.selector = ReplicaSelector(context.replicas, 0, False, rng_for(context.seed, "backoff", process))
         self.succeeded: list[FinalOperation] = []
@@ -207,5 +211,5 @@ def used_keys(clients: Iterable[ClientProcess]) -> list[str]:
     return sorted(latest, key=lambda key: (latest[key], key))
 
 
-def _first_new_process(context: ClientContext, clients: Iterable[ClientProcess]) -> int:
+def first_new_process(context: ClientContext, clients: Iterable[ClientProcess]) -> int:
     return first_unused_process(max((client.process for client in clients), default=0) + 1, context.spec.concurrency)

@@ -24,8 +24,8 @@ With the option `near_values`, some values are deliberately similar to other val
 or an object with a renamed or missing field.
 
 **Final reads.** After all faults are healed, new processes read every key `final_reads_per_key` times, starting at a
-different replica each time. At most `final_keys` keys are read. If there are more, half of the chosen keys are the most
-recently used keys, and the other half is a random sample.
+different replica each time. If there are more than `final_keys` keys, the most recently used keys and a random sample come
+first, and `rashomon.harness.engine.recovery_evidence` reads the others.
 """
 
 from __future__ import annotations
@@ -47,6 +47,7 @@ from rashomon.node.machine import Operation
 _VALUES_PER_PROCESS = 1_000_000
 _OPERATIONS_PER_ROUND = 10  # operations per client in a round; a group visits one resting key per round
 _OPERATIONS_PER_VISIT = 2  # operations per client in one visit to a resting key
+_FINAL_READS_PER_KEY = 3
 _REVISIT_FRACTION = 0.25  # fraction of visits that return to a resting key of an earlier round
 
 BUSY_KEYS = {"processes_per_key": (3, 3, 10, 10), "operations_per_key": (20, 300, 1000)}
@@ -70,18 +71,18 @@ class KeyedOptions(WorkloadOptions):
         description="The number of operations after which a client moves on to a new key.",
     )
     final_reads_per_key: int = Field(
-        default=3,
+        default=_FINAL_READS_PER_KEY,
         ge=0,
         le=1_000,
         description="How many times each key is read after all faults are healed, starting at a different replica each time. "
-        "These final reads detect lost writes. 0 disables them.",
+        "With 3 or more, all other replicas that serve reads are asked too. 0 disables the final reads.",
     )
     final_keys: int = Field(
         default=200,
         ge=1,
         le=10_000,
-        description="The maximum number of keys that are read after all faults are healed. If the run used more keys, half of "
-        "the chosen keys are the most recent keys, and the other half is a random sample.",
+        description="The number of keys that are read first after all faults are healed. Up to 100 times as many keys with "
+        "acknowledged changes are read afterwards.",
     )
     odd_values: float = Field(
         default=0.1,
@@ -135,6 +136,10 @@ class KeyedWorkload(Workload):
             for round in range(self.options.final_reads_per_key)
             for index, key in enumerate(self._final_keys(keys))
         ]
+
+    @property
+    def reads_every_replica(self) -> bool:
+        return self.options.final_reads_per_key >= _FINAL_READS_PER_KEY
 
     def key(self, process: int, number: int) -> str:
         """Return the key of operation `number` of the process."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from pydantic import Field
 
 from rashomon.harness.workloads.keyed import BUSY_KEYS, NEAR_VALUES, KeyedOptions, KeyedWorkload, choose_by_weight
@@ -14,13 +16,14 @@ class QueueOptions(KeyedOptions):
         default=6,
         ge=0,
         le=1_000,
-        description="The number of dequeues that drain each queue after all faults are healed, to detect lost values.",
+        description="The number of dequeues that are sent to each queue after all faults are healed. They are repeated "
+        "until the queue is empty. 0 disables them.",
     )
     final_keys: int = Field(
         default=100,
         ge=1,
         le=10_000,
-        description="The maximum number of queues that are drained after all faults are healed.",
+        description="The number of queues that are drained first. Up to 100 times as many are drained afterwards.",
     )
     enqueue: float = Field(
         default=5.0, gt=0, le=1e6, description="The weight of enqueues in the operation mix, relative to `dequeue`."
@@ -55,6 +58,9 @@ class Queue(KeyedWorkload):
         f = choose_by_weight(self.rng(process, number), weights)
         value = self.value(process, number) if f == "enqueue" else None
         return {"f": f, "key": self.key(process, number), "value": value}
+
+    def has_more(self, final_operation: Operation, result: Any) -> bool:
+        return result is not None
 
     def final_operation(self, key: str) -> Operation:
         return {"f": "dequeue", "key": key, "value": None}

@@ -76,6 +76,11 @@ def keys_of(operation: Operation) -> list[str]:
     return [key for _, key, _ in operation["value"]] if operation["f"] == TRANSACTION else [operation["key"]]
 
 
+def written_keys(change: Operation) -> list[str]:
+    """Return the key of an operation that is not a read, or the keys that a transaction writes."""
+    return [key for f, key, _ in change["value"] if f != "r"] if change["f"] == TRANSACTION else [change["key"]]
+
+
 @cache
 def _read_test(machine_name: str, model_name: str) -> Callable[[Operation], bool]:
     """Return the function that recognizes reads: the state machine's if it declares any, and otherwise the model's."""
@@ -258,6 +263,15 @@ class Workload(ABC):
         `keys` lists the keys that the clients used, from least to most recently used. The default is no final reads.
         """
         return []
+
+    @property
+    def reads_every_replica(self) -> bool:
+        """Whether the final reads are also sent to the replicas that `final_operations` leaves out, if they serve reads."""
+        return True
+
+    def has_more(self, final_operation: Operation, result: Any) -> bool:
+        """Return whether a final operation showed only a part of its key's data, and has to be sent again."""
+        return False
 
     def further_final_operations(
         self, keys: Sequence[str], replicas: Sequence[str], history: Callable[[], Sequence[Event]]

@@ -199,6 +199,11 @@ class Quorum(RecordCountingProtocol):
 
     options: QuorumOptions
 
+    @classmethod
+    def stale_seconds(cls, options: Any) -> float:
+        """Only a read brings a replica up to date, and quorums of a stated size need not overlap."""
+        return float("inf") if options.read_quorum or options.write_quorum else 0.0
+
     def __init__(self, io: Io, machine: Machine, options: QuorumOptions) -> None:
         super().__init__(io, machine, options)
         self.read_quorum = min(options.read_quorum or io.majority, len(io.replicas))

@@ -234,6 +234,10 @@ class ReadOnlyReplicas(RecordCountingProtocol):
 
     options: ReadOnlyReplicasOptions
 
+    @classmethod
+    def stale_seconds(cls, options: Any) -> float:
+        return float(options.ttl_seconds) if options.spread == "pull" else 0.0
+
     def __init__(self, io: Io, machine: Machine, options: ReadOnlyReplicasOptions) -> None:
         super().__init__(io, machine, options)
         self.origin = io.replicas[0]

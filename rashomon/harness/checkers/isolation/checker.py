@@ -35,7 +35,7 @@ def check_file(
     """
     from rashomon.harness.checkers.isolation.reading import read_file
 
-    return _check(read_file(reader, report, whole, initial), str(reader.path), model, limits, initial)
+    return _check(read_file(reader, report, whole, initial), model, limits, initial)
 
 
 def check_list(
@@ -57,14 +57,12 @@ def check_list(
         if isinstance(history, PairedOperations)
         else read_list(history, is_run, initial)
     )
-    return _check(transactions, "the history", model, limits, initial, is_run)
+    return _check(transactions, model, limits, initial, is_run)
 
 
-def _check(
-    history: TransactionHistory, name: str, model: str, limits: Limits, initial: Any, is_run: bool = False
-) -> CheckResult:
+def _check(history: TransactionHistory, model: str, limits: Limits, initial: Any, is_run: bool = False) -> CheckResult:
     from rashomon.harness.checkers.isolation.report import check_transactions
 
     result = check_transactions(history, model, limits, initial, is_run)
-    add_reading_notes(result, name, result.statistics.get("ok") != 0, history.warning, history.notes)
+    add_reading_notes(result, history.warning, history.notes)
     return result if history.has_clock_times or not history.line_name else name_positions(result)

@@ -72,9 +72,9 @@ class LevelChecker:
         self._uses_heuristics = uses_heuristics
         budget.reserve((len(history.step_kind) + len(history.element_value)) * _BYTES_PER_STEP)
         writers = Writers(history)
-        self._lists, self._registers = Lists(history, writers), Registers(history, writers)
-        self.contradictions = [*find_in_lists(self._lists, writers), *self._registers.contradictions()]
-        self._lists.forget_contradictory_keys()
+        self.lists, self._registers = Lists(history, writers), Registers(history, writers)
+        self.contradictions = [*find_in_lists(self.lists, writers), *self._registers.contradictions()]
+        self.lists.forget_contradictory_keys()
         is_other_list = (history.step_kind == READ_LIST) & (history.step_value == OTHER_LIST)
         self._unchecked_lists = int(is_other_list.sum()) - len(history.other_lists)
         """The number of list reads that contradict their key's longest list and whose elements were not stored.
@@ -82,8 +82,8 @@ class LevelChecker:
         They affect only the verdict for read uncommitted, because contradictory lists already violate every stronger
         level.
         """
-        self._dependencies = Dependencies(self._lists, self._registers, budget)
-        self._witnesses = Witnesses(self._lists, self._registers, writers)
+        self._dependencies = Dependencies(self.lists, self._registers, budget)
+        self._witnesses = Witnesses(self.lists, self._registers, writers)
         self._conflicts_by_model: dict[IsolationModel, list[Conflict]] = {}
         self._undecided: set[IsolationModel] = set()
         self.stopped: Stopped | None = None
@@ -210,7 +210,7 @@ class LevelChecker:
 
     def _excerpt(self, model: IsolationModel, members: set[int]) -> tuple[LevelChecker, Excerpt]:
         self.budget.check()
-        excerpt = make_excerpt(self._lists, self._registers, members, model.level)
+        excerpt = make_excerpt(self.lists, self._registers, members, model.level)
         return LevelChecker(excerpt.history, self.budget, uses_heuristics=False), excerpt
 
     def _conflicts_in_excerpt(self, model: IsolationModel, members: set[int]) -> list[Conflict]:

@@ -10,6 +10,8 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.checker import Limits
+from rashomon.harness.checkers.conditions import require_operations
+from rashomon.harness.checkers.isolation.evidence import transaction_evidence
 from rashomon.harness.checkers.isolation.findings import NAME, OUTCOME_NAMES, finding_from_proof
 from rashomon.harness.checkers.isolation.level_checker import LevelChecker, check_all_models
 from rashomon.harness.checkers.isolation.lost_write_findings import LOST_WRITE, finding_from_lost_write
@@ -58,11 +60,14 @@ def check_transactions(
         raise BadInput(f"the history cannot be checked: {error}") from error
     except Stopped as stopped:
         return CheckResult(NAME, "unknown", f"{stopped.sentence}: {stopped.hint}", statistics=statistics)
-    if not counts["ok"]:  # as for all other histories, callers treat `ok: 0` as undecided
-        return CheckResult(NAME, "valid", "no transaction succeeded, so there is nothing to check", [], statistics)
-    result = _IsolationCheck(checker, budget, required, statistics, is_run).result()
+    result = CheckResult(NAME, "valid", "no transaction succeeded", [], statistics)
+    if counts["ok"]:
+        result = _IsolationCheck(checker, budget, required, statistics, is_run).result()
     if is_run:
         return result
+    decided = require_operations(result, transaction_evidence(checker.lists, requires_durability=not required.name))
+    if decided.unmet:
+        return replace(decided, sentence=f"{decided.sentence}; {result.sentence}") if counts["ok"] else decided
     # For a valid history, programs expect the allowed anomalies in `findings` too.
     findings = result.allowed if result.verdict == "valid" else result.findings
     return replace(result, sentence=f"{result.sentence}; {required.describe()}", findings=findings)

@@ -35,6 +35,8 @@ class Auction(Model):
         "close": "closes an auction; the value is [person, auction]; returns [winner, amount], or the reason for the rejection",
         "look": "looks up the auction given as the value; returns [open or closed, highest bidder, amount], or null",
     }
+    changes = ("register", "open", "bid", "close")
+    observations = ("look",)
 
     def initial(self) -> State:
         return _AuctionHouse(frozenset(), frozenset())

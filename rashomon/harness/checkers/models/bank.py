@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from decimal import Decimal
 from typing import Any
@@ -31,6 +31,8 @@ class BankAccounts(RuleModel):
         "transfer": "moves money between two accounts; the value, such as {from, to, amount}, is not checked",
         "read": "returns the balances of all accounts, as an object or an array",
     }
+    changes = ("transfer",)
+    observations = ("read",)
 
     def __init__(self, total: Any = None) -> None:
         if total is not None and not _is_number(total):
@@ -46,6 +48,15 @@ class BankAccounts(RuleModel):
         if operation.f == "read" and operation.type == "ok" and not _has_balances(operation):
             return f"a read of a bank returns the balances as an object or an array of numbers, not {show(operation.result)}"
         return super().problem(operation)
+
+    def shows_change(self, observations: Iterable[HistoryOperation]) -> bool:
+        first_by_key: dict[str, Any] = {}
+        return any(first_by_key.setdefault(read.key, read.result) != read.result for read in observations)
+
+    def missing_evidence(self, successes: Iterable[HistoryOperation]) -> str | None:
+        if any(operation.f == "read" and operation.result for operation in successes):
+            return None
+        return "no read showed an account: create the accounts before the test, and record the balances of each read"
 
     def check(self, record: PairedOperations, budget: Budget) -> CheckResult:
         findings: list[Finding] = []

@@ -18,6 +18,7 @@ class Echo(RuleModel):
 
     name = "echo"
     functions = {"echo": "returns the value"}
+    observations = ("echo",)
 
     def pure(self, operation: HistoryOperation) -> bool:
         return True

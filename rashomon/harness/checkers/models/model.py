@@ -5,6 +5,7 @@ A model has an initial state, and a `step` function from one state to the next. 
     class Counter(Model):
         name = "counter"
         functions = {"add": "adds its value", "read": "returns the sum"}
+        changes, observations = ("add",), ("read",)
 
         def initial(self):
             return 0
@@ -56,6 +57,12 @@ class Model(ABC):
     """The name of the model in messages, such as `register`."""
     functions: ClassVar[dict[str, str]]
     """The functions that clients can call. Maps each name to a short description of its value, result and effect."""
+    changes: ClassVar[Sequence[str]] = ()
+    """The functions that change the state. A history in which they never took effect is not `valid`."""
+    observations: ClassVar[Sequence[str]] = ()
+    """The functions whose results show the state. A history in which they never succeeded is not `valid`. If the model
+    declares neither `changes` nor `observations`, every function that was tried must succeed once.
+    """
 
     @abstractmethod
     def initial(self) -> State:
@@ -72,6 +79,14 @@ class Model(ABC):
         check.
         """
         return False
+
+    def is_change(self, operation: HistoryOperation) -> bool:
+        """Return whether the operation tries to change the state. By default, these are the calls of `changes`."""
+        return operation.f in self.changes
+
+    def is_observation(self, operation: HistoryOperation) -> bool:
+        """Return whether the operation tries to observe the state. By default, these are the calls of `observations`."""
+        return operation.f in self.observations
 
     def partition(self, operation: HistoryOperation) -> str:
         """Return the name of the independent part of the state that the operation uses, by default its key.

@@ -52,6 +52,14 @@ class RuleModel(Model):
         `record.failed` has not been validated. Call `budget.check` in long loops; the caller handles `Stopped`.
         """
 
+    def shows_change(self, observations: Iterable[HistoryOperation]) -> bool:
+        """Return whether these successful observations show that some change took effect."""
+        return any(observation.result for observation in observations)
+
+    def missing_evidence(self, successes: Iterable[HistoryOperation]) -> str | None:
+        """Return why none of these successful operations could have revealed a violation and what to change, or None."""
+        return None
+
     def initial(self) -> State:
         return None
 

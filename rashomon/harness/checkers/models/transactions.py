@@ -6,6 +6,7 @@ from collections.abc import Hashable, Mapping, Sequence
 from typing import Any, Final
 
 from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation
 from rashomon.harness.history.values import canonical, show
 
@@ -60,6 +61,8 @@ class Transactions(Model):
         TRANSACTION: "the value is a list of steps, each [r, key, null], [w, key, value] or [append, key, value]; returns the "
         "same list with the values that were read"
     }
+    changes = observations = (TRANSACTION,)
+    traits = ModelTraits(missing_updates_rule="rashomon.harness.checkers.missing_updates:in_transactions")
 
     def initial(self) -> State:
         return StoreState({}, 0)
@@ -83,6 +86,12 @@ class Transactions(Model):
     def pure(self, operation: HistoryOperation) -> bool:
         return all(f == "r" for f, _, _ in operation.value)
 
+    def is_change(self, operation: HistoryOperation) -> bool:
+        return any(f != "r" for f in _step_functions(operation))
+
+    def is_observation(self, operation: HistoryOperation) -> bool:
+        return "r" in _step_functions(operation)
+
     def partition(self, operation: HistoryOperation) -> str:
         return ""
 
@@ -98,6 +107,11 @@ class Transactions(Model):
         if operation.type == "ok" and not (isinstance(results, list | tuple) and all(map(_is_step, results))):
             return f"a transaction returns its steps with the values that were read, not {show(results)}"
         return None
+
+
+def _step_functions(operation: HistoryOperation) -> list[str]:
+    """Return the function of each step. A transaction that failed has not been validated, and may have no steps."""
+    return [step[0] for step in operation.value if _is_step(step)] if isinstance(operation.value, list | tuple) else []
 
 
 def _is_step(step: Any) -> bool:

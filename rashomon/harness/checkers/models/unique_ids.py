@@ -25,6 +25,7 @@ class UniqueIds(RuleModel):
 
     name = "unique-ids"
     functions = {"generate": "returns an ID that no other operation returns"}
+    observations = ("generate",)
 
     def problem(self, operation: HistoryOperation) -> str | None:
         if operation.f == "generate" and operation.value is not None:

@@ -14,6 +14,7 @@ from typing import Any
 
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckerTraits
+from rashomon.harness.checkers.conditions import Conditions
 from rashomon.harness.checkers.final_reads import LAST_ROUND, final_reads_begin, harness_events
 from rashomon.harness.explore.simulate_and_check import FindingKind
 from rashomon.harness.fault_catalog import FAULTS, fault_traits
@@ -50,6 +51,7 @@ def as_scenario(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | 
     keeps_check = simulated.stalled is not None or spec.simulation.minority != "killed"
     begin = final_reads_begin(simulated.events)
     was_repeated = begin is not None and LAST_ROUND in harness_events(simulated.events, begin)
+    was_repeated = was_repeated or (kind is not None and kind.checker == Conditions.name)
     workload = WORKLOADS[spec.workload.name]
     keeps_final_reads = workload.is_eventual or (was_repeated and kind is not None and _needs_final_reads(kind))
     operations = _operations(spec, simulated.events[: begin if keeps_final_reads else None])

@@ -22,10 +22,13 @@ class Counter(Model):
         "add": "adds the value, an integer; may return the new sum",
         "read": "returns the sum",
     }
+    changes = ("add",)
+    observations = ("read",)
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.counter.algorithms:CounterAlgorithms",
         explainer="rashomon.harness.checkers.models.counter.explain:CounterExplainer",
         lost_operations_rule="rashomon.harness.checkers.models.counter.lost:count_lost",
+        missing_updates_rule="rashomon.harness.checkers.missing_updates:in_collections",
     )
 
     def initial(self) -> State:

@@ -67,6 +67,8 @@ class EventualCounter(EventualModel):
     name = "eventual-counter"
     relaxes = LinearizableCounter.name
     functions = {"add": "adds the value, an integer", "read": "returns the sum of the adds that the node has"}
+    changes = ("add",)
+    observations = ("read",)
 
     def problem(self, operation: HistoryOperation) -> str | None:
         return super().problem(operation) or LinearizableCounter().problem(operation)

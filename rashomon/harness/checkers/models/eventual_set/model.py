@@ -47,6 +47,8 @@ class EventualSet(EventualModel):
         "broadcast": "the same as `add`",
         "read": "returns an array of the elements that the node has, in any order; null means that it has none",
     }
+    changes = ("add", "broadcast")
+    observations = ("read",)
 
     def problem(self, operation: HistoryOperation) -> str | None:
         if operation.f == "read" and operation.value is not None:

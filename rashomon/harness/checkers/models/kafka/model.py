@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.final_reads import final_reads_begin, were_cut_short
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.models.kafka.steps import Malformed, steps_of
+from rashomon.harness.checkers.models.kafka.steps import POLL_ALL, Malformed, PollStep, all_steps, steps_of
 from rashomon.harness.checkers.models.rule_model import RuleModel
+from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.rule_checker import RuleChecker, check_run_by_rules
 from rashomon.harness.history.events import Event
@@ -37,6 +38,9 @@ class Kafka(RuleModel):
         "crash": "replaces the client",
         "debug-topic-partitions": "is ignored",
     }
+    changes = ("send", "txn")
+    observations = ("poll", "poll_all", "txn")
+    traits = ModelTraits(missing_updates_rule="rashomon.harness.checkers.missing_updates:in_message_logs")
     final_polls_are_complete = True
     """False if the run ended while it was still waiting for missing messages."""
 
@@ -50,10 +54,26 @@ class Kafka(RuleModel):
             return str(error)
         return super().problem(operation)
 
+    def shows_change(self, observations: Iterable[HistoryOperation]) -> bool:
+        return any(map(_delivers_message, observations))
+
+    def missing_evidence(self, successes: Iterable[HistoryOperation]) -> str | None:
+        has_polls = False
+        for poll in filter(self.is_observation, successes):
+            if poll.f != POLL_ALL:
+                if _delivers_message(poll):
+                    return None
+                has_polls = True
+        return "no poll delivered a message: check the consumers, or run the test for longer" if has_polls else None
+
     def check(self, record: PairedOperations, budget: Budget) -> CheckResult:
         from rashomon.harness.checkers.models.kafka.algorithms import check_logs  # guessing a model imports all models
 
         return check_logs(self, record, budget, self.final_polls_are_complete)
+
+
+def _delivers_message(operation: HistoryOperation) -> bool:
+    return any(isinstance(step, PollStep) and step.pairs_by_key for step in all_steps([operation]))
 
 
 class KafkaChecker(RuleChecker):

@@ -29,6 +29,8 @@ class KeyValue(OneValue):
         "cas": "the value is [from, to]; sets the key to `to` and returns true if it held `from`, and otherwise returns false",
         "delete": "removes the key; may return whether the key existed",
     }
+    changes = ("put", "append", "cas", "delete")
+    observations = ("get",)
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.kv.algorithms:KeyValueAlgorithms",
         explainer="rashomon.harness.checkers.models.kv.explain:KeyValueExplainer",

@@ -6,6 +6,7 @@ Both depend on when operations ran, which a sequential specification cannot see,
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable
 
 from msgspec.structs import replace
 
@@ -34,6 +35,17 @@ class LeasedLock(RuleModel, Lock):
         if operation.f in self.functions and owner_in(operation.value) is None:
             return f"this {operation.f} does not name an owner; a lock with leases needs the owner in every value"
         return terms_problem(operation.value) or super().problem(operation)
+
+    def missing_evidence(self, successes: Iterable[HistoryOperation]) -> str | None:
+        for acquire in successes:
+            if acquire.f == "acquire" and is_granted(acquire):
+                expiry = expiry_ns(acquire)
+                if expiry is None or (acquire.return_ns or 0) < expiry:
+                    return None
+        return (
+            "nobody ever held the lock, because every lease ended before its `acquire` returned: check the unit of the "
+            "times, or use a longer lease"
+        )
 
     def check(self, record: PairedOperations, budget: Budget) -> CheckResult:
         if not (record.has_times and record.has_invocations):

@@ -46,6 +46,7 @@ class Lock(Model):
         "acquire": "the value may name the owner; returns true, null or a fencing token, or false if the lock was held",
         "release": "the value may name the owner; returns true or null, or false if there was nothing to release",
     }
+    changes = ("acquire", "release")
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.lock.algorithms:LockAlgorithms",
         explainer="rashomon.harness.checkers.models.lock.explain:LockExplainer",

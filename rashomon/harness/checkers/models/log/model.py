@@ -22,10 +22,13 @@ class Log(Model):
         "append": "adds the value at the end; may return its position, counted from 0",
         "read": "returns an array of all values, in log order",
     }
+    changes = ("append",)
+    observations = ("read",)
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.log.algorithms:LogAlgorithms",
         explainer="rashomon.harness.checkers.models.log.explain:LogExplainer",
         lost_operations_rule="rashomon.harness.checkers.models.log.lost:count_lost",
+        missing_updates_rule="rashomon.harness.checkers.missing_updates:in_collections",
         is_faster_with_unique_values=True,
     )
 

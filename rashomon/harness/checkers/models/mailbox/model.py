@@ -24,6 +24,8 @@ class Mailbox(Model):
         "mark": "marks the message named by the value as read; returns whether the message exists",
         "list": "returns an array of [message, whether it is marked], in the order of sending",
     }
+    changes = ("send",)
+    observations = ("list",)
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.mailbox.algorithms:MailboxAlgorithms",
         explainer="rashomon.harness.checkers.models.mailbox.explain:MailboxExplainer",

@@ -19,6 +19,8 @@ class Queue(QueueOrStack):
         "enqueue": "adds the value, which must not be null, at the back",
         "dequeue": "removes and returns the oldest value, or returns null if the queue is empty",
     }
+    changes = ("enqueue",)
+    observations = ("dequeue",)
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.queue.algorithms:QueueAlgorithms",
         explainer="rashomon.harness.checkers.models.queue.explain:QueueExplainer",

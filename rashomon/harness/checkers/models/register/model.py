@@ -42,10 +42,13 @@ class Register(OneValue):
         "write": "sets the register to the value",
         "cas": "the value is [from, to]; sets the register to `to` and returns true if it held `from`, and otherwise false",
     }
+    changes = ("write", "cas")
+    observations = ("read",)
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.register.algorithms:RegisterAlgorithms",
         explainer="rashomon.harness.checkers.models.register.explain:RegisterExplainer",
         lost_operations_rule="rashomon.harness.checkers.models.register.lost:count_lost",
+        missing_updates_rule="rashomon.harness.checkers.missing_updates:in_registers",
         is_preferred_guess=True,
         has_initial_value=True,
         supports_causal_check=True,

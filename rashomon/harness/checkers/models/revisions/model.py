@@ -79,6 +79,8 @@ class Revisions(Model):
         "txn": 'the value is [expected, "put", value] or [expected, "delete"]; returns [true, revision] if `modified` equals '
         "`expected`, and otherwise [false, value, modified, revision]",
     }
+    changes = ("put", "delete", "txn")
+    observations = ("get", "range")
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.revisions.algorithms:RevisionsAlgorithms",
         explainer="rashomon.harness.checkers.models.revisions.explain:RevisionsExplainer",

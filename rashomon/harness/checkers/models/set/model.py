@@ -24,10 +24,13 @@ class Set(Model):
         "contains": "returns whether the value is in the set",
         "read": "returns an array of all elements, in any order",
     }
+    changes = ("add", "remove")
+    observations = ("contains", "read")
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.set.algorithms:SetAlgorithms",
         explainer="rashomon.harness.checkers.models.set.explain:SetExplainer",
         lost_operations_rule="rashomon.harness.checkers.models.set.lost:count_lost",
+        missing_updates_rule="rashomon.harness.checkers.missing_updates:in_collections",
         remark="rashomon.harness.checkers.models.shared.repeated_elements:describe_repeated_elements",
         is_faster_with_unique_values=True,
     )

@@ -19,6 +19,8 @@ class Stack(QueueOrStack):
         "push": "adds the value, which must not be null, on top",
         "pop": "removes and returns the top value, or returns null if the stack is empty",
     }
+    changes = ("push",)
+    observations = ("pop",)
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.stack.algorithms:StackAlgorithms",
         explainer="rashomon.harness.checkers.models.stack.explain:StackExplainer",

@@ -21,10 +21,13 @@ class WriteOnce(Model):
         "read": "returns the value, or null if none has been written",
         "write": "stores the value, which must not be null, permanently; returns true or null, or false if already written",
     }
+    changes = ("write",)
+    observations = ("read",)
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.write_once.algorithms:WriteOnceAlgorithms",
         explainer="rashomon.harness.checkers.models.write_once.explain:WriteOnceExplainer",
         lost_operations_rule="rashomon.harness.checkers.models.register.lost:count_lost",
+        missing_updates_rule="rashomon.harness.checkers.missing_updates:in_registers",
         write_may_be_rejected=True,
     )
 

@@ -1,0 +1,275 @@
+"""Collects the evidence that a system has recovered, and records it for `rashomon.harness.checkers.conditions`.
+
+`VerifiedFinalReads` adds these steps to the final reads of `final_reads.py`:
+
+  - Keys with an acknowledged change that the workload's final operations leave out are read too, and so are the
+    replicas that they leave out. This may take up to half of `recovery_seconds`.
+  - A key that could not be read is tried again until `recovery_seconds` end.
+  - The reads of a key are also repeated while only some replicas lack an acknowledged write.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Hashable, Iterator, Sequence
+from contextlib import suppress
+from functools import cached_property
+from typing import Any
+
+from rashomon.harness.checkers.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, condition_event
+from rashomon.harness.checkers.final_reads import final_reads_begin
+from rashomon.harness.checkers.linearizable import Linearizable
+from rashomon.harness.checkers.liveness import destroys_data
+from rashomon.harness.checkers.missing_updates import MissingUpdate, find_missing_updates
+from rashomon.harness.checkers.models import MODELS
+from rashomon.harness.checkers.recovery_findings import describe_keys, missing_update_finding, unreadable_key_finding
+from rashomon.harness.engine.final_reads import RETRY_PAUSE_SECONDS, PatientFinalReads
+from rashomon.harness.history.events import BadHistory, Event
+from rashomon.harness.history.operation_errors import OperationError
+from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, pair_events
+from rashomon.harness.history.values import canonical
+from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.workloads.final_readers import FinalReadRound
+from rashomon.harness.workloads.workload import FinalOperation, keys_of, written_keys
+from rashomon.node.machine import Operation
+
+_MAX_EXTRA_ROUNDS = 100
+_LONGER_WAIT = "raise `recovery_seconds` if the system needs more time"
+
+
+class VerifiedFinalReads(PatientFinalReads):
+    """Final reads that also record whether the data was seen again, and whether the replicas caught up."""
+
+    def __init__(self, *args: Any, unhealed: Sequence[str]) -> None:
+        """`unhealed` has a message for each fault that could not be healed."""
+        super().__init__(*args)
+        self._unhealed = unhealed
+        self._changed = self._clients.changed_keys()
+        self._operations: list[FinalOperation] = []
+        self._tried: set[str] = set()
+        self._seen: set[str] = set()
+        self._exhausted: set[str] = set()
+        """The keys that have shown all their data. A queue needs many final operations for that."""
+        self._last_success: Operation | None = None
+        self._serving: set[str] = set()
+        """The replicas that have served a final read, and have not become a standby or a follower since."""
+        self._awaited: Collection[str] | None = None
+        """The keys that are being read again, once that has begun. Only their writes are among the examined events."""
+        self._missing: list[MissingUpdate] = []
+        self._round_began = 0
+        """The history index at which the latest round of reads began."""
+
+    def run(self) -> int:
+        keys = self._clients.used_keys()
+        self._operations = self._planned_operations(keys)
+        failed = self._read(self._operations)
+        self._read_more(keys)
+        if self._unread():
+            failed = self._retry_unread(failed)
+        data_seen = self._check_unread_keys()
+        if self._seen:
+            self._repeat_while_writes_are_missing([final.operation for final in self._operations])
+        if self._tick(0.0):
+            self._note_keys_left_out([key for key in keys if key in self._changed], self._tried)
+            self._history.append(data_seen)
+            self._history.append(self._check_missing_updates())
+        return failed
+
+    # ---- which keys were read
+
+    def _send(self, operations: Sequence[FinalOperation], seconds: float, only_once: bool = False) -> FinalReadRound:
+        reads = super()._send(operations, seconds, only_once)
+        events = reads.events
+        self._round_began = events[0]["index"] if events else self._round_began
+        self._serving -= reads.responsive
+        for event in events:
+            operation = _operation_of(event)
+            self._tried.update(keys_of(operation))
+            if event["type"] == "ok":
+                self._add_success(FinalOperation(operation, event["replica"]))
+                if not self._workload.has_more(operation, event.get("result")):
+                    self._exhausted.update(keys_of(operation))
+        return reads
+
+    def _add_success(self, final: FinalOperation) -> None:
+        self._tried.update(keys_of(final.operation))
+        self._seen.update(keys_of(final.operation))
+        self._serving.add(final.replica)
+        self._last_success = final.operation
+
+    def _read_more(self, keys: Sequence[str]) -> None:
+        planned = {key for final in self._operations for key in keys_of(final.operation)}
+        older = [key for key in reversed(keys) if key in self._changed and key not in planned]
+        batch_size = len(planned.intersection(keys)) if not self._workload.has_transactions() else 0
+        for first in range(0, min(len(older), _MAX_EXTRA_ROUNDS * batch_size), batch_size or 1):
+            if not self._has_spare_time():
+                return
+            batch = self._final_operations(older[first : first + batch_size])
+            self._operations += batch
+            self._read(batch)
+        for _ in range(_MAX_EXTRA_ROUNDS):
+            unfinished = self._seen - self._exhausted
+            more = [final for final in self._operations if final.operation["key"] in unfinished]
+            if not (more and self._has_spare_time()):
+                break
+            self._read(more)
+        if self._workload.reads_every_replica and self._has_spare_time():
+            self._read(list(self._on_other_replicas()), self._seconds_left / 2)
+
+    def _final_operations(self, keys: Sequence[str]) -> list[FinalOperation]:
+        return self._workload.final_operations(keys, self._clients.present_replicas)
+
+    def _has_spare_time(self) -> bool:
+        return self._seconds_left > self._spec.recovery_seconds / 2 and self._tick(self._seconds_left)
+
+    def _on_other_replicas(self) -> Iterator[FinalOperation]:
+        """Yield the reads of changed keys for the replicas that serve reads, but were not asked for these keys."""
+        asked: dict[Hashable, tuple[Operation, set[str]]] = {}
+        for operation, replica in self._operations:
+            if self._workload.is_read(operation) and not self._changed.isdisjoint(keys_of(operation)):
+                asked.setdefault(canonical(operation), (operation, set()))[1].add(replica)
+        for operation, replicas in asked.values() if len(self._serving) > 1 else ():
+            yield from (FinalOperation(operation, replica) for replica in sorted(self._serving - replicas))
+
+    def _unread(self) -> list[FinalOperation]:
+        """Return the final operations of the changed keys that were tried without success. Until any operation has
+        succeeded, that is all operations.
+        """
+        keys = (self._changed & self._tried) - self._seen
+        return [final for final in self._operations if not (self._seen and keys.isdisjoint(keys_of(final.operation)))]
+
+    def _retry_unread(self, failed: int) -> int:
+        while self._unread() and self._pause(RETRY_PAUSE_SECONDS) and self._seconds_left:
+            failed = self._send(self._unread(), self._seconds_left).failed_count
+        return failed
+
+    # ---- the data was seen again
+
+    def _check_unread_keys(self) -> Event:
+        """Try the unread keys for the last time, until one of them fails on every replica. Return the condition's event."""
+        seconds = self._spec.clients.timeout_seconds * (len(self._clients.present_replicas) + 1)
+        until, failures = self._runtime.now() + seconds, list[HistoryOperation]()
+        while not failures and (unread := self._unread()) and self._runtime.now() <= until and self._tick(0.0):
+            operation = next((read for read, _ in unread if self._changed & {*keys_of(read)}), unread[0].operation)
+            finals = [FinalOperation(operation, replica) for replica in self._clients.present_replicas]
+            attempts = _operations_of(self._send(finals, seconds, only_once=True))
+            failures = [] if any(attempt.type == "ok" for attempt in attempts) else attempts
+        if not self._unread():
+            return condition_event(DATA_SEEN_AGAIN, None)
+        control = FinalOperation(self._last_success or self._operations[-1].operation, self._operations[-1].replica)
+        working = [read for read in _operations_of(self._send([control], seconds)) if read.type == "ok"]
+        keys = sorted((self._changed & self._tried) - self._seen)
+        if self._seen and not keys:
+            return condition_event(DATA_SEEN_AGAIN, None)
+        doubt = self._doubt_about_failures(failures)
+        write = self._last_change({*keys} & {*keys_of(_operation_of(failures[0].as_json()))}) if failures else None
+        if write is not None and working and doubt is None:
+            finding = unreadable_key_finding(keys, write, failures, working[0], self._spec.recovery_seconds)
+            return condition_event(DATA_SEEN_AGAIN, None, finding)
+        what = f"no final read of {describe_keys(keys)}" if self._seen else "no final read"
+        error = f" ({failures[0].error})" if failures else ""
+        advice = f"the system may not be at fault: {doubt}" if doubt else f"fix the client, or {_LONGER_WAIT}"
+        return condition_event(
+            DATA_SEEN_AGAIN,
+            f"{what} succeeded within {self._spec.recovery_seconds:g} s{error}, so it is unknown whether the cluster has "
+            f"kept its data; {advice}",
+        )
+
+    def _doubt_about_failures(self, failures: Sequence[HistoryOperation]) -> str | None:
+        errors = [OperationError.parse(failure.error or "") for failure in failures]
+        if any(error.may_be_client_bug or error.process_ended or error.was_abandoned for error in errors):
+            return "a read ended with an error in the client's own code, so fix the client"
+        if any(map(destroys_data, self._history.recorded())):
+            return "a fault destroyed data, so refusing to serve it can be correct"
+        if self._spec.clients.replica is not None and self._spec.replicas > 1:
+            return f"the clients use only {self._spec.clients.replica}"
+        return self._doubt_about_cluster()
+
+    def _doubt_about_cluster(self) -> str | None:
+        if down := [replica for replica in self._cluster.known_members if self._cluster.state(replica) != "up"]:
+            return f"{', '.join(down)} {'was' if len(down) == 1 else 'were'} not running"
+        return f"not everything was healed: {self._unhealed[0]}" if self._unhealed else None
+
+    def _last_change(self, keys: Collection[str]) -> HistoryOperation | None:
+        def changes_key(operation: HistoryOperation) -> bool:
+            sent = _operation_of(operation.as_json())
+            is_change = not operation.is_final and not self._workload.is_read(sent)
+            return is_change and any(key in keys for key in written_keys(sent))
+
+        changes = pair_events(self._history.recorded(), changes_key).operations
+        return next((write for write in reversed(changes) if write.type == "ok" and write.result is not False), None)
+
+    # ---- the replicas caught up
+
+    def _keys_with_missing_writes(self, events: Sequence[Event], since: int) -> Collection[str]:
+        keys = set(super()._keys_with_missing_writes(events, since))
+        self._missing = []
+        suspects = keys | _keys_with_different_results(events) if self._must_catch_up else set()
+        if self._awaited is not None:
+            suspects.intersection_update(self._awaited)
+        if suspects and self._stale_seconds < math.inf:
+            members = self._serving.intersection(self._clients.present_replicas)
+            with suppress(BadHistory, TypeError, ValueError):  # the checkers report results of the wrong type
+                missing = find_missing_updates(self._events_of_keys(events, suspects), MODELS[self._workload.model]())
+                self._missing = [gap for gap in missing if gap.key in suspects and gap.read.replica in members]
+        keys |= {update.key for update in self._missing}
+        self._awaited = keys if self._awaited is None else keys.intersection(self._awaited)
+        return self._awaited
+
+    def _after_last_round(self, events: Sequence[Event], since: int) -> None:
+        if self._missing:
+            self._keys_with_missing_writes(events, since)
+
+    def _settled_state(self) -> Hashable | None:
+        return None if self._missing else super()._settled_state()
+
+    @cached_property
+    def _must_catch_up(self) -> bool:
+        """Whether a replica that lacks a write has to be awaited. Under linearizability, it is already a violation."""
+        checks, workload = self._spec.checks, self._workload
+        checkers = checks.checkers or workload.checkers_for(self._spec.workload.options)
+        isolation = checks.options.get("isolation", {})
+        is_strict = Linearizable.name in checkers or isolation.get("level") == "strict-serializable"
+        return workload.model in MODELS.paths and isolation.get("durability", True) and not is_strict
+
+    @cached_property
+    def _stale_seconds(self) -> float:
+        system = self._spec.system
+        return make_system(system.name, system.options, self._spec.machine).stale_seconds(system.options)
+
+    def _check_missing_updates(self) -> Event:
+        if not self._missing:
+            return condition_event(CAUGHT_UP, None)
+        seconds = self._spec.recovery_seconds
+        confirmed = [update for update in self._missing if update.read.index >= self._round_began]
+        update = (confirmed or self._missing)[0]
+        if not confirmed:
+            doubt: str | None = f"it then stopped serving reads: {_LONGER_WAIT}"
+        elif self._stale_seconds > seconds:
+            doubt = f"its cache may keep a value for {self._stale_seconds:g} s: raise `recovery_seconds` above that"
+        else:
+            doubt = self._doubt_about_cluster()
+        if doubt is None:
+            return condition_event(CAUGHT_UP, None, missing_update_finding(confirmed, seconds))
+        problem = f"{update.read.replica} lacked an acknowledged write to {update.key} after healing, but {doubt}"
+        return condition_event(CAUGHT_UP, problem)
+
+
+def _operation_of(event: Event) -> Operation:
+    return Operation(f=event["f"], key=event["key"], value=event["value"])
+
+
+def _operations_of(reads: FinalReadRound) -> list[HistoryOperation]:
+    record = pair_events(reads.events)
+    return [*record.operations, *record.failed]
+
+
+def _keys_with_different_results(history: Sequence[Event]) -> set[str]:
+    """Return the keys for which the final reads did not all return the same result."""
+    first_results: dict[str, Any] = {}
+    keys: set[str] = set()
+    for event in history[final_reads_begin(history) or 0 :]:
+        if event["type"] == "ok":
+            steps = event["result"] if event["f"] == TRANSACTION else [(event["f"], event["key"], event.get("result"))]
+            keys.update(key for _, key, value in steps if first_results.setdefault(key, value) != value)
+    return keys

@@ -1,0 +1,75 @@
+"""The client that tests whether the system works again after all faults are healed. This module does no I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import cycle
+
+from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, OperationKind, Task, Wait
+from rashomon.harness.workloads.final_readers import first_new_process, used_keys
+from rashomon.harness.workloads.workload import keys_of
+from rashomon.node.machine import Operation
+
+_LEAP = 10_000
+"""The probe skips this many operations of the workload, to reach keys and values that no client has used."""
+_MAX_CANDIDATES = 200
+_ENOUGH_OPERATIONS = 60
+"""After this many operations, the probe no longer waits for the workload to generate a rare kind of operation."""
+_PAUSE_SECONDS = 0.1
+
+
+class ProbeClient(ClientProcess):
+    """Continues the workload on fresh keys, until every kind of operation that has ever succeeded succeeds again.
+
+    If the workload has no fresh keys, such as a single counter, the probe uses the existing keys.
+    """
+
+    def __init__(self, context: ClientContext, clients: Sequence[ClientProcess], timeout_seconds: float) -> None:
+        first, number = first_new_process(context, clients), context.furthest_number + _LEAP
+        workload, processes = context.workload, range(first, first + context.spec.concurrency)
+
+        def makes_changes(process: int) -> bool:
+            return not all(workload.is_read(workload.plan(process, number + ahead)) for ahead in range(50))
+
+        super().__init__(replace(context, delays_retries=False), next(filter(makes_changes, processes), first), True)
+        self._number = number
+        keys = used_keys(clients)
+        self._used_keys = set(keys) - {""}
+        finals = [] if workload.is_eventual else workload.final_operations(keys, context.present_replicas)
+        self._old_reads = cycle([final.operation for final in reversed(finals) if workload.is_read(final.operation)])
+        self._untested = {kind for client in clients for kind in client.successful_kinds}
+        self._until = context.now() + timeout_seconds
+        self.errors: dict[OperationKind, str] = {}
+        """The latest error of each kind of operation that was tried and has not succeeded again."""
+
+    def run(self) -> Task[None]:
+        sent, changes = 0, {kind for kind in self._untested if not kind.is_read}
+        while self._untested and (self.errors or sent < _ENOUGH_OPERATIONS):
+            pause_seconds = max(self.selector.delay_seconds(), _PAUSE_SECONDS * (sent >= _ENOUGH_OPERATIONS))
+            if (sent and self.context.now() > self._until) or (yield Wait(pause_seconds)):
+                break
+            operation = self.next_operation()
+            if (outcome := (yield from self.perform(operation))) is None:
+                return
+            sent, kind = sent + 1, self.kind_of(operation)
+            if outcome.type == "ok":
+                self._untested.discard(kind)
+                self.errors.pop(kind, None)
+            elif kind in self._untested:
+                self.errors[kind] = outcome.error or "no reason given"
+                # A system that has only half recovered may serve wrong data, and the final reads would come too late for that.
+                if (read := next(self._old_reads, None)) is not None:
+                    yield from self.perform(read)
+        if changes and changes <= self._untested and not self.errors:
+            self.errors[min(changes)] = "there was no time to try it"
+
+    def next_operation(self) -> Operation:
+        workload = self.context.workload
+        for number in range(self._number, self._number + _MAX_CANDIDATES):
+            if self._used_keys.isdisjoint(keys_of(workload.plan(self.process, number))):
+                self._number = number
+                break
+        else:
+            self._used_keys.clear()
+        return workload.bind(workload.plan(self.process, self._number), self._memory)

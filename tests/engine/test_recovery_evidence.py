@@ -1,0 +1,197 @@
+"""After healing, a run must see its data again on every replica, and the system must work again."""
+
+from __future__ import annotations
+
+import math
+import threading
+
+import pytest
+import yaml
+from inline_snapshot import snapshot
+
+from rashomon import check
+from rashomon.harness.campaign.load import load_campaign
+from rashomon.harness.checkers.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN
+from rashomon.harness.explore.shrink.shrink import shrink
+from rashomon.harness.explore.simulate_and_check import FindingKind
+from rashomon.harness.runs.run import run_quietly
+from rashomon.harness.simulator.run import simulate
+from rashomon.harness.systems.by_name import make_system
+from rashomon.node.protocol import Outcome
+from tests.support.broken_stores import Correct
+
+pytestmark = pytest.mark.slow
+
+
+class Restarted(Correct):
+    """Knows whether it was restarted, and which keys it had by then."""
+
+    error = "the data file is missing"
+
+    def recover(self, records):
+        super().recover(records)
+        self.is_restarted = bool(records) or self.io.now() > 1
+        self.old_keys = {record["key"] for record in records}
+
+    def store(self, operation):
+        if (effect := self.machine.execute(operation).effect) is not None:
+            self.io.append({"effect": effect, "key": operation["key"]})
+            self.machine.apply_effect(effect)
+
+    def on_request(self, request):
+        if self.is_restarted and self.refuses(request.operation):
+            self.io.reply(request, Outcome.info(self.error))
+        else:
+            super().on_request(request)
+
+    def refuses(self, operation):
+        return operation["key"] in self.old_keys
+
+
+class ClientFailsOnOldKeys(Restarted):
+    error = "KeyError (mistake in client.py:9)"
+
+
+class ReadableLater(Restarted):
+    def refuses(self, operation):
+        return super().refuses(operation) and self.io.now() < 7
+
+
+class StaysReadOnly(Restarted):
+    def refuses(self, operation):
+        return operation["f"] != "read"
+
+
+class LosesCas(Restarted):
+    def refuses(self, operation):
+        return operation["f"] == "cas"
+
+
+class ForgetsTheFirstKey(Restarted):
+    def recover(self, records):
+        super().recover([record for record in records if record["key"] != records[0]["key"]])
+
+    def refuses(self, operation):
+        return False
+
+
+class NeverReplicates(Correct):
+    pass
+
+
+class NeverConverges(Correct):
+    @classmethod
+    def stale_seconds(cls, options):
+        return math.inf
+
+
+def spec_for(directory, system, **keys):
+    campaign = {
+        "systems": system if isinstance(system, str | dict) else f"{__name__}:{system.__name__}",
+        "cluster": "simulated",
+        "replicas": 1,
+        "duration_seconds": 3,
+        "recovery_seconds": 10,
+        "clients": {"rate_per_second": 60, "mode": "pinned"},
+        "faults": {"kill": {"at_seconds": [2], "for_seconds": 0.2}},
+        "simulation": {"liveness_seconds": 0},
+        **keys,
+    }
+    (directory / "campaign.yaml").write_text(yaml.safe_dump(campaign))
+    return load_campaign(directory / "campaign.yaml")[0]
+
+
+def run(directory, system, **keys):
+    return run_quietly(spec_for(directory, system, **keys), directory / "results", threading.Event())[0]
+
+
+def test_a_key_that_no_replica_can_read_is_a_violation(tmp_path):
+    result = run(tmp_path, Restarted)
+    assert (result.verdict, result.unmet, result.anomalies) == ("violation", DATA_SEEN_AGAIN, ["unreadable key"])
+    assert result.headline == snapshot("Acknowledged data can no longer be read")
+    assert [operation["type"] for operation in result.findings[0].operations] == ["ok", "info", "ok"]
+    assert check(result.directory, "register").verdict == "unknown"
+
+
+def test_a_key_that_becomes_readable_in_time_is_no_violation(tmp_path):
+    assert run(tmp_path, ReadableLater).verdict == "valid"
+
+
+def test_a_read_that_fails_in_the_client_is_not_blamed_on_the_system(tmp_path):
+    result = run(tmp_path, ClientFailsOnOldKeys)
+    assert (result.verdict, result.unmet) == ("unknown", DATA_SEEN_AGAIN)
+
+
+def test_refusing_after_a_wipe_is_no_violation(tmp_path):
+    faults = {
+        "both": [{"wipe": {"at_seconds": [0], "for_seconds": 0.2}}, {"kill": {"at_seconds": [2], "for_seconds": 0.2}}]
+    }
+    result = run(tmp_path, Restarted, faults=faults)
+    assert (result.verdict, result.unmet) == ("unknown", DATA_SEEN_AGAIN)
+    assert snapshot("a fault destroyed data") in result.reason
+
+
+@pytest.mark.parametrize("store", [StaysReadOnly, LosesCas])
+def test_a_function_that_never_works_again_is_unknown(tmp_path, store):
+    result = run(tmp_path, store)
+    assert (result.verdict, result.unmet) == ("unknown", WORKS_AGAIN)
+
+
+def test_runs_can_switch_conditions_off(tmp_path):
+    assert run(tmp_path, StaysReadOnly, minimum_operations=0).verdict == "valid"
+    assert run(tmp_path, Restarted, workloads={"register": {"final_reads_per_key": 0}}).verdict == "valid"
+
+
+def test_the_oldest_keys_are_read_too(tmp_path):
+    workload = {"register": {"final_keys": 2, "operations_per_key": 1, "processes_per_key": 1}}
+    assert run(tmp_path, ForgetsTheFirstKey, workloads=workload, checks={"checkers": ["linearizable"]}).anomalies == [
+        "lost write"
+    ]
+
+
+def test_a_sample_of_the_keys_is_stated(tmp_path):
+    workload = {"register": {"final_keys": 1, "operations_per_key": 1, "processes_per_key": 1, "read": 0}}
+    result = run(tmp_path, Correct.__module__ + ":Correct", workloads=workload)
+    assert result.verdict == "valid" and any("the final reads leave out" in note for note in result.notes)
+
+
+WEAK = [
+    {"workloads": "rw-register"},
+    {"workloads": "causal"},
+    {"workloads": "register", "checks": {"checkers": ["staleness"]}},
+    {"workloads": "log", "checks": {"checkers": ["availability"]}},
+]
+
+
+@pytest.mark.parametrize("keys", WEAK, ids=lambda keys: keys["workloads"])
+def test_replicas_must_catch_up_unless_the_system_says_otherwise(tmp_path, keys):
+    result = run(tmp_path, NeverReplicates, replicas=3, faults="none", **keys)
+    assert (result.verdict, result.unmet, result.anomalies) == ("violation", CAUGHT_UP, ["replica behind"])
+    assert run(tmp_path, NeverConverges, replicas=3, faults="none", **keys).verdict == "valid"
+
+
+@pytest.mark.parametrize(("ttl_seconds", "verdict"), [(5, "valid"), (100, "unknown")])
+def test_a_cache_gets_its_time_to_live(tmp_path, ttl_seconds, verdict):
+    system = {"read-only-replicas": {"spread": "pull", "ttl_seconds": ttl_seconds, "balancer": "none"}}
+    result = run(tmp_path, system, replicas=3, faults="none", checks={"checkers": ["staleness"]})
+    assert (result.verdict, result.unmet) == (verdict, None if verdict == "valid" else CAUGHT_UP)
+
+
+@pytest.mark.parametrize(("line", "seconds"), [("", 0), ("cache_seconds: 90", 90), ("converges: false", math.inf)])
+def test_a_description_declares_how_stale_its_replicas_may_be(tmp_path, line, seconds):
+    http = "http: {port: 8000, operations: {read: {request: 'GET /{key}', result: ''}}}"
+    (tmp_path / "store.yaml").write_text(f"run: exec sleep 9\n{http}\n{line}\n")
+    assert make_system(str(tmp_path / "store.yaml")).stale_seconds({}) == seconds
+
+
+def test_a_stored_run_replays_without_the_new_steps(tmp_path):
+    spec = spec_for(tmp_path, StaysReadOnly).model_copy(update={"verifies_recovery": False})
+    assert "verifies_recovery" not in spec.as_yaml()
+    assert not [event for event in simulate(spec).events if event["f"] == "condition"]
+
+
+@pytest.mark.long
+def test_a_replica_that_is_behind_is_shrunk(tmp_path):
+    spec = spec_for(tmp_path, NeverReplicates, replicas=3, faults="none", workloads="causal", duration_seconds=1)
+    shrunk = shrink(spec, FindingKind("conditions", "replica behind"))
+    assert len(shrunk.spec.scenario.operations) == 1

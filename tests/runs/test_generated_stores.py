@@ -1,0 +1,32 @@
+"""A store that harms its clients for good is never `valid`, and a harmless store always is.
+
+`RASHOMON_STORES=2000` tests more stores, starting at the seed `RASHOMON_STORES_SEED`.
+"""
+
+from __future__ import annotations
+
+import os
+
+import pytest
+
+from rashomon.harness.workloads import WORKLOADS
+from tests.support.generated_stores import MISBEHAVIORS, generate_defect, run_generated_store
+
+FIRST = int(os.environ.get("RASHOMON_STORES_SEED", "0"))
+SEEDS = range(FIRST, FIRST + int(os.environ.get("RASHOMON_STORES", "115")))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", SEEDS)
+def test_the_verdict_follows_the_harm(tmp_path, seed):
+    result, store = run_generated_store(seed, tmp_path)
+    print("seed", seed, store.defect, store.harm, result.reason, sep="\n")
+    assert result.error is None and store.is_assessed
+    assert not (store.harm and result.verdict == "valid")
+    assert not (store.is_harmless and result.verdict != "valid")
+
+
+def test_the_sample_has_every_workload_and_every_misbehavior():
+    defects = list(map(generate_defect, SEEDS))
+    assert {defect.workload for defect in defects} == set(WORKLOADS.paths)
+    assert {defect.misbehavior for defect in defects} == set(MISBEHAVIORS)
