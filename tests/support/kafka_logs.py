@@ -207,7 +207,7 @@ def _explains(log: Log, key: str, calls: list[Call], is_jepsen: bool) -> bool:
     if is_jepsen:
         return not any(call.seeks for call in calls) or acknowledged <= seen
     finals = [poll for poll in polls if poll.f == "poll_all" and poll.key == key]
-    return all(acknowledged <= {pair[1] for pair in final.pairs[key]} for final in finals)
+    return all(acknowledged | seen <= {pair[1] for pair in final.pairs[key]} for final in finals)
 
 
 def _may_resume_at(committed: int, log: Log, key: str, polls: list[Call], now: int) -> bool:

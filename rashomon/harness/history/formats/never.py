@@ -15,6 +15,7 @@ _BEYOND_ANY_CLOCK = 9 * 10**18
 """A number just below the largest 64-bit integer, which may have been rounded. As nanoseconds since 1970, it is in 2255."""
 _LARGEST_INTEGER_AS_SECONDS = (9_223_372_036, 9_223_372_038)
 _CLOSE = 0.99
+_NUMBERS = (int, float)
 
 
 def is_never(time: object, start: object = 0) -> bool:
@@ -23,10 +24,11 @@ def is_never(time: object, start: object = 0) -> bool:
     `start` is the time of the call, or an earlier time. A number that is close to it is an ordinary reading of the same clock.
     """
     if isinstance(time, str):
-        if _WORD.fullmatch(time.strip()):
-            return True
-        time = _number(time)
-    if not isinstance(time, int | float) or time < _MIN_LIMIT:
+        try:
+            time = float(time)
+        except ValueError:
+            return _WORD.fullmatch(str(time).strip()) is not None
+    if not isinstance(time, _NUMBERS) or time < _MIN_LIMIT:
         return False
     low, high = _LARGEST_INTEGER_AS_SECONDS
     is_limit = time >= _BEYOND_ANY_CLOCK or time in _LIMITS or low < time < high
