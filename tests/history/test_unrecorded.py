@@ -106,6 +106,12 @@ def test_a_write_that_timed_out_before_its_value_was_recorded(tmp_path: Path, se
     assert check(save(tmp_path, "h.edn", *history)).verdict == verdict
 
 
+@pytest.mark.parametrize(("before", "verdict"), [((), "unknown"), (("write 1 ok 1",), "violation")])
+def test_null_is_a_placeholder_if_no_write_has_a_value(tmp_path: Path, before: tuple[str, ...], verdict: str) -> None:
+    path = save(tmp_path, "h.edn", *edn(*before, "write nil info nil", "read nil ok 6"))
+    assert check(path).verdict == check(path, verdict_only=True).verdict == verdict
+
+
 def test_a_written_value_may_be_in_the_column_of_results() -> None:
     result = check(rows({"f": "write", "result": 5}, {"f": "read", "result": 5}))
     assert result.verdict == "unknown"

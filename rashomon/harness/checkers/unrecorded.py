@@ -16,7 +16,6 @@ from rashomon.harness.history.operations import TAKES_VALUE, HistoryOperation, P
 
 _POLLS = ("poll", "poll_all")
 _RETURNS_POSITION = ("append", "send")
-_UNWRITTEN_VALUES = ("value from nowhere", "phantom element")
 
 
 def check_what_was_recorded(
@@ -32,8 +31,9 @@ def check_what_was_recorded(
     result = check(record)
     if result.verdict != "violation":
         return result
-    keys = {finding.key or "" for finding in result.findings if finding.anomaly in _UNWRITTEN_VALUES}
-    without_value = [operation for operation in timed_out if record.has_late_values or operation.key in keys]
+    changes = (operation for operation in record.operations if operation.f in TAKES_VALUE)
+    are_values_late = record.has_late_values or all(operation.value is None for operation in changes)
+    without_value = list(timed_out) if are_values_late else []
     without_value += filter(_has_value_as_result, record.operations)
     without_result = {operation for operation in record.operations if _lacks_result(operation)}
     if not without_value and not without_result:
