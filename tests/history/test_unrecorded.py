@@ -125,13 +125,16 @@ NEVER = [2**63 - 1, 2**64 - 1, 2**53 - 1, 2**31 - 1, float(2**63), (2**63 - 1) /
 def test_a_return_at_the_end_of_time_is_no_response(tmp_path: Path, never: Any) -> None:
     operations = rows(WRITE, {"f": "read", "result": None, "return": never}, {"f": "read", "result": 1})
     table = ["f,value,result,call,return", "write,1,,0,1", f"read,,,2,{never}", "read,,1,4,5"]
-    times = (0, 1, 2, never)
+    times = (0, 1, 2, 3, 4, never)
     timed = [
-        {**event, "time": time} for event, time in zip(events(WRITE, {"f": "read", "result": None}), times, strict=True)
+        {**event, "time": time}
+        for event, time in zip(
+            events(WRITE, {"f": "read", "result": 1}, {"f": "read", "result": None}), times, strict=True
+        )
     ]
     event_table = [
         "process,type,f,value,time",
-        *(f"0,{e['type']},{e['f']},{e.get('value') or ''},{e['time']}" for e in timed),
+        *(f"0,{e['type']},{e['f']},{e.get('value') or e.get('result') or ''},{e['time']}" for e in timed),
     ]
     files = [operations, table, timed, event_table]
     for history in (operations, timed, *(save(tmp_path, str(number), *lines) for number, lines in enumerate(files))):
@@ -140,9 +143,9 @@ def test_a_return_at_the_end_of_time_is_no_response(tmp_path: Path, never: Any) 
 
 
 def test_edn_and_transactions_can_return_at_the_end_of_time(tmp_path: Path) -> None:
-    lines = zip(edn("write 1 ok 1", "read nil ok nil"), (0, 1, 2, "##Inf"), strict=True)
+    lines = zip(edn("write 1 ok 1", "read nil ok 1", "read nil ok nil"), (0, 1, 2, 3, 4, "##Inf"), strict=True)
     assert check(save(tmp_path, "h.edn", *(f"{line[:-1]}, :time {time}}}" for line, time in lines))).verdict == "valid"
-    table = save(tmp_path, "h.csv", "transaction,call,return", "w x 1,0,1", "r x null,2,inf")
+    table = save(tmp_path, "h.csv", "transaction,call,return", "w x 1,0,1", "r x null,2,inf", "r x 1,3,4")
     assert check(table, "strict-serializable").verdict == "valid"
 
 
