@@ -23,6 +23,7 @@ import rashomon
 from rashomon.faults.fault import Evidence
 from rashomon.faults.processes import Kill
 from rashomon.harness.api.campaigns import load_cases, make_overrides, split_cases
+from rashomon.harness.checkers.result import worst
 from rashomon.harness.cli.main import main
 from rashomon.harness.cli.replay import _client_bug
 from rashomon.harness.home.runs import read_run
@@ -46,6 +47,24 @@ CAMPAIGN = {
 VIOLATING = {"checks": {"checkers": ["tests.support.made_up_checkers:AlwaysViolation"]}}
 KILLS = {"faults": {"kill": {"at_seconds": [0.5], "for_seconds": 0.1}}, "minimum_operations": 1}
 TOO_FEW = {"minimum_operations": 10_000}
+
+
+def broken(store: str, **keys: Any) -> dict[str, Any]:
+    """Return the keys that test a store which misbehaves after a restart."""
+    return {
+        "systems": f"tests.engine.test_recovery_evidence:{store}",
+        "duration_seconds": 2,
+        "recovery_seconds": 10,
+        "minimum_operations": 10,
+        "clients": {"rate_per_second": 40, "mode": "pinned"},
+        "faults": {"kill": {"at_seconds": [1.2], "for_seconds": 0.2}},
+        "simulation": {"liveness_seconds": 0},
+        **keys,
+    }
+
+
+NO_REPLICATION = {"replicas": 3, "faults": "none", "checks": {"checkers": ["staleness"]}}
+SLOW_CACHE = {"systems": {"read-only-replicas": {"spread": "pull", "ttl_seconds": 100, "balancer": "none"}}}
 
 
 def interrupt_before_the_check(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -97,6 +116,11 @@ KINDS = {
     "missed violation": Kind("valid", 1, "failure", keys={"expect": "violation"}),
     "too few operations": Kind("unknown", 2, "error", "operations succeeded", TOO_FEW),
     "expected unknown": Kind("unknown", 0, "passed", "operations succeeded", {**TOO_FEW, "expect": "unknown"}),
+    "stays read-only": Kind("unknown", 2, "error", "succeeded again", broken("StaysReadOnly")),
+    "final reads fail": Kind("unknown", 2, "error", "no final read", broken("ClientFailsOnOldKeys")),
+    "unreadable key": Kind("violation", 1, "failure", "can no longer be read", broken("Restarted")),
+    "cache behind": Kind("unknown", 2, "error", "lacked an acknowledged", broken("", **NO_REPLICATION, **SLOW_CACHE)),
+    "replica behind": Kind("violation", 1, "failure", keys=broken("NeverReplicates", **NO_REPLICATION)),
     "no fault took effect": Kind("unknown", 2, "error", "no fault", KILLS, measure_no_effect),
     "interrupted": Kind("unknown", 130, "error", "interrupted", patch=interrupt_before_the_check),
     "interrupted, expecting unknown": Kind(
@@ -124,6 +148,7 @@ def kind(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Mon
     chosen = KINDS[request.param]
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("GITHUB_STEP_SUMMARY", raising=False)
+    monkeypatch.setenv("COLUMNS", "200")  # a narrow table becomes a list
     Path("ours.yaml").write_text(yaml.safe_dump(CAMPAIGN | chosen.keys))
     chosen.patch(monkeypatch)
     return chosen
@@ -169,6 +194,16 @@ def assert_command(kind: Kind, *arguments: str) -> None:
     assert ("✅" in summary) == kind.passes and f"| {kind.status}" in summary and kind.reason in summary
 
 
+def assert_check(verdict: str, *arguments: str) -> None:
+    """Compare the exit code, the JSON, the terminal and the report of `rashomon check` with a verdict."""
+    result = CliRunner().invoke(main, ["check", *arguments, "--json", "--html", "check.html"])
+    assert result.exit_code == ("valid", "violation", "unknown").index(verdict), result.output
+    assert worst(check["verdict"] for check in json.loads(result.stdout)) == verdict
+    assert f'<header class="top {verdict}">' in Path("check.html").read_text("utf-8")
+    printed = CliRunner().invoke(main, ["check", *arguments]).stdout
+    assert worst(re.findall(r"^(?:\S+: )?(valid|violation|unknown)\b", printed, re.MULTILINE)) == verdict, printed
+
+
 def passes(assertion: Callable[[], object]) -> bool:
     with suppress(rashomon.UnexpectedVerdict, rashomon.RunFailed, KeyboardInterrupt):
         assertion()
@@ -177,9 +212,11 @@ def passes(assertion: Callable[[], object]) -> bool:
 
 
 @pytest.mark.parametrize("kind", KINDS, indirect=True)
-def test_run_and_replay(kind: Kind) -> None:
+def test_run_check_and_replay(kind: Kind) -> None:
     assert_command(kind, "run", "ours.yaml", "--json")
     directory = assert_stored_outputs(kind)
+    if kind.status != "failed":  # there is no history
+        assert_check(kind.verdict, str(directory), "--trust")
     assert_command(kind, "replay", str(directory), "--trust", "--json")
     assert assert_stored_outputs(kind, has_campaign_files=False) != directory
 
@@ -225,6 +262,21 @@ def test_an_interactive_cluster(kind: Kind) -> None:
 
     assert passes(run) == kind.passes
     assert_stored_outputs(kind, has_campaign_files=False)
+
+
+@pytest.mark.parametrize(("read", "verdict"), [(1, "valid"), (2, "violation"), (KeyError("x"), "unknown")])
+def test_a_history_without_a_run(read: object, verdict: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    recorder = rashomon.Recorder()
+    recorder.operation("write", key="x", value=1).ok()
+    with suppress(KeyError), recorder.operation("read", key="x") as operation:
+        if isinstance(read, KeyError):
+            raise read
+        operation.result = read
+    recorder.save("history.jsonl")
+    for result in (recorder.check("register"), rashomon.check("history.jsonl", "register")):
+        assert (result.verdict, bool(result), passes(result.assert_valid)) == (verdict, *[verdict == "valid"] * 2)
+    assert_check(verdict, "history.jsonl", "--model", "register")
 
 
 @pytest.mark.parametrize("kind", ["valid"], indirect=True)
