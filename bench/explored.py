@@ -28,11 +28,11 @@ from rashomon.harness.explore.coverage import Coverage, count_events
 from rashomon.harness.explore.selftest.cases import cases, focus_faults
 from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 try:
     from rashomon.harness.explore.coverage import count_configuration
-    from rashomon.harness.explore.generate_run import generate_run
+    from rashomon.harness.explore.generate.run import generate_run
 except ImportError:  # --against may name an older checkout
     from rashomon.harness.explore.draw_run import draw_run as generate_run
 

@@ -26,7 +26,7 @@ from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.runtime import ThreadRuntime
 from rashomon.harness.history.events import HistoryWriter
-from rashomon.harness.spec import ClientsSpec
+from rashomon.harness.spec.run import ClientsSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.workloads.register import Register, RegisterOptions
 

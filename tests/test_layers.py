@@ -76,7 +76,7 @@ def test_protocols_can_be_imported_without_the_harness() -> None:
 OF_RUNS = """
 docker flask jinja2 multiprocessing pebble pydantic pysat requests scipy toxiproxy urllib3 waitress yaml
 rashomon.harness.checkers.linearizable.explain rashomon.harness.clusters.cluster rashomon.harness.explore
-rashomon.harness.report rashomon.harness.runs rashomon.harness.spec rashomon.harness.workloads rashomon.node.protocol
+rashomon.harness.report rashomon.harness.runs rashomon.harness.spec.run rashomon.harness.workloads rashomon.node.protocol
 """
 CHECK = (
     "from rashomon import check; assert check([{'f': 'write', 'value': 1, 'call': 0, 'return': 1}]).verdict == 'valid'"

@@ -22,7 +22,7 @@ MIN_INJECTION_SECONDS = 1.0
 
 
 class ChoiceLike(Protocol):
-    """One of the faults that a sequence of injections chooses from. See `rashomon.harness.spec.FaultChoice`."""
+    """One of the faults that a sequence of injections chooses from. See `rashomon.harness.spec.run.FaultChoice`."""
 
     @property
     def fault(self) -> str: ...
@@ -35,7 +35,7 @@ class ChoiceLike(Protocol):
 
 
 class StreamLike(Protocol):
-    """One sequence of injections; see `rashomon.harness.spec.FaultStream`."""
+    """One sequence of injections; see `rashomon.harness.spec.run.FaultStream`."""
 
     @property
     def choices(self) -> Sequence[ChoiceLike]: ...

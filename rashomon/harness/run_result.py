@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.harness.campaign.expectation import Expectation
-from rashomon.harness.checkers.error_counts import ErrorCount
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
+from rashomon.harness.checkers.run.error_counts import ErrorCount
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.message_counts import MessageCounts
 from rashomon.harness.history.operations import OperationCounts
-from rashomon.harness.spec import Named, SystemSpec
+from rashomon.harness.spec.run import Named, SystemSpec
 
 FORMAT = 1
 _NOT_STORED = ("directory", "injections")

@@ -28,7 +28,7 @@ from rashomon.harness.report import make_report, write_index
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.runs.results import RunRecord, write_results
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from tests.support.snapshots import wording
 
 LOST, STALE, INVARIANT = "lost write", "stale read", "a slot holds one decree"

@@ -17,7 +17,7 @@ from rashomon.harness.campaign import validate
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.replay import read_spec
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.node.registry import RenamedWord
 from tests.support import ROOT

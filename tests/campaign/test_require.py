@@ -10,14 +10,14 @@ from click.testing import CliRunner
 
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.machine_delays import MachineDelays
+from rashomon.harness.checkers.run.machine_delays import MachineDelays
 from rashomon.harness.cli.explore import load_simulated_cases
 from rashomon.harness.cli.main import main
 from rashomon.harness.engine.machine_watch import watch_machine
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.exploration import CaseResult
-from rashomon.harness.explore.generate_run import generate_run
+from rashomon.harness.explore.generate.run import generate_run
 from rashomon.harness.explore.real.plan import Plan, Reaction
 from rashomon.harness.explore.real.reduce import smaller_versions
 from rashomon.harness.explore.real.search import RunOutcome, Search, SearchState

@@ -14,7 +14,7 @@ from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.isolation.of_runs import Isolation
 from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.replay import read_spec
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from tests.support.snapshots import wording
 from tests.support.typed_transactions import events
 

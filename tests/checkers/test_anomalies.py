@@ -16,7 +16,7 @@ from rashomon.harness.campaign.expectation import KNOWN_ANOMALIES
 from rashomon.harness.checkers.anomalies import ANOMALIES
 from rashomon.harness.checkers.isolation.models import Contradiction
 from rashomon.harness.checkers.isolation.sentences import proof_name
-from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS
+from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from tests.support import ROOT
 
 CHECKERS = Path(checkers.__file__).parent

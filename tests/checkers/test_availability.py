@@ -6,8 +6,8 @@ from typing import Any
 
 from inline_snapshot import snapshot
 
-from rashomon.harness.checkers.availability import Availability
 from rashomon.harness.checkers.checker import CheckOptions
+from rashomon.harness.checkers.run.availability import Availability
 from rashomon.harness.history.events import Event
 from tests.support.snapshots import wording
 

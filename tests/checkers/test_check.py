@@ -23,10 +23,10 @@ from rich.console import Console
 from rashomon import check
 from rashomon.harness.checkers import check as checking
 from rashomon.harness.checkers.checker import CheckProgress, Limits
-from rashomon.harness.checkers.finding_text import render_bars
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.register import Register
 from rashomon.harness.checkers.models.user_model import ModelError, guard_model, model_by_name
+from rashomon.harness.checkers.text.finding_text import render_bars
 from rashomon.harness.cli.check import show_progress
 from rashomon.harness.cli.json_output import json_text
 from rashomon.harness.cli.main import main

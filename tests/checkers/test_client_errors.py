@@ -23,12 +23,12 @@ from rashomon.harness.campaign.checks import run_checkers
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.anomalies import ANOMALIES, IGNORED_ON_MISSING_KEY
 from rashomon.harness.checkers.checker import Checker, CheckOptions
-from rashomon.harness.checkers.client_advice import _QUESTIONS, _REMOVED, question_of_client
-from rashomon.harness.checkers.client_errors import ClientErrors
-from rashomon.harness.checkers.client_observations import contacted_replicas, requests_sent
-from rashomon.harness.checkers.error_counts import count_errors
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.result import CheckResult, Finding, RejectedOperation
+from rashomon.harness.checkers.run.client_errors import ClientErrors
+from rashomon.harness.checkers.run.client_observations import contacted_replicas, requests_sent
+from rashomon.harness.checkers.run.error_counts import count_errors
+from rashomon.harness.checkers.text.client_advice import _QUESTIONS, _REMOVED, question_of_client
 from rashomon.harness.cli import campaign as campaign_command
 from rashomon.harness.cli import check_client
 from rashomon.harness.cli.terminal import console
@@ -42,9 +42,9 @@ from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs import checked_clients, client_check
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.client import Client, Connections, RequestId
+from rashomon.harness.systems.executables import clients
+from rashomon.harness.systems.executables.clients import Session, arguments, load_class
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
-from rashomon.harness.systems.programs import clients
-from rashomon.harness.systems.programs.clients import Session, arguments, load_class
 from rashomon.node.machine import Operation
 from tests.support.snapshots import wording
 from tests.support.waiting import wait_for

@@ -6,9 +6,9 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon import Model, check
-from rashomon.harness.checkers.conditions import OPERATIONS_WORKED, UNDECLARED_MODEL
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.checkers.operation_evidence import has_declarations
+from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED, UNDECLARED_MODEL
+from rashomon.harness.checkers.run.operation_evidence import has_declarations
 
 FAILS, TIMES_OUT = object(), object()
 LEASE = {"owner": "a", "lease_seconds": 2}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from inline_snapshot import snapshot
 
-from rashomon.harness.checkers.describe import replace_whole_seconds, round_times, seconds
+from rashomon.harness.checkers.text.describe import replace_whole_seconds, round_times, seconds
 
 
 def test_whole_seconds_are_found_again_in_any_wording() -> None:

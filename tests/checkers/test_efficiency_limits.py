@@ -7,11 +7,11 @@ from inline_snapshot import snapshot
 from pydantic import ValidationError
 
 from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.machine_delays import delays_event
-from rashomon.harness.checkers.requirements.checker import Requirements
+from rashomon.harness.checkers.run.machine_delays import delays_event
+from rashomon.harness.checkers.run.requirements.checker import Requirements
 from rashomon.harness.history.events import FINAL_READS, HARNESS
 from rashomon.harness.history.message_counts import MessageCounts
-from rashomon.harness.require_spec import RequireSpec
+from rashomon.harness.spec.require import RequireSpec
 
 MS = 1_000_000
 

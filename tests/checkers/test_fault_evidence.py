@@ -7,8 +7,8 @@ from typing import Any
 from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
 from rashomon.harness.history.events import Event
 from tests.support.snapshots import wording
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from rashomon import check
-from rashomon.harness.checkers.finding_text import render_bars
+from rashomon.harness.checkers.text.finding_text import render_bars
 
 
 def stale_read(**fields: Any) -> list[dict[str, Any]]:

@@ -10,12 +10,12 @@ from inline_snapshot import snapshot
 
 from rashomon import check
 from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.final_reads import LAST_ROUND, REPEATING
-from rashomon.harness.checkers.maelstrom_remarks import add_maelstrom_remarks
 from rashomon.harness.checkers.models.kafka import KafkaChecker
 from rashomon.harness.checkers.models.kafka.lost import keys_with_missing_messages
 from rashomon.harness.checkers.models.kafka.steps import all_steps
 from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.run.final_reads import LAST_ROUND, REPEATING
+from rashomon.harness.checkers.text.maelstrom_remarks import add_maelstrom_remarks
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import FINAL_READS, HARNESS
 from rashomon.harness.history.operations import pair_events

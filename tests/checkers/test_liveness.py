@@ -8,7 +8,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.liveness import DIED, PROGRESS, STALLED, Liveness, observation
+from rashomon.harness.checkers.run.liveness import DIED, PROGRESS, STALLED, Liveness, observation
 from rashomon.harness.systems.death import describe_death
 from tests.support.snapshots import wording
 

@@ -11,8 +11,8 @@ import pytest
 from rashomon import check
 from rashomon.harness.campaign.checks import run_checkers
 from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.maelstrom_gaps import MaelstromGap
-from rashomon.harness.checkers.maelstrom_remarks import add_maelstrom_remarks
+from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
+from rashomon.harness.checkers.text.maelstrom_remarks import add_maelstrom_remarks
 from rashomon.harness.history.message_counts import MessageCounts
 from tests.checkers.test_isolation import events
 from tests.support.scripted_traffic import ScriptedTraffic

@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.checkers.availability import Availability
 from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.machine_delays import delays_event
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.checkers.requirements.checker import Requirements, RequirementsOptions
+from rashomon.harness.checkers.run.availability import Availability
+from rashomon.harness.checkers.run.machine_delays import delays_event
+from rashomon.harness.checkers.run.requirements.checker import Requirements, RequirementsOptions
 from rashomon.harness.history.events import WORK_OVER
-from rashomon.harness.require_spec import RequireSpec
+from rashomon.harness.spec.require import RequireSpec
 from tests.support.snapshots import wording
 
 TIMEOUT = "no answer within 2 s"

@@ -7,8 +7,8 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckOptions, Limits
-from rashomon.harness.checkers.fault_evidence import never_triggered
 from rashomon.harness.checkers.models.user_model import model_by_name
+from rashomon.harness.checkers.run.fault_evidence import never_triggered
 from rashomon.harness.history.events import Event
 from tests.checkers.test_causal_checker import events_of, parse
 

@@ -16,7 +16,7 @@ from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.cli.main import COMMANDS, main
 from rashomon.harness.clusters import cleanup
 from rashomon.harness.fault_catalog import FAULTS
-from rashomon.harness.spec import Named, RunSpec, SystemSpec
+from rashomon.harness.spec.run import Named, RunSpec, SystemSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocols import PROTOCOLS

@@ -10,7 +10,7 @@ from click.testing import CliRunner
 from rashomon.faults.fault import FaultOptions
 from rashomon.faults.processes import Kill
 from rashomon.harness.cli.main import main
-from rashomon.harness.clusters import detached_faults
+from rashomon.harness.clusters.detached import faults as detached_faults
 from rashomon.harness.errors import BadInput
 from rashomon.harness.fault_catalog import FAULTS
 

@@ -18,7 +18,7 @@ from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.cli.init import known_system
 from rashomon.harness.cli.main import main
 from rashomon.harness.errors import EXIT_BAD_INPUT, EXIT_INTERRUPTED
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.external import ExternalSystem
 from tests.support.snapshots import wording

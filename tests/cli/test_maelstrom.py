@@ -22,7 +22,7 @@ from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.cli.maelstrom.challenges import CHALLENGES
 from rashomon.harness.cli.maelstrom.nemesis import VARIANTS_BY_FAULT
 from rashomon.harness.cli.main import main
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from tests.simulator.programs.support import needs_tracer, write_program
 from tests.support.manual import example
 from tests.support.programs import program

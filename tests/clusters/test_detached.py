@@ -13,9 +13,10 @@ from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.cli.main import main
-from rashomon.harness.clusters import detached_kinds, failed_starts
+from rashomon.harness.clusters import failed_starts
 from rashomon.harness.clusters.cleanup import clean_up
-from rashomon.harness.clusters.detached_kinds import DetachedReplica
+from rashomon.harness.clusters.detached import kinds as detached_kinds
+from rashomon.harness.clusters.detached.kinds import DetachedReplica
 from rashomon.harness.clusters.hosts import containers
 from rashomon.harness.clusters.process_ids import is_alive
 from rashomon.harness.clusters.records import ClusterRecord, records

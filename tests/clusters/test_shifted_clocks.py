@@ -193,7 +193,7 @@ def test_an_inherited_seccomp_listener_is_named() -> None:
     source = """if True:
         import struct
         from rashomon.harness.clusters.disks.support import why_no_disk_errors
-        from rashomon.harness.clusters.programs.call_filter import install
+        from rashomon.harness.clusters.executables.call_filter import install
         from rashomon.harness.clusters.shifted_clocks import why_no_clock_shifts
         RETURN, ALLOW = 0x06, 0x7FFF0000
         install(struct.pack("HBBI", RETURN, 0, 0, ALLOW))

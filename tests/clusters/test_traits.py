@@ -10,9 +10,9 @@ import pytest
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.campaign.defaults import workload_options
 from rashomon.harness.clusters.capabilities import uses_network_namespaces
-from rashomon.harness.clusters.detached_kinds import DETACHED_KINDS
+from rashomon.harness.clusters.detached.kinds import DETACHED_KINDS
 from rashomon.harness.clusters.networks import wire_process
-from rashomon.harness.spec import Named, RunSpec
+from rashomon.harness.spec.run import Named, RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY

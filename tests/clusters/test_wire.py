@@ -17,11 +17,11 @@ from pathlib import Path
 import pytest
 
 from rashomon.faults.cluster import CLEAR, Condition, Link, Mode
-from rashomon.harness.clusters.networks.wire_process import PROGRAMS_DIRECTORY, WireNetwork
-from rashomon.harness.clusters.programs.wire import ECHO_PORT
+from rashomon.harness.clusters.executables.wire import ECHO_PORT
+from rashomon.harness.clusters.networks.wire_process import EXECUTABLES_DIRECTORY, WireNetwork
 from tests.support.wired import require_networks
 
-WIRE = PROGRAMS_DIRECTORY / "wire.py"
+WIRE = EXECUTABLES_DIRECTORY / "wire.py"
 ADDRESSES = '{"n1": "10.77.0.1", "n2": "10.77.0.2"}'
 THERE, BACK = Link("n1", "n2"), Link("n2", "n1")
 

@@ -21,7 +21,9 @@ from inline_snapshot import snapshot
 from docs.tools.examples import Step, activated_environment, execute, steps_of
 from rashomon.faults.cluster import Link
 from rashomon.harness.cli.main import main
-from rashomon.harness.clusters import controller_client, detached_faults, detached_kinds
+from rashomon.harness.clusters.detached import controller_client
+from rashomon.harness.clusters.detached import faults as detached_faults
+from rashomon.harness.clusters.detached import kinds as detached_kinds
 from rashomon.harness.clusters.hosts.containers import API_PORT
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.engine import Engine

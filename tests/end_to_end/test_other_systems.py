@@ -16,7 +16,7 @@ from inline_snapshot import snapshot
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.spec import ClientsSpec, FaultChoice, FaultStream, Named, NemesisSpec, RunSpec, SystemSpec
+from rashomon.harness.spec.run import ClientsSpec, FaultChoice, FaultStream, Named, NemesisSpec, RunSpec, SystemSpec
 from tests.support.manual import example
 from tests.support.snapshots import message_matches
 from tests.support.trial import RECOVERY_SECONDS, with_short_recovery

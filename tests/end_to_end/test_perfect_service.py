@@ -12,7 +12,7 @@ import pytest
 
 from rashomon.harness.history.events import read_history
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.spec import ClientsSpec, FaultChoice, FaultStream, Named, NemesisSpec, RunSpec, SystemSpec
+from rashomon.harness.spec.run import ClientsSpec, FaultChoice, FaultStream, Named, NemesisSpec, RunSpec, SystemSpec
 from tests.support.mutations import SEED
 from tests.support.perfect_service import Store, disagreements
 

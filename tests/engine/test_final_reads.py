@@ -10,10 +10,10 @@ from rashomon import check
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.checkers.final_reads import LAST_ROUND, REPEATING, final_reads_begin, harness_events
-from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.checkers.isolation.durability import find_missing_writes
-from rashomon.harness.checkers.liveness import SILENT, observation
+from rashomon.harness.checkers.run.final_reads import LAST_ROUND, REPEATING, final_reads_begin, harness_events
+from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
+from rashomon.harness.checkers.run.liveness import SILENT, observation
 from rashomon.harness.explore.shrink.shrink import shrink
 from rashomon.harness.explore.simulate_and_check import FindingKind
 from rashomon.harness.history.events import FINAL_READS, HARNESS

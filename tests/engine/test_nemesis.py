@@ -19,7 +19,7 @@ from rashomon.harness.engine.runtime import ThreadRuntime
 from rashomon.harness.history.events import Event, HistoryWriter, read_history
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.validate import validate
-from rashomon.harness.spec import FaultChoice, FaultStream, NemesisSpec
+from rashomon.harness.spec.run import FaultChoice, FaultStream, NemesisSpec
 from tests.support.fake_cluster import FakeCluster
 from tests.support.snapshots import wording
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from rashomon.harness.engine.ordering import MAX_ELECTION_SECONDS, StepOrder
-from rashomon.harness.spec import ScenarioStep
+from rashomon.harness.spec.run import ScenarioStep
 from rashomon.harness.workloads.client_process import Wait
 
 REPLICAS = ("n1", "n2", "n3")

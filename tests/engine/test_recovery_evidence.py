@@ -11,7 +11,7 @@ from inline_snapshot import snapshot
 
 from rashomon import check
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN
+from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN
 from rashomon.harness.explore.shrink.shrink import shrink
 from rashomon.harness.explore.simulate_and_check import FindingKind
 from rashomon.harness.runs.run import run_quietly

@@ -14,11 +14,11 @@ from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.campaign.validate import check_case
 from rashomon.harness.checkers.checker import CheckOptions, run_checker
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.checkers.scenario import ScenarioChecker
+from rashomon.harness.checkers.run.scenario import ScenarioChecker
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import Event
 from rashomon.harness.runs.replay import read_spec
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from tests.support.snapshots import message_matches, wording
 from tests.support.specs import spec_of
 

@@ -10,11 +10,11 @@ from inline_snapshot import snapshot
 from pydantic import Field, model_validator
 
 from rashomon.harness.explore.exploration import Exploration, ExplorationBudget
-from rashomon.harness.explore.generate_run import describe_contradictions, generate_run
-from rashomon.harness.explore.option_values import describe_unrandomized_options, free_options
+from rashomon.harness.explore.generate.option_values import describe_unrandomized_options, free_options
+from rashomon.harness.explore.generate.run import describe_contradictions, generate_run
 from rashomon.harness.explore.selftest.cases import cases
 from rashomon.harness.explore.simulate_and_check import explore_run
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.node.machine import Executed, Machine, Operation
 from rashomon.node.machines.kv import KeyValue
 from rashomon.node.machines.log import Log

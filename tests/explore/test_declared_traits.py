@@ -14,13 +14,13 @@ from rashomon.faults.links import Reset
 from rashomon.faults.processes import Kill
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.errors import BadInput
-from rashomon.harness.explore.generate_run import generate_run
+from rashomon.harness.explore.generate.run import generate_run
+from rashomon.harness.explore.generate.targeted_faults import is_long_isolation, possible_triggers
 from rashomon.harness.explore.shrink.scenario_edits import simpler_faults, single_replica_partitions
-from rashomon.harness.explore.targeted_faults import is_long_isolation, possible_triggers
 from rashomon.harness.fault_catalog import fault_traits, recorded_fault_traits
 from rashomon.harness.runs.evidence_summary import CRASH, NETWORK, summarize_evidence
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec import FaultStream, RunSpec, ScenarioFault
+from rashomon.harness.spec.run import FaultStream, RunSpec, ScenarioFault
 from rashomon.harness.studies import cost
 from rashomon.harness.studies.availability import estimate
 from rashomon.harness.workloads.register import Register

@@ -21,7 +21,7 @@ from rashomon.harness.explore.exploration import (
 )
 from rashomon.harness.explore.simulate_and_check import FindingKind
 from rashomon.harness.explore.summary import as_json, exit_code
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from tests.support import fake_runs
 from tests.support.fake_runs import LOST, NEVER, STALE, ShuffledExecutor
 from tests.support.snapshots import wording

@@ -11,7 +11,7 @@ import pytest
 
 from rashomon.harness.cli.explore import load_simulated_cases
 from rashomon.harness.explore.simulate_and_check import ExploredRun, explore_run
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from tests.support import ROOT
 
 CAMPAIGNS = ROOT / "campaigns"

@@ -13,10 +13,10 @@ from typing import Any
 import pytest
 
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
+from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.harness.explore.selftest.cases import Case, cases
 from rashomon.harness.explore.simulate_and_check import explore_run
-from rashomon.harness.spec import Named, RunSpec
+from rashomon.harness.spec.run import Named, RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
 from tests.node.test_every_machine import carried, options_of

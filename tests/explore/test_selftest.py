@@ -18,7 +18,7 @@ from rashomon.harness.cli.main import main
 from rashomon.harness.cli.selftest import make_rows, selftest_simulated
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.exploration import DistinctFinding, ExplorationBudget, RunFunction
-from rashomon.harness.explore.generate_run import generate_run
+from rashomon.harness.explore.generate.run import generate_run
 from rashomon.harness.explore.selftest import attribution as attribution_module
 from rashomon.harness.explore.selftest.attribution import Attribution, _faults_of_scenario, attribute_finding
 from rashomon.harness.explore.selftest.cases import (
@@ -45,7 +45,7 @@ from rashomon.harness.explore.selftest.table import (
     write,
 )
 from rashomon.harness.explore.simulate_and_check import FindingKind
-from rashomon.harness.spec import ScenarioSpec
+from rashomon.harness.spec.run import ScenarioSpec
 from rashomon.node.bugs import all_bugs, bugs_of
 from rashomon.node.protocols import PROTOCOLS
 from tests.support import fake_runs

@@ -38,7 +38,7 @@ from rashomon.harness.report.parse_results import parse_results
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.simulator.trace import Trace
-from rashomon.harness.spec import (
+from rashomon.harness.spec.run import (
     ClientsSpec,
     FaultChoice,
     FaultStream,

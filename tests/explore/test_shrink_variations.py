@@ -10,7 +10,7 @@ import random
 import pytest
 from rich.console import Console
 
-from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
+from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.harness.cli.shrink import print_sizes
 from rashomon.harness.explore.shrink import shrink as shrink_module
 from rashomon.harness.explore.shrink import size
@@ -27,7 +27,7 @@ from rashomon.harness.explore.shrink.variations import generate_similar_run, per
 from rashomon.harness.explore.simulate_and_check import FindingKind, RunFinding, check_run, has_finding
 from rashomon.harness.history.events import FINAL_READS
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec import (
+from rashomon.harness.spec.run import (
     ClientsSpec,
     FaultChoice,
     FaultStream,

@@ -8,11 +8,11 @@ import pytest
 from pydantic import ValidationError
 
 from rashomon.faults.schedule import PlannedInjection, plan_injections
-from rashomon.harness.explore.generate_run import MIN_SECONDS, generate_run
+from rashomon.harness.explore.generate.run import MIN_SECONDS, generate_run
+from rashomon.harness.explore.generate.targeted_faults import possible_triggers
 from rashomon.harness.explore.selftest.cases import promised_cases
-from rashomon.harness.explore.targeted_faults import possible_triggers
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec import ExploreSpec, FaultStream, RunSpec
+from rashomon.harness.spec.run import ExploreSpec, FaultStream, RunSpec
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
 from tests.explore.test_generate_run import DEFAULT_FAULTS, case_with
 

@@ -18,7 +18,7 @@ from rashomon.faults.schedule import (
     plan_injections,
     subseed,
 )
-from rashomon.harness.spec import FaultChoice, FaultStream
+from rashomon.harness.spec.run import FaultChoice, FaultStream
 
 EPSILON = 0.002
 

@@ -22,7 +22,7 @@ from rashomon.harness.history.operation_errors import (
     no_response,
     unexpected_status,
 )
-from rashomon.harness.systems.programs import clients
+from rashomon.harness.systems.executables import clients
 
 STORED = {
     "TimeoutError": OperationError("TimeoutError"),

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from rashomon.harness.checkers.client_advice import points_at_system
 from rashomon.harness.checkers.result import Finding
+from rashomon.harness.checkers.text.client_advice import points_at_system
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER
 
 

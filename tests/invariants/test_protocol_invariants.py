@@ -13,7 +13,7 @@ from rashomon.harness.invariants.monitor import InvariantMonitor
 from rashomon.harness.invariants.observations import InvariantChecker
 from rashomon.harness.invariants.replicated_log import CORRECT_REPLIES
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.node.machines.kv import KeyValue
 from rashomon.node.machines.write_once import WriteOnce
 from rashomon.node.protocol import Message, Outcome, Request, Status

@@ -15,7 +15,7 @@ from rashomon.harness.campaign.load import builtin_campaigns, load_campaign
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.invariants import cached as cached_invariants
 from rashomon.harness.simulator.run import SimulationResult, simulate
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.node.machines.transactions import Transactions
 from rashomon.node.protocol import Outcome
 from rashomon.node.protocols.cached.items import TRANSITIONS

@@ -9,7 +9,7 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
+from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.history.operations import count_operations
 from rashomon.harness.simulator.run import simulate

@@ -16,7 +16,7 @@ from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.explore.shrink.shrink import shrink
 from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.node.protocols.primary_backup import PrimaryBackup
 from tests.support.snapshots import wording
 

@@ -13,7 +13,7 @@ from rashomon.harness.campaign.checks import check_options
 from rashomon.harness.campaign.load import builtin_campaigns, load_campaign
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.node.bugs import BUGS, with_bugs
 from rashomon.node.machines.transactions import Transactions
 from rashomon.node.protocol import Outcome, Protocol

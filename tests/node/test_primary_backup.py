@@ -15,7 +15,7 @@ from rashomon.harness.checkers.checker import Limits, run_checker
 from rashomon.harness.checkers.models.mailbox.single_pass import MailboxChecker
 from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.node.machine import Machine
 from rashomon.node.machines.kv import KeyValue
 from rashomon.node.machines.mailbox import Mailbox

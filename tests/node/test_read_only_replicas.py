@@ -11,7 +11,7 @@ from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.simulator.run import SimulationResult, simulate
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.node.bugs import bugs_of, with_bugs
 from rashomon.node.protocol import Protocol
 from rashomon.node.protocols import PROTOCOLS

@@ -19,7 +19,7 @@ from rashomon.harness.checkers.checker import Limits, run_checker
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.history.events import Event
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
 from tests.support.simulations import simulated_spec

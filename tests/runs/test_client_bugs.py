@@ -9,9 +9,9 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.checkers.checker import Checker, CheckOptions
-from rashomon.harness.checkers.client_errors import ClientErrors
-from rashomon.harness.checkers.liveness import DIED, STALLED, observation
 from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.run.client_errors import ClientErrors
+from rashomon.harness.checkers.run.liveness import DIED, STALLED, observation
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operation_errors import ENDED
 from rashomon.harness.history.operations import pair_events

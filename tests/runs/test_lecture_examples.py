@@ -15,7 +15,7 @@ from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.history.operations import count_operations
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from tests.support import ROOT
 from tests.support.simulations import STORM, simulated_spec

@@ -19,7 +19,7 @@ from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.ordering_from_simulation import adapt_to_cluster
 from rashomon.harness.runs.replay import compare_runs, read_spec
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from tests.support.snapshots import wording
 
 SCRIPT: dict[str, Any] = {

@@ -12,7 +12,7 @@ import pytest
 
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from tests.support import ROOT
 
 CAMPAIGNS = (

@@ -13,8 +13,8 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.checks import check_options, run_checkers
 from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
 from rashomon.harness.cli.terminal import console
 from rashomon.harness.cli.verdict import print_verdict
 from rashomon.harness.errors import RunFailed

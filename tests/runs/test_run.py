@@ -26,7 +26,7 @@ from rashomon.harness.runs.directories import check_results_writable, make_run_d
 from rashomon.harness.runs.replay import compare_runs, read_spec
 from rashomon.harness.runs.results import SECONDS
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.death import Death
 from rashomon.harness.workloads.client_process import OutcomeCounts
 from tests.support import made_up_checkers, specs

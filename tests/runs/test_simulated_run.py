@@ -17,7 +17,7 @@ from rashomon.harness.cli.main import main
 from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.replay import compare_runs, read_spec
 from rashomon.harness.runs.run import NoProgress, run
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from tests.support.simulations import STORM, simulated_spec
 from tests.support.snapshots import wording
 

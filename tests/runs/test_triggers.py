@@ -15,7 +15,7 @@ from rashomon.harness.clusters.watches import DirectoryWatch, LogWatch
 from rashomon.harness.engine.scenario import planned_injections
 from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.triggers import contains
-from rashomon.harness.spec import RunSpec, Trigger
+from rashomon.harness.spec.run import RunSpec, Trigger
 from tests.support.snapshots import message_matches, wording
 
 

@@ -10,7 +10,7 @@ from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.validate import validate
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec import (
+from rashomon.harness.spec.run import (
     ClientsSpec,
     FaultChoice,
     FaultStream,

@@ -9,11 +9,11 @@ import pytest
 from inline_snapshot import snapshot
 
 from rashomon import Outcome, Protocol, Request
-from rashomon.harness.checkers.liveness import NO_PROGRESS
-from rashomon.harness.explore.generate_run import generate_run
+from rashomon.harness.checkers.run.liveness import NO_PROGRESS
+from rashomon.harness.explore.generate.run import generate_run
 from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from tests.support.snapshots import wording
 from tests.support.specs import spec_of
 

@@ -19,7 +19,7 @@ from rashomon.harness.history.events import Event
 from rashomon.harness.history.validate import validate
 from rashomon.harness.simulator.event_loop import SECOND, EventLoop
 from rashomon.harness.simulator.runtime import SimulatedRuntime
-from rashomon.harness.spec import FaultChoice, FaultStream, NemesisSpec
+from rashomon.harness.spec.run import FaultChoice, FaultStream, NemesisSpec
 from rashomon.node.clock import SkewableClock
 from tests.support.fake_cluster import FakeCluster
 from tests.support.fault_names import (

@@ -12,7 +12,7 @@ from inline_snapshot import snapshot
 from rashomon.faults.cluster import CLEAR, CLIENT, Condition, Link, Mode, NetworkError, PacketFaults
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND, EventLoop
 from rashomon.harness.simulator.network import Delivery, VirtualNetwork
-from rashomon.harness.spec import SimulationSpec
+from rashomon.harness.spec.run import SimulationSpec
 from rashomon.node.codec import encode
 
 LINK = Link("n1", "n2")

@@ -14,7 +14,7 @@ from inline_snapshot import snapshot
 from rashomon.harness.explore.selftest.cases import promised_cases
 from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.node.protocol import Protocol
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.protocols.two_phase_commit import TwoPhaseCommit

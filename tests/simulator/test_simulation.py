@@ -20,7 +20,7 @@ from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_
 from rashomon.harness.history.validate import validate
 from rashomon.harness.runs.run import NoProgress
 from rashomon.harness.simulator.run import SimulationResult, simulate
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.node.protocol import Message, Protocol, Record, Request
 from tests.support.simulations import STORM, SingleReplica, simulate_twice, simulated_spec
 from tests.support.snapshots import message_contains, wording

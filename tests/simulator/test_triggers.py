@@ -12,7 +12,7 @@ from rashomon.harness.explore.shrink.to_scenario import as_scenario
 from rashomon.harness.simulator.event_loop import MILLISECOND
 from rashomon.harness.simulator.run import SimulationResult, simulate
 from rashomon.harness.simulator.triggers import Triggers
-from rashomon.harness.spec import FaultStream, NemesisSpec, RunSpec
+from rashomon.harness.spec.run import FaultStream, NemesisSpec, RunSpec
 from tests.support.fake_cluster import FakeCluster
 from tests.support.simulations import simulate_twice, simulated_spec
 

@@ -19,7 +19,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.history.operations import pair_events
 from rashomon.harness.simulator.run import SimulationResult, simulate
-from rashomon.harness.spec import RunSpec, SimulationSpec
+from rashomon.harness.spec.run import RunSpec, SimulationSpec
 from rashomon.harness.studies.cost import (
     FUNCTIONS,
     MeasuredLatency,

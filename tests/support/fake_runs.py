@@ -16,7 +16,7 @@ from typing import Any
 
 from rashomon.harness.explore.coverage import Coverage
 from rashomon.harness.explore.simulate_and_check import ExploredRun, FindingKind, RunFinding
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 STALE = FindingKind("linearizable", "stale read")
 LOST = FindingKind("linearizable", "lost write")

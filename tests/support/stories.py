@@ -9,7 +9,7 @@ from typing import Any
 from rashomon.harness.campaign.load import Overrides, builtin_campaigns, load_campaign
 from rashomon.harness.report.narration.story import Story, read_story
 from rashomon.harness.report.run_directory import read_run_directory
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 
 def builtin_scenarios() -> list[RunSpec]:

@@ -6,8 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from rashomon.harness.clusters.executables.inside import STRACE, _begin_record
 from rashomon.harness.clusters.power import Loss, lose_unsynced
-from rashomon.harness.clusters.programs.inside import STRACE, _begin_record
 from tests.support.wired import require_strace
 
 PRELUDE = """

@@ -18,12 +18,12 @@ from inline_snapshot import snapshot
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.cli.main import main
 from rashomon.harness.errors import EXIT_BAD_INPUT, BadInput
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.death import describe_death
+from rashomon.harness.systems.executables.http_operations import HttpOperations, NotDone
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, ExternalSystem
 from rashomon.harness.systems.external_loader import load_external_system
-from rashomon.harness.systems.programs.http_operations import HttpOperations, NotDone
 from rashomon.harness.systems.redact import _secrets
 from rashomon.harness.systems.system import Place
 from tests.support.manual import example

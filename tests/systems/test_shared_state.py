@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from rashomon.harness.systems.programs.clients import Session, load_class
-from rashomon.harness.systems.programs.shared_state import SharedState
+from rashomon.harness.systems.executables.clients import Session, load_class
+from rashomon.harness.systems.executables.shared_state import SharedState
 
 HEAD = """
 import functools, itertools, json, logging, threading

@@ -12,7 +12,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.validate import validate
-from rashomon.harness.spec import ClientsSpec
+from rashomon.harness.spec.run import ClientsSpec
 from rashomon.harness.systems.client import Client, Connections, RequestId
 from rashomon.harness.workloads.client_process import (
     ClientContext,

@@ -17,7 +17,7 @@ from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.runtime import ThreadRuntime, drive
 from rashomon.harness.history.events import Event, HistoryWriter, read_history
 from rashomon.harness.history.validate import validate
-from rashomon.harness.spec import ClientsSpec
+from rashomon.harness.spec.run import ClientsSpec
 from rashomon.harness.systems.builtin_client import HttpClient
 from rashomon.harness.systems.client import Connections, RequestId
 from rashomon.harness.workloads.client_process import LeaderSelector, ReplicaSelector, Result, send_with_retries

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from inline_snapshot import snapshot
 
-from rashomon.harness.spec import ClientsSpec
+from rashomon.harness.spec.run import ClientsSpec
 from rashomon.harness.systems.maelstrom.clients.client import TIMEOUT, Body, MalformedResponse
 from rashomon.harness.systems.maelstrom.clients.kafka import KafkaClient
 from rashomon.harness.workloads.client_process import ClientContext, OutcomeCounts, WorkloadClient

@@ -12,7 +12,7 @@ from rashomon.faults import client_pause
 from rashomon.faults.schedule import PlannedInjection
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.load import load_campaign
-from rashomon.harness.checkers.availability import measure
+from rashomon.harness.checkers.run.availability import measure
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.injector import FaultAttempt, Injector
 from rashomon.harness.errors import BadInput
@@ -20,7 +20,7 @@ from rashomon.harness.fault_catalog import make_fault
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND, EventLoop
 from rashomon.harness.simulator.runtime import SimulatedRuntime
-from rashomon.harness.spec import ClientsSpec
+from rashomon.harness.spec.run import ClientsSpec
 from rashomon.harness.workloads.client_process import Wait
 from rashomon.harness.workloads.lock import Lock, LockOptions
 from rashomon.node.protocol import Outcome

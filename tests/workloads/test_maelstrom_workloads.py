@@ -13,15 +13,15 @@ from inline_snapshot import snapshot
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.final_reads import final_reads_begin
-from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
 from rashomon.harness.checkers.isolation.models import MODEL_OF
 from rashomon.harness.checkers.isolation.of_runs import Isolation, IsolationOptions
+from rashomon.harness.checkers.run.final_reads import final_reads_begin
+from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
 from rashomon.harness.errors import BadInput
 from rashomon.harness.runs.results import notes_in
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.maelstrom.consistency_models import SIMILAR_LEVELS_BY_UNCHECKED_MODEL, isolation_level
 from rashomon.harness.workloads.maelstrom.sets import GrowOnlySet

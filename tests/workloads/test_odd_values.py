@@ -17,7 +17,7 @@ from rashomon.harness.history.events import HistoryWriter, read_history
 from rashomon.harness.history.values import canonical
 from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec import ScenarioOperation, ScenarioSpec
+from rashomon.harness.spec.run import ScenarioOperation, ScenarioSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.keyed import KeyedWorkload
 from rashomon.harness.workloads.odd_values import EMPTY_VALUES, odd_value

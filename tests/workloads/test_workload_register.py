@@ -14,7 +14,7 @@ from pydantic import ValidationError
 
 from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.checkers.check import check
-from rashomon.harness.checkers.client_advice import question_of_client
+from rashomon.harness.checkers.text.client_advice import question_of_client
 from rashomon.harness.workloads import WORKLOADS, make_workload
 from rashomon.harness.workloads.register import NEVER_WRITTEN, Register, RegisterOptions
 from rashomon.harness.workloads.workload import Memory, Workload

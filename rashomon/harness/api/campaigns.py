@@ -30,7 +30,7 @@ from rashomon.harness.runs.campaign_results import CampaignResults
 from rashomon.harness.runs.client_check import ClientCheck, ClientVerdict
 from rashomon.harness.runs.harness_log import only_to_files
 from rashomon.harness.sources import importable
-from rashomon.harness.spec import MAX_PROGRAM_REPLICAS, RunSpec
+from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS, RunSpec
 from rashomon.harness.yaml_document import DocumentError
 
 _log = logging.getLogger(__name__)

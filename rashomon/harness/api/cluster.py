@@ -21,7 +21,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.campaign_results import CampaignResults
 from rashomon.harness.sources import importable
-from rashomon.harness.spec import NemesisSpec, RunSpec
+from rashomon.harness.spec.run import NemesisSpec, RunSpec
 
 _CAMPAIGN = "python"
 _ORIGIN = "the arguments of `rashomon.cluster`"

@@ -27,7 +27,7 @@ from rashomon.harness.clusters.hosts.docker.context import engine_address
 from rashomon.harness.clusters.records import waiting_lock
 from rashomon.harness.errors import MissingAbility, RunFailed
 from rashomon.harness.sources import short_name
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.system import System
 from rashomon.harness.yaml_document import explain

@@ -20,7 +20,7 @@ from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.harness_log import only_to_files
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.sources import importable
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 _log = logging.getLogger(__name__)
 

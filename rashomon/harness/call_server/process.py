@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from rashomon.harness.call_server.machine_code import FLAG_POSITION, LISTING, SLOT, ClockKind
-from rashomon.harness.clusters.replica_programs import children_by_parent
+from rashomon.harness.clusters.replica_processes import children_by_parent
 from rashomon.harness.virtual_time.linux import thread_state
 from rashomon.harness.virtual_time.tracing import BadAddress, TraceeMemory
 from rashomon.harness.virtual_time.vdso import AT_SYSINFO_EHDR, Vdso, auxiliary_vector

@@ -8,7 +8,7 @@ from typing import Any
 
 from rashomon.harness.database_url import hide_passwords, is_database_url, short_url
 from rashomon.harness.errors import BadInput
-from rashomon.harness.spec import Named, RunSpec
+from rashomon.harness.spec.run import Named, RunSpec
 
 SHRUNK = " shrunk"
 """The suffix that `rashomon shrink` adds to the name of a case."""

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from rashomon.harness.point_spec import PointCondition, RequiredEvent
-from rashomon.harness.spec import RunSpec, ScenarioSpec
+from rashomon.harness.spec.point import PointCondition, RequiredEvent
+from rashomon.harness.spec.run import RunSpec, ScenarioSpec
 from rashomon.harness.yaml_document import validation_error
 from rashomon.node.registry import unknown_name
 

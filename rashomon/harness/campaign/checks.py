@@ -7,21 +7,21 @@ from dataclasses import replace
 
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker, CheckOptions, ExpectedOperation, Limits, run_checker
-from rashomon.harness.checkers.client_errors import ClientErrors
-from rashomon.harness.checkers.conditions import Conditions
-from rashomon.harness.checkers.fault_evidence import FaultsChecker
-from rashomon.harness.checkers.finding_text import first_line
-from rashomon.harness.checkers.initial_value_hint import with_hints_for_programs
-from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
-from rashomon.harness.checkers.liveness import NO_PROGRESS, Liveness
-from rashomon.harness.checkers.loss_effects import mark_effects_of_losses
-from rashomon.harness.checkers.maelstrom_remarks import add_maelstrom_remarks
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.checkers.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.run.client_errors import ClientErrors
+from rashomon.harness.checkers.run.conditions import Conditions
+from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
+from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
+from rashomon.harness.checkers.run.liveness import NO_PROGRESS, Liveness
+from rashomon.harness.checkers.run.loss_effects import mark_effects_of_losses
+from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
+from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.checkers.text.initial_value_hint import with_hints_for_programs
+from rashomon.harness.checkers.text.maelstrom_remarks import add_maelstrom_remarks
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operation_errors import OperationError
-from rashomon.harness.spec import RunSpec, ScenarioSpec
+from rashomon.harness.spec.run import RunSpec, ScenarioSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
 

@@ -18,7 +18,7 @@ from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.fault_catalog import FAULTS
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.simulator.programs.clock_choice import resolve_clock
-from rashomon.harness.spec import ChecksSpec, ClientsSpec, FaultChoice, Named, RunSpec
+from rashomon.harness.spec.run import ChecksSpec, ClientsSpec, FaultChoice, Named, RunSpec
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads import WORKLOADS, default_candidates
 from rashomon.harness.workloads.workload import Workload

@@ -8,7 +8,7 @@
 A violated invariant is always tolerated. It is the cause of an anomaly rather than a second anomaly, and only some
 clusters can detect it. To require it, a case expects `broken invariant`.
 
-The anomalies that an expected loss of data explains are part of that loss (`rashomon.harness.checkers.loss_effects`).
+The anomalies that an expected loss of data explains are part of that loss (`rashomon.harness.checkers.run.loss_effects`).
 
 `lists differ` is tolerated whenever a lost write is expected. A list that loses an append necessarily contradicts
 earlier reads as soon as it grows again.
@@ -22,11 +22,11 @@ from typing import Any, NamedTuple, get_args
 from rashomon.harness.campaign.checks import checker_names, is_builtin
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.anomalies import ANOMALIES, OTHER_ANOMALIES
-from rashomon.harness.checkers.invariants import ReportedViolations
 from rashomon.harness.checkers.isolation.models import Contradiction
-from rashomon.harness.checkers.loss_effects import is_lost_in_the_end
 from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.checkers.run.invariants import ReportedViolations
+from rashomon.harness.checkers.run.loss_effects import is_lost_in_the_end
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.yaml_document import validation_error
 from rashomon.node.registry import unknown_name
 

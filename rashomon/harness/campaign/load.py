@@ -82,9 +82,9 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.history.values import show
-from rashomon.harness.require_spec import RequireSpec
 from rashomon.harness.sources import is_description_path, short_name, source_of
-from rashomon.harness.spec import (
+from rashomon.harness.spec.require import RequireSpec
+from rashomon.harness.spec.run import (
     MAX_PROGRAM_REPLICAS,
     MAX_REPLICAS,
     ChecksSpec,

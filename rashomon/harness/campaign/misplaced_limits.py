@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from rashomon.harness.checkers.availability import Availability
-from rashomon.harness.checkers.requirements.assessment import REQUIREMENTS
+from rashomon.harness.checkers.run.availability import Availability
+from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.yaml_document import KeyPath, validation_error
 
 _EXAMPLES_BY_PATTERN = {

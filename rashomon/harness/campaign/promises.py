@@ -5,7 +5,7 @@ from __future__ import annotations
 from pydantic import ValidationError
 
 from rashomon.harness.sources import short_name
-from rashomon.harness.spec import Named, RunSpec
+from rashomon.harness.spec.run import Named, RunSpec
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.yaml_document import explain, validation_error

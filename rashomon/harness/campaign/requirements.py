@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from rashomon.harness.errors import MissingAbility
 from rashomon.harness.fault_catalog import make_fault
 from rashomon.harness.sources import short_name
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.software import Software, debian_program, require_software
 from rashomon.harness.systems.system import System

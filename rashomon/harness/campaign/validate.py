@@ -28,7 +28,7 @@ from rashomon.harness.fault_catalog import FAULTS, fault_traits, trigger_problem
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.values import show
 from rashomon.harness.sources import short_name, source_of
-from rashomon.harness.spec import ChecksSpec, FaultChoice, Named, RunSpec, ScenarioFault, ScenarioOperation, Trigger
+from rashomon.harness.spec.run import ChecksSpec, FaultChoice, Named, RunSpec, ScenarioFault, ScenarioOperation, Trigger
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.maelstrom.clients import CLIENTS
 from rashomon.harness.systems.system import System

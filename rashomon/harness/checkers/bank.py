@@ -17,11 +17,11 @@ from dataclasses import replace
 from typing import Any
 
 from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.describe import who
 from rashomon.harness.checkers.isolation.models import LEVELS, MODEL_OF
 from rashomon.harness.checkers.isolation.of_runs import Isolation, LevelOptions
 from rashomon.harness.checkers.models.bank import check_transfers, summarize_totals
 from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.text.describe import who
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, pair_events
 from rashomon.harness.history.values import show

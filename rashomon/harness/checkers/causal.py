@@ -48,8 +48,9 @@ from typing import Any, NamedTuple
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.causal_durability import find_missing_writes
 from rashomon.harness.checkers.checker import Checker, CheckerTraits, CheckOptions, Limits
-from rashomon.harness.checkers.describe import called, returned, via, who
-from rashomon.harness.checkers.final_reads import (
+from rashomon.harness.checkers.limits import Budget, Stopped
+from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
+from rashomon.harness.checkers.run.final_reads import (
     FOUND_AGAIN,
     LAST_ROUND,
     REPEATING,
@@ -58,9 +59,8 @@ from rashomon.harness.checkers.final_reads import (
     final_reads_begin,
     harness_events,
 )
-from rashomon.harness.checkers.limits import Budget, Stopped
-from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
 from rashomon.harness.checkers.single_pass.base import MAX_FINDINGS
+from rashomon.harness.checkers.text.describe import called, returned, via, who
 from rashomon.harness.checkers.written_values import NO_VALUE, READS, ambiguous_keys, problem_of_origin, written_value
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterator, Sequence
 from typing import NamedTuple
 
-from rashomon.harness.checkers.describe import via, who
+from rashomon.harness.checkers.text.describe import via, who
 from rashomon.harness.checkers.written_values import NO_VALUE, READS, ambiguous_keys, written_value
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical, show, single_line

@@ -29,12 +29,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rashomon.harness.checkers.checker import CheckProgress, Limits, crashed
-from rashomon.harness.checkers.conditions import require_operations
 from rashomon.harness.checkers.isolation import MODEL_NAMES as ISOLATION_LEVELS
 from rashomon.harness.checkers.isolation import STRONGEST, check_file, check_list
 from rashomon.harness.checkers.limits import SECONDS_PER_REPORT
 from rashomon.harness.checkers.linearizable import Linearizable
-from rashomon.harness.checkers.maelstrom_remarks import add_maelstrom_remarks
 from rashomon.harness.checkers.model_choice import (
     Locate,
     detect_model,
@@ -49,11 +47,13 @@ from rashomon.harness.checkers.models.rule_model import RuleModel, describe_miss
 from rashomon.harness.checkers.models.shared.convergence import has_final_marks
 from rashomon.harness.checkers.models.traits import load_part, traits_of
 from rashomon.harness.checkers.models.user_model import guard_model, model_by_name, model_from_class
-from rashomon.harness.checkers.operation_evidence import collect_evidence, operations_of_record
-from rashomon.harness.checkers.reading_notes import add_reading_notes, name_positions
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.rule_checker import check_by_rules
-from rashomon.harness.checkers.stored_outcome import with_stored_conditions
+from rashomon.harness.checkers.run.conditions import require_operations
+from rashomon.harness.checkers.run.operation_evidence import collect_evidence, operations_of_record
+from rashomon.harness.checkers.run.stored_outcome import with_stored_conditions
+from rashomon.harness.checkers.text.maelstrom_remarks import add_maelstrom_remarks
+from rashomon.harness.checkers.text.reading_notes import add_reading_notes, name_positions
 from rashomon.harness.checkers.truncated_files import check_truncated_file
 from rashomon.harness.checkers.unrecorded import check_what_was_recorded
 from rashomon.harness.errors import BadInput

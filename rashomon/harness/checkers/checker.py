@@ -53,7 +53,7 @@ from rashomon.harness.history.events import Event
 
 if TYPE_CHECKING:
     from rashomon.harness.checkers.options import CheckerOptions  # needs pydantic, and `rashomon check` doesn't
-    from rashomon.harness.require_spec import RequireSpec
+    from rashomon.harness.spec.require import RequireSpec
     from rashomon.node.machine import Operation
 
 

@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Literal
 
-from rashomon.harness.checkers.describe import round_times
-from rashomon.harness.checkers.finding_text import render_bars
-from rashomon.harness.checkers.maelstrom_gaps import MaelstromGap
+from rashomon.harness.checkers.text.describe import round_times
+from rashomon.harness.checkers.text.finding_text import render_bars
+from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
 from rashomon.harness.errors import UnexpectedVerdict
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import show

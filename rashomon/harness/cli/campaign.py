@@ -33,7 +33,7 @@ from rashomon.harness.runs.campaign_junit import record_without_run
 from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.runs.simulated import Simulate, simulate_here
 from rashomon.harness.sources import short_name
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 
 def run_campaign(

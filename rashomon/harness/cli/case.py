@@ -31,7 +31,7 @@ from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.run import run
 from rashomon.harness.runs.simulated import Simulate, simulate_here
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 
 _AWAITED = {

@@ -19,10 +19,10 @@ from rich.text import Text
 
 from rashomon.harness.checkers.check import AUTO, check
 from rashomon.harness.checkers.checker import CheckProgress, Limits
-from rashomon.harness.checkers.finding_lines import split_finding
-from rashomon.harness.checkers.finding_text import describe_operation, first_line, render_bars, time_span
 from rashomon.harness.checkers.models.revisions import Revisions
 from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.text.finding_lines import split_finding
+from rashomon.harness.checkers.text.finding_text import describe_operation, first_line, render_bars, time_span
 from rashomon.harness.cli.check_report import open_for_report, validate_report_path, write_check_report
 from rashomon.harness.cli.json_output import json_text
 from rashomon.harness.cli.options import SECONDS, interruptible

@@ -14,8 +14,8 @@ from rich.console import Console
 from rich.markup import escape
 
 from rashomon.harness.campaign.load import locate_system
-from rashomon.harness.checkers.finding_lines import split_finding
-from rashomon.harness.checkers.liveness import NO_PROGRESS
+from rashomon.harness.checkers.run.liveness import NO_PROGRESS
+from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.cli.case import run_case
 from rashomon.harness.cli.options import interruptible, results_option
 from rashomon.harness.cli.terminal import console, print_finding, print_indented
@@ -34,7 +34,7 @@ from rashomon.harness.runs.client_check import (
     supports_single_replica,
 )
 from rashomon.harness.sources import is_description_path, short_name
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 
 @click.command("check-client")

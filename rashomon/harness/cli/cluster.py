@@ -10,7 +10,7 @@ from pathlib import Path
 import click
 
 from rashomon.harness.campaign.load import locate_system
-from rashomon.harness.clusters import detached
+from rashomon.harness.clusters.detached import commands as detached
 from rashomon.harness.database_url import is_database_url, short_url
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.values import visible

@@ -15,7 +15,7 @@ from rashomon.harness.cli.options import Duration, results_option, systems_optio
 from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_indented
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.files import write_atomically
-from rashomon.harness.spec import TRANSATLANTIC_DELAY_MS
+from rashomon.harness.spec.run import TRANSATLANTIC_DELAY_MS
 from rashomon.harness.studies.cost import (
     FUNCTIONS,
     NEAR_MS,

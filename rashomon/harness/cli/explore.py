@@ -20,8 +20,8 @@ from rich.text import Text
 
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import Overrides, campaign_entries, load_campaign, names_external_system
-from rashomon.harness.checkers.finding_lines import describe_kind, split_finding
-from rashomon.harness.checkers.finding_text import first_line
+from rashomon.harness.checkers.text.finding_lines import describe_kind, split_finding
+from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.cli.ci_output import publish
 from rashomon.harness.cli.explore_summary import describe_regression_seeds, summarize_exploration
 from rashomon.harness.cli.json_output import JsonFields, json_option, json_output
@@ -41,9 +41,9 @@ from rashomon.harness.cli.terminal import LiveDisplay, console, counted, plain_t
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, Exploration, ExplorationBudget
-from rashomon.harness.explore.generate_run import describe_contradictions, generate_run
-from rashomon.harness.explore.option_values import describe_unrandomized_options
-from rashomon.harness.explore.programs import describe_program_search, learn_from_trial
+from rashomon.harness.explore.generate.option_values import describe_unrandomized_options
+from rashomon.harness.explore.generate.programs import describe_program_search, learn_from_trial
+from rashomon.harness.explore.generate.run import describe_contradictions, generate_run
 from rashomon.harness.explore.resume import find_starts
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
 from rashomon.harness.explore.selftest.cases import promised_keys
@@ -52,7 +52,7 @@ from rashomon.harness.files import locked
 from rashomon.harness.runs.directories import make_results_directory
 from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime, prefer_virtual_time, why_no_virtual_time
 from rashomon.harness.sources import source_of
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 
 _MAX_MESSAGE_TYPES = 12

@@ -18,8 +18,8 @@ from rich.markup import escape
 
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.requirements import check_requirements
-from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.checkers.result import Verdict, worst
+from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.cli.case import RunProgress
 from rashomon.harness.cli.check_client import check_new_clients
 from rashomon.harness.cli.ci_output import publish, publish_blocked, stored_proof, verdict_text

@@ -14,9 +14,9 @@ from pydantic.fields import FieldInfo
 
 from rashomon.faults.fault import Fault
 from rashomon.harness.cli.cluster import print_notice, running_cluster_option
-from rashomon.harness.clusters import detached_faults
-from rashomon.harness.clusters.controller_client import FaultSummary
-from rashomon.harness.clusters.detached_status import describe_evidence
+from rashomon.harness.clusters.detached import faults as detached_faults
+from rashomon.harness.clusters.detached.controller_client import FaultSummary
+from rashomon.harness.clusters.detached.status import describe_evidence
 from rashomon.harness.errors import EXIT_UNKNOWN, BadInput
 from rashomon.harness.fault_catalog import fault_class, fault_traits
 from rashomon.harness.history.values import visible

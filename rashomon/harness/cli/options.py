@@ -19,7 +19,7 @@ from rashomon.harness.errors import BadInput
 
 if TYPE_CHECKING:
     from rashomon.harness.explore.executor import RemoteExecutor
-    from rashomon.harness.spec import RunSpec
+    from rashomon.harness.spec.run import RunSpec
 
 RESULTS = Path("results")
 

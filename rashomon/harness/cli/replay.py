@@ -16,8 +16,8 @@ import click
 from rich.console import Console
 from rich.markup import escape
 
-from rashomon.harness.checkers.finding_lines import describe_kind, is_invariant
-from rashomon.harness.checkers.invariants import ReportedViolations
+from rashomon.harness.checkers.run.invariants import ReportedViolations
+from rashomon.harness.checkers.text.finding_lines import describe_kind, is_invariant
 from rashomon.harness.cli.case import exit_code, print_network, run_case
 from rashomon.harness.cli.ci_output import publish, run_fields, summarize_runs
 from rashomon.harness.cli.json_output import JsonFields, json_option, json_output
@@ -41,7 +41,7 @@ from rashomon.harness.runs.replay import check_replayable, compare_runs, describ
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.simulator.programs.clock_choice import keep_clock
 from rashomon.harness.sources import source_of
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 _LABEL_STYLE = {"same": "green", "differs": "red", "note": "yellow"}
 

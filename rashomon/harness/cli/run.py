@@ -35,7 +35,7 @@ from rashomon.harness.errors import (
 )
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.sources import source_of
-from rashomon.harness.spec import MAX_PROGRAM_REPLICAS, RunSpec
+from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS, RunSpec
 from rashomon.harness.systems.by_name import make_system
 
 

@@ -20,9 +20,9 @@ from rich.console import Console
 from rich.markup import escape
 from rich.text import Text
 
-from rashomon.harness.checkers.finding_lines import describe_kind, split_finding
-from rashomon.harness.checkers.finding_text import first_line
-from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
+from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
+from rashomon.harness.checkers.text.finding_lines import describe_kind, split_finding
+from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.cli.options import (
     MINUTES_UP_TO_A_WEEK,
     executor_and_jobs,

@@ -17,8 +17,8 @@ from rich.text import Text
 
 from rashomon.harness.campaign.case_names import SHRUNK
 from rashomon.harness.campaign.expectation import anomaly_name
-from rashomon.harness.checkers.finding_lines import describe_kind, is_invariant, split_finding
-from rashomon.harness.checkers.invariants import SIMULATION_CHECKERS
+from rashomon.harness.checkers.run.invariants import SIMULATION_CHECKERS
+from rashomon.harness.checkers.text.finding_lines import describe_kind, is_invariant, split_finding
 from rashomon.harness.cli.ci_output import publish, run_fields
 from rashomon.harness.cli.json_output import JsonFields, json_option, json_output
 from rashomon.harness.cli.options import (
@@ -49,7 +49,7 @@ from rashomon.harness.runs.directories import check_results_writable, make_run_d
 from rashomon.harness.runs.replay import check_replayable, read_spec
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.node.protocols import PROTOCOLS
 
 EXPLANATION_FILE = "story.txt"

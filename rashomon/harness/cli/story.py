@@ -11,7 +11,7 @@ from rashomon.harness.checkers.result import Finding
 from rashomon.harness.cli.terminal import print_indented
 from rashomon.harness.report.narration.point import CheckedCondition, CheckedPoint
 from rashomon.harness.report.narration.story import Story
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 MAX_STORIES = 2
 """The number of scenarios up to which `rashomon run` prints their whole stories without being asked."""

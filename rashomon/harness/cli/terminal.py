@@ -21,7 +21,7 @@ from rashomon.harness.cli.tables import WholeWordTable
 from rashomon.harness.history.values import visible
 
 if TYPE_CHECKING:
-    from rashomon.harness.checkers.finding_lines import FindingLines
+    from rashomon.harness.checkers.text.finding_lines import FindingLines
 
 VERDICT_STYLE = {"valid": "bold green", "violation": "bold red", "unknown": "bold yellow"}
 _LINE_EVERY_SECONDS = 5.0

@@ -8,9 +8,9 @@ from collections import Counter
 from rich.console import Console
 from rich.markup import escape
 
-from rashomon.harness.checkers.fault_evidence import FaultsChecker
-from rashomon.harness.checkers.finding_lines import split_finding
 from rashomon.harness.checkers.result import Finding
+from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
+from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.cli.story import print_explanation, print_point, print_story
 from rashomon.harness.cli.terminal import VERDICT_STYLE, counted, print_finding, print_indented
 from rashomon.harness.report.log_summary import warning_sentences

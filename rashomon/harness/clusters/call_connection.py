@@ -21,7 +21,7 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.harness.systems.builtin_replicas import python_path
 
 _SERVER = "rashomon.harness.call_server.server"
-_LAUNCHER = Path(__file__).with_name("programs") / "call_filter.py"
+_LAUNCHER = Path(__file__).with_name("executables") / "call_filter.py"
 _OLDEST_KERNEL = (5, 9)  # reports when the last process under a seccomp filter has ended
 _RESPONSE_SECONDS = 30.0
 _MAX_RESPONSE_BYTES = 1 << 18

@@ -18,10 +18,10 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError, ReplicaState
+from rashomon.harness.clusters.executables.inside import WEB_PROXY
 from rashomon.harness.clusters.guard import start_guard
 from rashomon.harness.clusters.ports import PortLease
 from rashomon.harness.clusters.process_ids import is_stopped
-from rashomon.harness.clusters.programs.inside import WEB_PROXY
 from rashomon.harness.clusters.records import ClusterRecord
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.builtin_replicas import python_path
@@ -45,7 +45,7 @@ class Children:
     """The child processes of one cluster, by name (such as `n1` or `proxy`). Each process writes to a log file with its
     name.
 
-    A "supervised" process runs under `programs/inside.py`, which pauses and stops it together with all its descendants.
+    A "supervised" process runs under `executables/inside.py`, which pauses and stops it together with all its descendants.
     The processes of a detached cluster can outlive the harness.
     """
 

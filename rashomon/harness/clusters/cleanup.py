@@ -75,7 +75,9 @@ def _repair_containers(record: ClusterRecord, run: str) -> str:
 
 
 def _clear_faults_by_hand(record: ClusterRecord, controller: str) -> str:
-    from rashomon.harness.clusters.controlled_containers import clear_faults  # the Docker SDK is slow to import
+    from rashomon.harness.clusters.detached.controlled_containers import (
+        clear_faults,  # the Docker SDK is slow to import
+    )
 
     try:
         done = clear_faults(record.facts)

@@ -1,6 +1,6 @@
 """Simulates a power loss for any program, by rolling its files back to their last synced state.
 
-On each start, `programs/inside.py` copies the replica's directory and runs the programs under `strace`. The trace
+On each start, `executables/inside.py` copies the replica's directory and runs the programs under `strace`. The trace
 directory (`record`) contains:
 
     synced/     the copy; everything that exists at startup counts as synced
@@ -32,7 +32,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.clusters.programs.inside import STRACE
+from rashomon.harness.clusters.executables.inside import STRACE
 from rashomon.harness.clusters.tracing.disk import birth_time, copy_content, have_same_content, regular_files
 from rashomon.harness.clusters.tracing.files import UNSEEN, File, FileChange, apply_changes
 from rashomon.harness.clusters.tracing.names import files_in

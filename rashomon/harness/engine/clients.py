@@ -9,7 +9,7 @@ from rashomon.harness.engine.ordering import StepOrder
 from rashomon.harness.engine.runtime import TaskRuntime
 from rashomon.harness.engine.scenario import scenario_clients
 from rashomon.harness.history.events import Event
-from rashomon.harness.spec import ClientsSpec, ScenarioSpec
+from rashomon.harness.spec.run import ClientsSpec, ScenarioSpec
 from rashomon.harness.workloads.client_process import (
     ClientContext,
     ClientProcess,

@@ -2,7 +2,7 @@
 
 A fault needs state that no single command could keep: the claims of overlapping faults, the command line that restarts a
 killed replica, the connection to the packet forwarder. The controller therefore holds the cluster's objects, and executes
-one request at a time. `rashomon.harness.clusters.controller_client` starts it and describes the messages.
+one request at a time. `rashomon.harness.clusters.detached.controller_client` starts it and describes the messages.
 
     cluster      the controller starts           it exits, and takes with it
     local        with `rashomon up`              the cluster, on `rashomon down`
@@ -25,8 +25,8 @@ from contextlib import AbstractContextManager, ExitStack, closing, suppress
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError, NetworkError
-from rashomon.harness.clusters.controlled import ControlledCluster, start_controlled
-from rashomon.harness.clusters.controller_client import (
+from rashomon.harness.clusters.detached.controlled import ControlledCluster, start_controlled
+from rashomon.harness.clusters.detached.controller_client import (
     SOCKET,
     STATE,
     FaultState,
@@ -141,7 +141,9 @@ def _open_cluster(request: Mapping[str, Any]) -> AbstractContextManager[Controll
     """Return the cluster that a start request describes. Without a system, that is the containers that are running."""
     if "system" in request:
         return start_controlled(request["kind"], request["replicas"], make_system(request["system"]))
-    from rashomon.harness.clusters.controlled_containers import control_containers  # the Docker SDK is slow to import
+    from rashomon.harness.clusters.detached.controlled_containers import (
+        control_containers,  # the Docker SDK is slow to import
+    )
 
     return control_containers()
 

@@ -7,7 +7,7 @@
   3. While an acknowledged write is missing, its key is read again on every replica. A lagging replica may still catch up,
      and a starting server may not have loaded its data yet.
 
-`rashomon.harness.checkers.final_reads` describes the events that step 3 records. New runs use the subclass in
+`rashomon.harness.checkers.run.final_reads` describes the events that step 3 records. New runs use the subclass in
 `recovery_evidence.py`. This class alone replays the runs that were stored without `verifies_recovery`.
 """
 
@@ -15,14 +15,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Hashable, Sequence
 
-from rashomon.harness.checkers.final_reads import FOUND_AGAIN, LAST_ROUND, REPEATING
-from rashomon.harness.checkers.liveness import UNREAD, observation
+from rashomon.harness.checkers.run.final_reads import FOUND_AGAIN, LAST_ROUND, REPEATING
+from rashomon.harness.checkers.run.liveness import UNREAD, observation
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.monitor import RunCluster
 from rashomon.harness.engine.runtime import History, Tick
 from rashomon.harness.history.events import HARNESS, NEMESIS, BadHistory, Event
 from rashomon.harness.history.values import canonical
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads.final_readers import FinalReadRound
 from rashomon.harness.workloads.workload import FinalOperation, Workload, keys_of
 from rashomon.node.machine import Operation

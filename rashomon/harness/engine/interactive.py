@@ -22,7 +22,7 @@ from rashomon.harness.engine.ordering import StepOrder
 from rashomon.harness.engine.phases import Phases
 from rashomon.harness.engine.runtime import Tasks
 from rashomon.harness.errors import RunFailed
-from rashomon.harness.spec import ScenarioSpec
+from rashomon.harness.spec.run import ScenarioSpec
 from rashomon.harness.workloads.client_process import ClientProcess, OutcomeCounts
 from rashomon.harness.workloads.manual_client import (
     BackgroundClient,

@@ -1,9 +1,9 @@
-"""Measures whether the machine keeps up with a real run. `rashomon.harness.checkers.machine_delays` reads the result."""
+"""Measures whether the machine keeps up with a real run. `rashomon.harness.checkers.run.machine_delays` reads the result."""
 
 from __future__ import annotations
 
-from rashomon.harness.checkers.downtime import Span
-from rashomon.harness.checkers.machine_delays import delays_event
+from rashomon.harness.checkers.run.downtime import Span
+from rashomon.harness.checkers.run.machine_delays import delays_event
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.workloads.client_process import Task, Wait
 

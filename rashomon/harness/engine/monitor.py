@@ -37,7 +37,7 @@ from typing import Any, Protocol
 from rashomon.faults.cluster import CLIENT, Cluster, ClusterError, Link, Ping
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.targets import latest_members
-from rashomon.harness.checkers.liveness import DIED, observation
+from rashomon.harness.checkers.run.liveness import DIED, observation
 from rashomon.harness.clusters.hosts.host import LogTimes
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.systems.death import Death

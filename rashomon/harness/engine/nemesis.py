@@ -31,7 +31,7 @@ from rashomon.harness.engine.injector import Cause, FaultAttempt, InjectionListe
 from rashomon.harness.engine.ordering import StepOrder
 from rashomon.harness.engine.runtime import History, Tasks
 from rashomon.harness.fault_catalog import fault_problem, make_fault
-from rashomon.harness.spec import FaultStream, NemesisSpec
+from rashomon.harness.spec.run import FaultStream, NemesisSpec
 from rashomon.harness.workloads.client_process import Task, Wait
 
 MAX_ACTIVE_FAULTS = 32

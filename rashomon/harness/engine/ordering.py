@@ -27,7 +27,7 @@ from typing import Any
 
 from rashomon.faults.cluster import Cluster
 from rashomon.harness.engine.monitor import role_of
-from rashomon.harness.spec import RunSpec, ScenarioStep
+from rashomon.harness.spec.run import RunSpec, ScenarioStep
 from rashomon.harness.workloads.client_process import Task, Wait
 
 MAX_ELECTION_SECONDS = 10.0

@@ -21,8 +21,8 @@ from functools import partial
 from typing import ClassVar, Protocol
 
 from rashomon.faults.fault import RunContext
-from rashomon.harness.checkers.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN, condition_event
-from rashomon.harness.checkers.liveness import PROGRESS, SILENT, STALLED, observation
+from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN, condition_event
+from rashomon.harness.checkers.run.liveness import PROGRESS, SILENT, STALLED, observation
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.final_reads import PatientFinalReads
 from rashomon.harness.engine.machine_watch import watch_machine
@@ -37,7 +37,7 @@ from rashomon.harness.engine.script_steps import ScriptSteps
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.history.events import FINAL_READS, WORK_OVER
 from rashomon.harness.history.operation_errors import ENDED, OperationError
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads.client_process import (
     Task,
 )

@@ -1,4 +1,4 @@
-"""Collects the evidence that a system has recovered, and records it for `rashomon.harness.checkers.conditions`.
+"""Collects the evidence that a system has recovered, and records it for `rashomon.harness.checkers.run.conditions`.
 
 `VerifiedFinalReads` adds these steps to the final reads of `final_reads.py`:
 
@@ -16,13 +16,17 @@ from contextlib import suppress
 from functools import cached_property
 from typing import Any
 
-from rashomon.harness.checkers.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, condition_event
-from rashomon.harness.checkers.final_reads import final_reads_begin
 from rashomon.harness.checkers.linearizable import Linearizable
-from rashomon.harness.checkers.liveness import destroys_data
-from rashomon.harness.checkers.missing_updates import MissingUpdate, find_missing_updates
 from rashomon.harness.checkers.models import MODELS
-from rashomon.harness.checkers.recovery_findings import describe_keys, missing_update_finding, unreadable_key_finding
+from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, condition_event
+from rashomon.harness.checkers.run.final_reads import final_reads_begin
+from rashomon.harness.checkers.run.liveness import destroys_data
+from rashomon.harness.checkers.run.missing_updates import MissingUpdate, find_missing_updates
+from rashomon.harness.checkers.run.recovery_findings import (
+    describe_keys,
+    missing_update_finding,
+    unreadable_key_finding,
+)
 from rashomon.harness.engine.final_reads import RETRY_PAUSE_SECONDS, PatientFinalReads
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operation_errors import OperationError

@@ -13,12 +13,12 @@ from contextlib import suppress
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.real_disks import real_disks_of
-from rashomon.harness.checkers.liveness import observation
-from rashomon.harness.checkers.requirements.recovery import REPLICAS_AWAITED
+from rashomon.harness.checkers.run.liveness import observation
+from rashomon.harness.checkers.run.requirements.recovery import REPLICAS_AWAITED
 from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.monitor import RunCluster, role_of
 from rashomon.harness.engine.runtime import History, Tick
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads.workload import FinalOperation, Workload
 
 _ROUND_SECONDS = 0.5

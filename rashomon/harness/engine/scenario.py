@@ -1,5 +1,5 @@
 """Runs scenarios, which list every operation and fault explicitly instead of generating them
-(`rashomon.harness.spec.ScenarioSpec`).
+(`rashomon.harness.spec.run.ScenarioSpec`).
 
 Shrinking a simulated run produces a scenario. A scenario can be replayed on real replicas, with the same operations and
 faults at the same times or in the same order (see `rashomon.harness.engine.ordering`). Individual messages cannot be
@@ -14,7 +14,7 @@ from typing import Any
 
 from rashomon.faults.schedule import PlannedInjection, plan_injections
 from rashomon.harness.engine.ordering import StepOrder
-from rashomon.harness.spec import RunSpec, ScenarioOperation, ScenarioSpec
+from rashomon.harness.spec.run import RunSpec, ScenarioOperation, ScenarioSpec
 from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, Task, Wait
 from rashomon.harness.workloads.pacing import client_of
 from rashomon.node.machine import Operation

@@ -13,7 +13,7 @@ from contextlib import closing
 
 from rashomon.faults.cluster import Cluster
 from rashomon.faults.scripts import scripts_of
-from rashomon.harness.checkers.liveness import SCRIPT_FAILED, UNREAD, observation
+from rashomon.harness.checkers.run.liveness import SCRIPT_FAILED, UNREAD, observation
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.runtime import History, TaskRuntime, Tick
 from rashomon.harness.errors import RunFailed

@@ -8,10 +8,7 @@ findings.
 The modules:
 
     exploration         hands seeds to worker processes (`executor`), collects findings, and decides when a case is done
-    generate_run        generates the run for a seed: faults, network, clients and cluster size
-    targeted_faults     generates faults that hit the leader, or that are triggered by a message or journal record
-    failovers           generates runs that depose the leaders of a program; `failover_plans` generates the sparse ones
-    option_values       chooses random values for options
+    generate/           generates the run for a seed: faults, network, clients, cluster size and options
     simulate_and_check  simulates a run and returns its findings; `coverage` counts what happened in the run
     save, summary       save a run that has a finding as an ordinary run directory, and write `explore.json`
     resume              finds the seeds that failed before, and the seed at which an exploration resumes

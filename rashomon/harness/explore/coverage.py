@@ -19,7 +19,7 @@ from collections import Counter
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import count_operations
 from rashomon.harness.simulator.run import SimulationResult
-from rashomon.harness.spec import RunSpec, SimulationSpec
+from rashomon.harness.spec.run import RunSpec, SimulationSpec
 
 _NETWORK_OPTIONS = (
     "lost",

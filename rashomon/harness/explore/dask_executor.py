@@ -45,7 +45,7 @@ from rashomon.harness.explore.executor import (
 )
 from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.sources import hash_command
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 CONNECT_SECONDS = 10.0
 WORKER_SECONDS = 60.0  # how long to wait for the first worker: some clusters start workers only when they are needed

@@ -32,7 +32,7 @@ from typing import ParamSpec, TypeVar
 from pebble import ProcessExpired, ProcessPool
 
 from rashomon.harness.errors import RashomonError, RunFailed
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 POLL_SECONDS = 0.2
 """How long to wait for results between two checks for an interrupt."""

@@ -19,8 +19,8 @@ from typing import Literal, NamedTuple
 from pebble import ProcessExpired
 
 from rashomon.harness.campaign.expectation import Expectation, anomaly_name
-from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.checkers.result import Verdict
+from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage
 from rashomon.harness.explore.executor import (
@@ -31,13 +31,13 @@ from rashomon.harness.explore.executor import (
     executor_or_local,
     is_call_timeout,
 )
-from rashomon.harness.explore.generate_run import generate_run
+from rashomon.harness.explore.generate.run import generate_run
 from rashomon.harness.explore.simulate_and_check import ExploredRun, FindingKind, explore_run
 from rashomon.harness.invariants.declaration import InvariantsBug
 from rashomon.harness.simulator.programs.mistakes import ProgramMistake
 from rashomon.harness.simulator.run import SimulationResult
 from rashomon.harness.simulator.world import ProtocolBug
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 RUN_TIMEOUT_SECONDS = 120.0  # real time; an ordinary run takes a tenth of a second
 PROGRAM_TIMEOUT_SECONDS = 600.0

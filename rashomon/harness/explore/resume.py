@@ -23,7 +23,7 @@ from rashomon.harness.explore.saved_searches import (
 )
 from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.sources import hash_command
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 MAX_REGRESSION_SEEDS = 20
 """For each case, this many of the most recently failed seeds are tried again."""

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from rashomon.harness.errors import RashomonError, RunFailed
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding
-from rashomon.harness.explore.generate_run import generate_run
+from rashomon.harness.explore.generate.run import generate_run
 from rashomon.harness.explore.simulate_and_check import FindingKind
 from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.run import NoProgress, run

@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 from pydantic import BaseModel, ValidationError
 
 from rashomon.harness.sources import source_of
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 Digests = dict[str, str]
 """The SHA-256 of everything that a search depends on, by file name. The campaign's settings are under `SETTINGS`."""

@@ -10,7 +10,7 @@ from concurrent.futures import Future, wait
 from rashomon.harness.engine.phases import ProgressDisplay, show_phase
 from rashomon.harness.explore.executor import POLL_SECONDS, RemoteExecutor, as_rashomon_error
 from rashomon.harness.simulator.run import SimulationResult, simulate
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 LIMIT_SECONDS = 86_400.0
 

@@ -11,18 +11,18 @@ from rashomon.harness.campaign.checks import check_options, make_checkers, run_c
 from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckerTraits, Limits
-from rashomon.harness.checkers.conditions import OPERATIONS_WORKED, TEST_SOUND, Conditions
-from rashomon.harness.checkers.fault_evidence import FaultsChecker
-from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.run.conditions import OPERATIONS_WORKED, TEST_SOUND, Conditions
+from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
+from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage, count_configuration, count_events
-from rashomon.harness.explore.generate_run import generate_run
+from rashomon.harness.explore.generate.run import generate_run
 from rashomon.harness.history.validate import validate
 from rashomon.harness.runs.real_time_checks import rule_out_crash, rule_out_delays
 from rashomon.harness.simulator.programs.mistakes import ProgramMistake
 from rashomon.harness.simulator.run import SimulationResult, simulate
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.node.registry import declared_traits
 
 _MEASUREMENTS = ("availability", "faults")

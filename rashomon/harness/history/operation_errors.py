@@ -81,7 +81,7 @@ class OperationError(NamedTuple):
     place: str = ""
     """The location in the client's source where the exception was raised, such as `client.py:14`. Empty if unknown."""
     is_mistake: bool = False
-    """Whether the exception is a bug in the client, according to the rules in `rashomon.harness.systems.programs.clients`."""
+    """Whether the exception is a bug in the client, according to the rules in `harness.systems.executables.clients`."""
     while_connecting: bool = False
     """Whether the error occurred while opening the connection, which means that the operation was never sent."""
 

@@ -11,8 +11,8 @@ from typing import Any
 
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.expectation import Expectation, anomaly_name
-from rashomon.harness.checkers.finding_text import first_line
 from rashomon.harness.checkers.result import Verdict, worst
+from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.errors import EXIT_AS_EXPECTED
 from rashomon.harness.explore.real.saved import STATE
 from rashomon.harness.explore.real.search import SearchState

@@ -12,7 +12,7 @@ from typing import Any
 from rashomon.harness.invariants.monitor import InvariantMonitor
 from rashomon.harness.invariants.observations import InvariantChecker
 from rashomon.harness.invariants.service import model_of
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.node.machine import Operation
 from rashomon.node.machines import MACHINES
 from rashomon.node.protocol import Outcome, Protocol, Request

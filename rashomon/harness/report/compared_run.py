@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from rashomon.harness.checkers.finding_text import first_line
+from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.report.compare_outcomes import ComparedOperation, read_completed_operations
 from rashomon.harness.report.headline import headline, read_causes, why_lost
 from rashomon.harness.report.narration.narrator import Fields, Line

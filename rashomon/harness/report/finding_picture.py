@@ -21,8 +21,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from itertools import count
 
-from rashomon.harness.checkers.finding_lines import FindingLines, split_finding
 from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.text.finding_lines import FindingLines, split_finding
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.fault_timeline import replica_order
 from rashomon.harness.report.operations import OUTCOME_NAMES, DisplayedOperation, operation_of_finding

@@ -16,9 +16,9 @@ from typing import Any
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.faults.traits import FaultTraits
-from rashomon.harness.checkers.conditions import Conditions
-from rashomon.harness.checkers.finding_lines import is_invariant
-from rashomon.harness.checkers.requirements.assessment import REQUIREMENTS
+from rashomon.harness.checkers.run.conditions import Conditions
+from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
+from rashomon.harness.checkers.text.finding_lines import is_invariant
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report.fault_timeline import RoleInterval, read_roles, replica_order

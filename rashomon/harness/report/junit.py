@@ -13,8 +13,8 @@ from pathlib import Path
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element, SubElement
 
-from rashomon.harness.checkers.finding_lines import split_finding
-from rashomon.harness.checkers.finding_text import first_line
+from rashomon.harness.checkers.text.finding_lines import split_finding
+from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.files import locked, write_atomically
 from rashomon.harness.report.summary import (
     describe_unexpected,

@@ -9,9 +9,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.checkers.client_advice import question_of_client
-from rashomon.harness.checkers.client_errors import ClientErrors
-from rashomon.harness.checkers.requirements.assessment import REQUIREMENTS
+from rashomon.harness.checkers.run.client_errors import ClientErrors
+from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
+from rashomon.harness.checkers.text.client_advice import question_of_client
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.history.operations import OperationCounts
 from rashomon.harness.report.fault_timeline import read_notes, replica_order

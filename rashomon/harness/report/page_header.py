@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from rashomon.harness.checkers.finding_lines import is_same_sentence
+from rashomon.harness.checkers.text.finding_lines import is_same_sentence
 from rashomon.harness.report.finding_picture import FindingView
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.page_tables import error_rows

@@ -11,7 +11,7 @@ from pydantic_core import PydanticUndefined, to_jsonable_python
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.text import as_sentences, format_options, name_with_options
 from rashomon.harness.run_result import RunResult
-from rashomon.harness.spec import Named
+from rashomon.harness.spec.run import Named
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import RENAMED, Registry

@@ -15,11 +15,11 @@ from types import NoneType, UnionType
 from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
 
 from rashomon.harness.campaign.expectation import anomalies_of
-from rashomon.harness.checkers.error_counts import ErrorCount
 from rashomon.harness.checkers.result import CheckResult, Finding, Omission, Verdict
+from rashomon.harness.checkers.run.error_counts import ErrorCount
 from rashomon.harness.report.text import as_dictionaries, as_dictionary, as_integer, as_list, as_number, value_text
 from rashomon.harness.run_result import CASE_FIELDS, RunResult
-from rashomon.harness.spec import Named
+from rashomon.harness.spec.run import Named
 
 VERDICTS: tuple[Verdict, ...] = get_args(Verdict)
 

@@ -15,8 +15,8 @@ from typing import Any
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
 
-from rashomon.harness.checkers.finding_lines import is_same_sentence
-from rashomon.harness.checkers.finding_text import first_line
+from rashomon.harness.checkers.text.finding_lines import is_same_sentence
+from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.history.values import visible
 from rashomon.harness.report import text
 from rashomon.harness.report.operations import OUTCOME_NAMES

@@ -6,9 +6,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Literal
 
-from rashomon.harness.checkers.finding_lines import is_same_sentence
-from rashomon.harness.checkers.finding_text import first_line
-from rashomon.harness.checkers.requirements.assessment import REQUIREMENTS
+from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
+from rashomon.harness.checkers.text.finding_lines import is_same_sentence
+from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.report.run_directory import read_results, read_spec
 from rashomon.harness.report.text import as_dictionaries, as_number, as_sentences, plain_text
 from rashomon.harness.run_result import RunResult, describe_disqualification

@@ -15,7 +15,7 @@ from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.campaign_junit import record_run
 from rashomon.harness.runs.directories import campaign_directory, check_results_writable
 from rashomon.harness.runs.run import run_quietly
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 
 class CampaignRunner:

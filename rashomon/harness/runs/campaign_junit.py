@@ -20,7 +20,7 @@ from rashomon.harness.report.job_summary import SUMMARY_FILE
 from rashomon.harness.report.junit import JUNIT_FILE, case_of_run, case_without_run, update_junit_file, write_junit_file
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.directories import campaign_directory
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.yaml_document import MAX_FILE_BYTES, read_document
 
 _log = logging.getLogger(__name__)

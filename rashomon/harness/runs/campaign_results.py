@@ -6,8 +6,8 @@ import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from rashomon.harness.checkers.finding_lines import split_finding
-from rashomon.harness.checkers.finding_text import render_bars
+from rashomon.harness.checkers.text.finding_lines import split_finding
+from rashomon.harness.checkers.text.finding_text import render_bars
 from rashomon.harness.errors import UnexpectedVerdict
 from rashomon.harness.history.values import visible
 from rashomon.harness.report.summary import describe_unexpected

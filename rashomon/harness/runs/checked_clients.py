@@ -8,7 +8,7 @@ from pathlib import Path
 from rashomon.harness.clusters.records import state_directory
 from rashomon.harness.files import write_atomically
 from rashomon.harness.sources import is_description_path, source_of
-from rashomon.harness.spec import Named
+from rashomon.harness.spec.run import Named
 
 PASSED = "checked-clients-4"
 """The name of the directory that holds an empty marker file for each client that passed the check.

@@ -13,10 +13,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from rashomon.harness.campaign.load import Overrides, load_campaign
-from rashomon.harness.checkers.client_advice import points_at_system, question_of_client
-from rashomon.harness.checkers.client_errors import ClientErrors
-from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS, Liveness
-from rashomon.harness.checkers.operation_evidence import MANY
+from rashomon.harness.checkers.run.client_errors import ClientErrors
+from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS, Liveness
+from rashomon.harness.checkers.run.operation_evidence import MANY
+from rashomon.harness.checkers.text.client_advice import points_at_system, question_of_client
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
     EXIT_BAD_INPUT,
@@ -32,7 +32,7 @@ from rashomon.harness.report.page import is_http
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.checked_clients import known_failure, mark_failed, mark_passed, marker_file
 from rashomon.harness.runs.run import run_quietly
-from rashomon.harness.spec import Named, RunSpec
+from rashomon.harness.spec.run import Named, RunSpec
 from rashomon.harness.systems.by_name import make_system
 
 _CAMPAIGN = Path(__file__).with_name("client_check.yaml")

@@ -17,11 +17,11 @@ import time
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import closing
 
-from rashomon.harness.checkers.client_observations import contacted_replicas, found_apart, repeated_reads
+from rashomon.harness.checkers.run.client_observations import contacted_replicas, found_apart, repeated_reads
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.history.events import Event
 from rashomon.harness.systems.client import Connections, RequestId
-from rashomon.harness.systems.programs.clients import PROBE_KEY
+from rashomon.harness.systems.executables.clients import PROBE_KEY
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 

@@ -15,7 +15,7 @@ from rashomon.harness.errors import RunFailed
 from rashomon.harness.runs.known_commands import remember_command, remember_scripts
 from rashomon.harness.runs.known_databases import remember_database
 from rashomon.harness.sources import files_of_system, source_of
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 _REFERENCED_FILE = re.compile(r"\$(?:HERE|\{HERE\})/([\w./-]+)")
 _MAX_COPIED_FILE_BYTES = 1_000_000

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from rashomon.harness.checkers.invariants import INVARIANTS_KEPT
+from rashomon.harness.checkers.run.invariants import INVARIANTS_KEPT
 from rashomon.harness.history.events import HARNESS, Event
 
 _KEYS = {

@@ -16,8 +16,8 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 
 from rashomon.faults.traits import NETWORK_CATEGORIES
-from rashomon.harness.checkers.availability import measure
-from rashomon.harness.checkers.fault_evidence import describe_failed_healings
+from rashomon.harness.checkers.run.availability import measure
+from rashomon.harness.checkers.run.fault_evidence import describe_failed_healings
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections

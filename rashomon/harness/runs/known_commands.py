@@ -13,7 +13,7 @@ from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 
 def remember_command(command: Sequence[str]) -> None:

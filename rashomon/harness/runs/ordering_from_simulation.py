@@ -17,7 +17,7 @@ from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.sources import source_of
-from rashomon.harness.spec import RunSpec, ScenarioSpec, ScenarioStep
+from rashomon.harness.spec.run import RunSpec, ScenarioSpec, ScenarioStep
 from rashomon.node.protocols import PROTOCOLS
 
 _SAMPLE_SECONDS = 0.005

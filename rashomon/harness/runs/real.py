@@ -13,9 +13,9 @@ from functools import partial
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.defaults import functions_of
-from rashomon.harness.checkers.client_observations import requests_sent, shared_state
-from rashomon.harness.checkers.invariants import BROKEN_INVARIANT, INVARIANTS_KEPT
-from rashomon.harness.checkers.liveness import STALL_IN_LOGS, observation
+from rashomon.harness.checkers.run.client_observations import requests_sent, shared_state
+from rashomon.harness.checkers.run.invariants import BROKEN_INVARIANT, INVARIANTS_KEPT
+from rashomon.harness.checkers.run.liveness import STALL_IN_LOGS, observation
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.disks.async_io import AsyncIoLimits
 from rashomon.harness.clusters.process_ids import allow_open_files
@@ -41,7 +41,7 @@ from rashomon.harness.runs.results import RunRecord
 from rashomon.harness.runs.sent_messages import write_sent_messages
 from rashomon.harness.runs.triggers import triggered_streams
 from rashomon.harness.runs.violation_watch import ViolationWatch
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads.client_process import Task

@@ -8,12 +8,12 @@ from contextlib import suppress
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckerTraits, Limits
-from rashomon.harness.checkers.liveness import CRASHED, NO_PROGRESS
+from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.simulator.event_loop import SECOND
 from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime, needs_virtual_time, with_clock
 from rashomon.harness.simulator.run import SimulationResult, simulate
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.registry import declared_traits
 

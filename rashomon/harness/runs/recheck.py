@@ -9,18 +9,18 @@ from pathlib import Path
 from rashomon.harness.campaign.checks import check_options, make_checkers, run_checkers
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker, Limits
-from rashomon.harness.checkers.client_errors import ClientErrors
-from rashomon.harness.checkers.conditions import Circumstances, Conditions, decide
 from rashomon.harness.checkers.consistency import Consistency
 from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.result import CheckResult
-from rashomon.harness.checkers.stored_outcome import stored_circumstances
+from rashomon.harness.checkers.run.client_errors import ClientErrors
+from rashomon.harness.checkers.run.conditions import Circumstances, Conditions, decide
+from rashomon.harness.checkers.run.stored_outcome import stored_circumstances
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory, Event, read_history
 from rashomon.harness.history.validate import validate
 from rashomon.harness.runs.earlier_formats import translate_event
 from rashomon.harness.runs.replay import read_spec_of_any_format, verify_custom_code
-from rashomon.harness.spec import FORMAT, RunSpec
+from rashomon.harness.spec.run import FORMAT, RunSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.workload import Workload
 from rashomon.node.registry import Registry, UnknownName, imported_class

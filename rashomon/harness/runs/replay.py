@@ -31,7 +31,7 @@ from rashomon.harness.runs.earlier_formats import ADDED_KEYS, translate_spec
 from rashomon.harness.runs.known_commands import is_unknown_command, unknown_script
 from rashomon.harness.runs.known_databases import is_unknown_database
 from rashomon.harness.sources import hash_command, source_of
-from rashomon.harness.spec import FORMAT, CodeFile, RunSpec
+from rashomon.harness.spec.run import FORMAT, CodeFile, RunSpec
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.workloads import make_workload
 from rashomon.harness.workloads.pacing import client_of

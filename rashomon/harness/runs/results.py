@@ -19,13 +19,13 @@ from typing import Any
 
 from rashomon.harness.campaign.checks import check_options, checker_names
 from rashomon.harness.campaign.expectation import Expectation, anomalies_of
-from rashomon.harness.checkers.availability import Availability
 from rashomon.harness.checkers.checker import run_checker
-from rashomon.harness.checkers.conditions import UNDECLARED_MODEL, Circumstances, decide
-from rashomon.harness.checkers.error_counts import ErrorCount, count_errors
-from rashomon.harness.checkers.liveness import Liveness
-from rashomon.harness.checkers.operation_evidence import has_declarations
 from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.run.availability import Availability
+from rashomon.harness.checkers.run.conditions import UNDECLARED_MODEL, Circumstances, decide
+from rashomon.harness.checkers.run.error_counts import ErrorCount, count_errors
+from rashomon.harness.checkers.run.liveness import Liveness
+from rashomon.harness.checkers.run.operation_evidence import has_declarations
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.files import write_atomically
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, Event, SavedHistory
@@ -36,7 +36,7 @@ from rashomon.harness.report.log_summary import new_warnings
 from rashomon.harness.run_result import Durations, FaultCounts, LogWarning, RunResult, SurvivingWrite
 from rashomon.harness.runs.checked_clients import has_passed
 from rashomon.harness.runs.evidence_summary import CRASH, LEADER, NETWORK, caveats, summarize_evidence
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
 
 _log = logging.getLogger(__name__)

@@ -51,7 +51,7 @@ from rashomon.harness.runs.programs import ProgramRun
 from rashomon.harness.runs.real import CreateCluster, MakePhases, Observe, RealRun, create_cluster
 from rashomon.harness.runs.results import RunRecord, write_results
 from rashomon.harness.runs.simulated import Simulate, SimulatedRun, simulate_here
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS, make_workload
 from rashomon.harness.workloads.workload import Workload
 from rashomon.harness.yaml_document import explain

@@ -15,7 +15,7 @@ from rashomon.harness.files import write_atomically
 from rashomon.harness.invariants.recorded_actions import action_lines
 from rashomon.harness.report.trace_file import SENT_MESSAGES_FILE
 from rashomon.harness.simulator.trace import MAX_STEPS, Step
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 
 def write_sent_messages(spec: RunSpec, directory: Path, began_ns: int) -> None:

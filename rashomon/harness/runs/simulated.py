@@ -12,7 +12,7 @@ from rashomon.harness.run_result import SurvivingWrite
 from rashomon.harness.runs.results import RunRecord
 from rashomon.harness.runs.surviving_write import find_surviving_write
 from rashomon.harness.simulator.run import SimulationResult, simulate, write_result, write_trace
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 _TRACE_AFTER_NS = 1_000_000_000  # how long the trace continues after the last event of interest
 

@@ -26,7 +26,7 @@ from rashomon.harness.report.persisted_write import stored_before_reply
 from rashomon.harness.report.text import value_text
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.simulator.trace import Step
-from rashomon.harness.spec import RunSpec, ScenarioFault
+from rashomon.harness.spec.run import RunSpec, ScenarioFault
 
 _MAX_REPLICAS = 7
 """Surviving writes are not explained for larger clusters, because each replica costs one more simulated run."""

@@ -20,7 +20,7 @@ from typing import Any, cast
 from rashomon.faults.cluster import Cluster, ClusterError
 from rashomon.faults.schedule import MIN_INJECTION_SECONDS, PlannedInjection, named_streams, subseed
 from rashomon.faults.targets import names_role
-from rashomon.harness.checkers.fault_evidence import never_triggered
+from rashomon.harness.checkers.run.fault_evidence import never_triggered
 from rashomon.harness.clusters.cluster import RealCluster
 from rashomon.harness.clusters.watches import DirectoryWatch, LogWatch
 from rashomon.harness.engine.injector import Cause
@@ -28,7 +28,7 @@ from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.report.log_lines import line_pattern, readable
-from rashomon.harness.spec import FaultStream, RunSpec
+from rashomon.harness.spec.run import FaultStream, RunSpec
 from rashomon.harness.systems.death import ANSI_COLOR
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.workloads.client_process import Task, Wait

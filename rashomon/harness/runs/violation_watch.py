@@ -10,11 +10,11 @@ from pathlib import Path
 from rashomon.harness.campaign.checks import check_options, checker_names, make_checkers, run_checkers
 from rashomon.harness.campaign.expectation import anomalies_of
 from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits
-from rashomon.harness.checkers.client_errors import ClientErrors
 from rashomon.harness.checkers.isolation.of_runs import Isolation
 from rashomon.harness.checkers.linearizable.checker import Linearizable
+from rashomon.harness.checkers.run.client_errors import ClientErrors
 from rashomon.harness.history.events import Event, SavedHistory
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 _PAUSE_SECONDS = 0.5
 _MAX_CHECKING_FRACTION = 0.2  # of the elapsed time; checking competes with the clients for the processor

@@ -63,7 +63,7 @@ from rashomon.faults.randomness import random_share_for, rng_for
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND, EventLoop
 from rashomon.harness.simulator.held_messages import MessageHolder, MessageInFlight
 from rashomon.harness.simulator.trace import Step, Trace
-from rashomon.harness.spec import SimulationSpec
+from rashomon.harness.spec.run import SimulationSpec
 from rashomon.node.codec import decode
 
 Delivery = Literal["lost", "on time", "late", "duplicated"]

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
-from rashomon.harness.checkers.liveness import observation
+from rashomon.harness.checkers.run.liveness import observation
 from rashomon.harness.history.events import HARNESS, Event, HistoryWriter
 from rashomon.harness.simulator.world import BaseWorld
 
@@ -39,7 +39,7 @@ class InMemoryHistory:
 
     def note_observation(self, f: str, text: str, replicas: Sequence[str] = (), **more: Any) -> None:
         """Append an event that only a simulation can observe, such as an invariant violation. See
-        `rashomon.harness.checkers.invariants`.
+        `rashomon.harness.checkers.run.invariants`.
         """
         self.append({**observation(f, text, replicas), **more})
 

@@ -23,8 +23,8 @@ from pathlib import Path
 from rashomon.faults.cluster import CLIENT, Condition, Mode
 from rashomon.faults.parallel import sequentially
 from rashomon.faults.randomness import rng_for
-from rashomon.harness.checkers.invariants import BROKEN_INVARIANT, INVARIANTS_KEPT
-from rashomon.harness.checkers.liveness import PROGRESS, STALLED, observation
+from rashomon.harness.checkers.run.invariants import BROKEN_INVARIANT, INVARIANTS_KEPT
+from rashomon.harness.checkers.run.liveness import PROGRESS, STALLED, observation
 from rashomon.harness.engine.monitor import SAMPLE_SECONDS
 from rashomon.harness.engine.phases import ProgressDisplay
 from rashomon.harness.errors import RashomonError, RunFailed
@@ -38,7 +38,7 @@ from rashomon.harness.simulator.simulation import OutputObserver, RunControls, S
 from rashomon.harness.simulator.simulation import SimulationResult as SimulationResult
 from rashomon.harness.simulator.trace import Step, Trace
 from rashomon.harness.simulator.world import ProtocolBug, World
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads.pacing import first_unused_process
 from rashomon.node.protocol import SERVER, SPARE
 from rashomon.node.protocol_checks import exception_in_user_code

@@ -21,7 +21,7 @@ from rashomon.harness.simulator.recording import InMemoryHistory
 from rashomon.harness.simulator.runtime import EventLoopStopped, SendOperation, SimulatedRuntime
 from rashomon.harness.simulator.trace import Step
 from rashomon.harness.simulator.triggers import Triggers
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import make_workload
 
 OutputObserver = Callable[[int, str, str, bytes], None]

@@ -3,7 +3,7 @@ time.
 
 A bug may need a fault between two specific messages, such as after one vote is sent and before the next is requested.
 Faults at random times rarely hit such a window. The run and its seed alone determine which events trigger a fault (see
-`rashomon.harness.spec.Trigger`). When the run is saved as a scenario, these faults are listed with their times, like
+`rashomon.harness.spec.run.Trigger`). When the run is saved as a scenario, these faults are listed with their times, like
 any other faults.
 """
 
@@ -14,7 +14,7 @@ from collections.abc import Iterator, Sequence
 
 from rashomon.faults.schedule import PlannedInjection, named_streams, subseed
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND
-from rashomon.harness.spec import FaultChoice, FaultStream, Trigger
+from rashomon.harness.spec.run import FaultChoice, FaultStream, Trigger
 
 
 class Triggers:

@@ -20,7 +20,7 @@ from rashomon.harness.invariants.service import model_of
 from rashomon.harness.simulator.event_loop import MAX_EVENTS, EventLoop
 from rashomon.harness.simulator.network import DeliveryOverrides, VirtualNetwork
 from rashomon.harness.simulator.trace import Trace
-from rashomon.harness.spec import RunSpec, SimulationSpec
+from rashomon.harness.spec.run import RunSpec, SimulationSpec
 from rashomon.node.bugs import with_bugs
 from rashomon.node.consistency import ConsistencyLevel
 from rashomon.node.machine import Machine, Operation
@@ -33,7 +33,7 @@ _TRIED_READS = (8, 64, 512)
 _LAST_CHANGES = 100
 
 OnReplicaEvent = Callable[[str, str, str, str], None]
-"""The type of a callback for trigger events. It takes the event (see `rashomon.harness.spec.Trigger`), the type of the
+"""The type of a callback for trigger events. It takes the event (see `rashomon.harness.spec.run.Trigger`), the type of the
 message or record, the replica and its peer.
 """
 

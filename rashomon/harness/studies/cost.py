@@ -28,7 +28,7 @@ from typing import Any, NamedTuple
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.history.operations import TRANSACTION, pair_events
 from rashomon.harness.simulator.run import SimulationResult, simulate
-from rashomon.harness.spec import (
+from rashomon.harness.spec.run import (
     ClientsSpec,
     Named,
     RunSpec,

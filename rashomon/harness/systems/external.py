@@ -2,7 +2,7 @@
 
 For example, `etcd.yaml`::
 
-    client: etcd_client.py:Etcd     # a class with one method per operation; see `programs/clients.py`
+    client: etcd_client.py:Etcd     # a class with one method per operation; see `executables/clients.py`
     leader_role: leader             # what the class's `role` method returns for the leader
     options: {serializable: false}  # options that a campaign can set, with their defaults
     run: |                          # a shell script, or a mapping of scripts if a replica has several programs
@@ -42,7 +42,7 @@ from rashomon.faults.cluster import CLIENT, ClusterError
 from rashomon.harness.checkers.isolation.settings import level_of_setting
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import PACKAGE_DIRECTORY
-from rashomon.harness.spec import RunSpec, assign_parts
+from rashomon.harness.spec.run import RunSpec, assign_parts
 from rashomon.harness.systems.client_class import ClientClass
 from rashomon.harness.systems.client_interface import ClientInterface
 from rashomon.harness.systems.description import (
@@ -59,7 +59,7 @@ from rashomon.harness.systems.upgrades import missing_program, problem_of_change
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import SPARE, Outcome
 
-_PROGRAMS = Path(__file__).with_name("programs")
+_EXECUTABLES = Path(__file__).with_name("executables")
 BUILTIN_SYSTEMS_DIRECTORY = PACKAGE_DIRECTORY / "systems"
 SQL_LEVELS = ("read uncommitted", "read committed", "repeatable read", "serializable")
 """The isolation levels of the SQL standard."""
@@ -68,7 +68,7 @@ _TRACING_SLOWDOWN = 4
 _IDLE = "while sleep 60; do :; done"
 """The shell script that a replica runs while it is not a member of the cluster."""
 _EXIT_NOT_FOUND = 127
-"""The exit code with which a shell, or `programs/inside.py`, reports that a program does not exist."""
+"""The exit code with which a shell, or `executables/inside.py`, reports that a program does not exist."""
 
 
 class ExternalSystem(System):
@@ -82,7 +82,7 @@ class ExternalSystem(System):
     """The result of parsing the client's source file, or None if the description uses `http` instead of a client class."""
 
     socket_path: Path | None = None
-    """The Unix socket on which `programs/clients.py` serves the workload's clients. Set when the cluster starts."""
+    """The Unix socket on which `executables/clients.py` serves the workload's clients. Set when the cluster starts."""
     status_socket_path: Path | None = None
     """The Unix socket of a second client process, which the harness uses for status requests. Faults never affect its
     links.
@@ -311,14 +311,14 @@ class ExternalSystem(System):
 
     @property
     def client_command(self) -> list[str]:
-        """The interpreter, the client class and its options as JSON, for starting `programs/clients.py`."""
+        """The interpreter, the client class and its options as JSON, for starting `executables/clients.py`."""
         options = self.options.model_dump()
         if http := self.description.http:
             if problem := self.problem_of_environment:
                 raise ClusterError(problem)
             return [
                 self._python,
-                f"{_PROGRAMS / 'http_operations.py'}:HttpOperations",
+                f"{_EXECUTABLES / 'http_operations.py'}:HttpOperations",
                 json.dumps({**http.model_dump(mode="json"), "options": options}),
             ]
         return [self._python, f"{self.path.parent / self.description.client}", json.dumps(options)]
@@ -328,7 +328,7 @@ class ExternalSystem(System):
         python, *arguments = self.client_command
 
         def start(member: str) -> Path:
-            command = [python, str(_PROGRAMS / "clients.py"), f"{member}.sock", *arguments]
+            command = [python, str(_EXECUTABLES / "clients.py"), f"{member}.sock", *arguments]
             try:
                 return run(member, command, {"REPLICAS": " ".join(replicas), **self.client_variables})
             except ProgramEnded as error:

@@ -29,7 +29,7 @@ _MAX_ERROR_LENGTH = 300
 
 
 class ExternalClient(Client):
-    """A proxy for one instance of the user's client class, which runs in a separate process (`programs/clients.py`)."""
+    """A proxy for one instance of the user's client class, which runs in a separate process (`executables/clients.py`)."""
 
     def __init__(self, path: Path, key_prefix: str = "", options: Mapping[str, Any] | None = None) -> None:
         """`options` are added to the options of the client class. Unlike those, they appear in no command line."""

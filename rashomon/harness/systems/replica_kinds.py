@@ -13,7 +13,7 @@ from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Fie
 
 from rashomon.faults.cluster import CLIENT, SPARE
 from rashomon.faults.targets import part_problem
-from rashomon.harness.spec import MAX_REPLICAS, RunSpec
+from rashomon.harness.spec.run import MAX_REPLICAS, RunSpec
 from rashomon.harness.yaml_document import validation_error
 from rashomon.node.protocol import SERVER
 from rashomon.node.registry import unknown_name

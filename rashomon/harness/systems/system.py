@@ -28,7 +28,7 @@ from pydantic import BaseModel, ConfigDict
 
 from rashomon.faults.cluster import ClockReading, ClusterError, Ping, WipeResult
 from rashomon.faults.traits import FaultTraits
-from rashomon.harness.spec import MAX_REPLICAS, RunSpec
+from rashomon.harness.spec.run import MAX_REPLICAS, RunSpec
 from rashomon.harness.systems.client import Client, Connect
 from rashomon.harness.systems.client_interface import ClientInterface
 from rashomon.harness.systems.place import Place as Place

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads.workload import Workload
 from rashomon.node.registry import Registry
 

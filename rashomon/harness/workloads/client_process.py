@@ -37,7 +37,7 @@ from rashomon.faults.randomness import rng_for
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operation_errors import is_connect_failure
 from rashomon.harness.history.operations import TRANSACTION
-from rashomon.harness.spec import ClientsSpec
+from rashomon.harness.spec.run import ClientsSpec
 from rashomon.harness.workloads.pacing import Pace, client_of, next_process
 from rashomon.harness.workloads.replica_activity import ReplicaActivity
 from rashomon.harness.workloads.workload import Memory, Workload, keys_of, written_keys

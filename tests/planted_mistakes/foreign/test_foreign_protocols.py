@@ -11,7 +11,7 @@ from rashomon.harness.campaign.load import load_campaign
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import run_checker
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 DIRECTORY = Path(__file__).parent
 CORRECT = {

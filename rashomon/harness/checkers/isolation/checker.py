@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.isolation.models import MODEL_OF
-from rashomon.harness.checkers.reading_notes import add_reading_notes, name_positions
 from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.text.reading_notes import add_reading_notes, name_positions
 from rashomon.harness.history.formats import HistoryReader
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 

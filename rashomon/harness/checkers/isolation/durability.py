@@ -20,7 +20,7 @@ from collections.abc import Hashable, Iterable, Sequence
 from itertools import takewhile
 from typing import Any, NamedTuple
 
-from rashomon.harness.checkers.final_reads import LAST_ROUND, client_bugs_by_key, final_reads_begin, harness_events
+from rashomon.harness.checkers.run.final_reads import LAST_ROUND, client_bugs_by_key, final_reads_begin, harness_events
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation, pair_events, precedes
 from rashomon.harness.history.values import canonical

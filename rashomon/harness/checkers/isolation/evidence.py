@@ -16,7 +16,7 @@ from rashomon.harness.checkers.isolation.transactions import (
     Flags,
     Numbers,
 )
-from rashomon.harness.checkers.operation_evidence import Attempts, OperationEvidence
+from rashomon.harness.checkers.run.operation_evidence import Attempts, OperationEvidence
 from rashomon.harness.history.values import show
 
 

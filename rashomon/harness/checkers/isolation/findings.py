@@ -6,7 +6,6 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from rashomon.harness.checkers.describe import round_times
 from rashomon.harness.checkers.isolation.cycles import CycleEdge
 from rashomon.harness.checkers.isolation.level_checker import LevelChecker
 from rashomon.harness.checkers.isolation.proofs import IsolationProof
@@ -19,6 +18,7 @@ from rashomon.harness.checkers.isolation.sentences import (
 )
 from rashomon.harness.checkers.isolation.transactions import FAIL, INFO, OK, TransactionHistory
 from rashomon.harness.checkers.result import Finding
+from rashomon.harness.checkers.text.describe import round_times
 
 NAME: Final = "isolation"
 OUTCOME_NAMES: Final = {OK: "ok", INFO: "info", FAIL: "fail"}

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from rashomon.harness.checkers.describe import seen
 from rashomon.harness.checkers.isolation.findings import make_finding
 from rashomon.harness.checkers.isolation.level_checker import LevelChecker
 from rashomon.harness.checkers.isolation.lost_writes import LostWrite
 from rashomon.harness.checkers.isolation.sentences import TransactionNames, show_key
 from rashomon.harness.checkers.isolation.transactions import NOWHERE
 from rashomon.harness.checkers.result import Finding
+from rashomon.harness.checkers.text.describe import seen
 
 LOST_WRITE: Final = "lost write"
 

@@ -10,7 +10,6 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.checkers.conditions import require_operations
 from rashomon.harness.checkers.isolation.evidence import transaction_evidence
 from rashomon.harness.checkers.isolation.findings import NAME, OUTCOME_NAMES, finding_from_proof
 from rashomon.harness.checkers.isolation.level_checker import LevelChecker, check_all_models
@@ -22,6 +21,7 @@ from rashomon.harness.checkers.isolation.summary import Levels, describe_count
 from rashomon.harness.checkers.isolation.transactions import TransactionHistory
 from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.result import NEEDS_WHOLE_HISTORY, CheckResult, Finding, Verdict
+from rashomon.harness.checkers.run.conditions import require_operations
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory
 from rashomon.harness.history.operations import describe_missing_processes

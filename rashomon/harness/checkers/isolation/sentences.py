@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from rashomon.harness.checkers.describe import seen as shorten
-from rashomon.harness.checkers.initial_value_hint import initial_value_hint
 from rashomon.harness.checkers.isolation.contradictions import ContradictingSteps
 from rashomon.harness.checkers.isolation.cycles import CycleEdge
 from rashomon.harness.checkers.isolation.models import RW, SESSION, TIME, WR, WW, Contradiction
@@ -20,6 +18,8 @@ from rashomon.harness.checkers.isolation.transactions import (
     WRITE,
     TransactionHistory,
 )
+from rashomon.harness.checkers.text.describe import seen as shorten
+from rashomon.harness.checkers.text.initial_value_hint import initial_value_hint
 from rashomon.harness.history.values import canonical, show
 
 _CONTRADICTIONS: Final[dict[Contradiction, tuple[str, ...]]] = {

@@ -22,7 +22,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from rashomon.harness.checkers.describe import seconds
+from rashomon.harness.checkers.text.describe import seconds
 from rashomon.harness.history.events import BadHistory
 from rashomon.harness.history.values import canonical, show
 

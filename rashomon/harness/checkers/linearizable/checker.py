@@ -10,8 +10,6 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
 from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits
-from rashomon.harness.checkers.describe import called, span, what
-from rashomon.harness.checkers.final_reads import final_reads_begin, were_cut_short
 from rashomon.harness.checkers.limits import Budget, Stopped, max_operations
 from rashomon.harness.checkers.linearizable.scheduler import (
     KeyPartition,
@@ -24,6 +22,8 @@ from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.rule_model import RuleModel, describe_missing_specification
 from rashomon.harness.checkers.models.traits import traits_of
 from rashomon.harness.checkers.result import CheckResult, Finding, RejectedOperation, sort_findings
+from rashomon.harness.checkers.run.final_reads import final_reads_begin, were_cut_short
+from rashomon.harness.checkers.text.describe import called, span, what
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, pair_events_in_parts
 from rashomon.harness.history.values import single_line

@@ -8,11 +8,11 @@ from decimal import Decimal
 from typing import Any
 
 from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.checkers.describe import returned, via, who
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel, operations_by_key
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.rule_checker import check_run_by_rules
+from rashomon.harness.checkers.text.describe import returned, via, who
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import NEVER, HistoryOperation, PairedOperations, end_of
 from rashomon.harness.history.values import describe_unexpected_value, show

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from rashomon.harness.checkers.describe import called, via, who
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.rule_checker import RuleChecker
+from rashomon.harness.checkers.text.describe import called, via, who
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 from rashomon.harness.history.values import canonical, show
 

@@ -23,9 +23,9 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, ClassVar
 
-from rashomon.harness.checkers.maelstrom_gaps import MaelstromGap
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.checkers.result import Finding, Omission
+from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 
 if TYPE_CHECKING:

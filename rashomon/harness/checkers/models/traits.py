@@ -37,7 +37,7 @@ class ModelTraits(NamedTuple):
     """The import path of the function that counts lost operations after the final reads. If None, losses are not counted."""
     missing_updates_rule: str | None = None
     """The import path of the function that finds the acknowledged writes that a replica lacks after healing. See
-    `rashomon.harness.checkers.missing_updates`.
+    `rashomon.harness.checkers.run.missing_updates`.
     """
     doubt_guess: str | None = None
     """The import path of a function `(record, limits)` that gives a second opinion on a violation when the model was

@@ -62,7 +62,7 @@ class Transactions(Model):
         "same list with the values that were read"
     }
     changes = observations = (TRANSACTION,)
-    traits = ModelTraits(missing_updates_rule="rashomon.harness.checkers.missing_updates:in_transactions")
+    traits = ModelTraits(missing_updates_rule="rashomon.harness.checkers.run.missing_updates:in_transactions")
 
     def initial(self) -> State:
         return StoreState({}, 0)

@@ -6,12 +6,12 @@ import json
 from collections import defaultdict
 from collections.abc import Hashable, Sequence
 
-from rashomon.harness.checkers.describe import returned, via, who
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.maelstrom_gaps import MaelstromGap
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.rule_checker import RuleChecker
+from rashomon.harness.checkers.text.describe import returned, via, who
+from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 from rashomon.harness.history.values import canonical, describe_unexpected_value, show
 

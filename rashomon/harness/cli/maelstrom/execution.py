@@ -25,7 +25,7 @@ from rashomon.harness.history.values import visible
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.runs.campaign_junit import record_load_error, starting
 from rashomon.harness.runs.directories import campaign_directory, check_results_writable
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.yaml_document import DocumentError
 
 CAMPAIGN_FILE = "campaign.yaml"

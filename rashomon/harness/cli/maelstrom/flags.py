@@ -17,7 +17,7 @@ from rashomon.harness.cli.maelstrom.nemesis import VARIANTS_BY_FAULT
 from rashomon.harness.cli.maelstrom.settings import ClientCount, MaelstromSettings
 from rashomon.harness.cli.options import results_option
 from rashomon.harness.errors import BadInput
-from rashomon.harness.spec import MAX_PROGRAM_REPLICAS
+from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS
 from rashomon.harness.systems.maelstrom.clients import CLIENTS
 from rashomon.harness.systems.maelstrom.topology import TOPOLOGIES
 from rashomon.node.registry import unknown_name

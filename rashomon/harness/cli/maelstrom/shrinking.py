@@ -21,7 +21,7 @@ from rashomon.harness.runs.replay import read_spec
 from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.simulator.event_loop import SECOND
 from rashomon.harness.simulator.programs.clock_choice import prefer_virtual_time
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 _LIGHT_REQUESTS = (100, 300, 1_000)
 """The sizes of the lighter runs that try to reproduce a violation, because every attempt to shrink a large run is slow."""

@@ -2,7 +2,7 @@
 
 If a run uses fewer replicas than the description lists, the remaining services run without faults. Each replica's
 network belongs to a separate container, so that the network survives when the replica is killed (see
-`programs/container_network.py`).
+`executables/container_network.py`).
 """
 
 from __future__ import annotations
@@ -41,10 +41,10 @@ _STOP_SECONDS = 10.0
 _CODE = PACKAGE_DIRECTORY.parent
 _PROGRAM = (
     f"import sys; sys.path.insert(0, {str(_CODE)!r}); "
-    "from rashomon.harness.clusters.programs.container_network import main; main()"
+    "from rashomon.harness.clusters.executables.container_network import main; main()"
 )
 PYTHON = [str(Path(sys.executable).resolve()), "-I", "-c", _PROGRAM]
-"""The command that runs `programs/container_network.py`, both on this machine and inside containers."""
+"""The command that runs `executables/container_network.py`, both on this machine and inside containers."""
 
 
 class Services(Host):

@@ -19,7 +19,7 @@ from typing import IO, Any
 from rashomon.faults.cluster import CLIENT, ClusterError, Link, ReplicaState
 from rashomon.faults.cluster_kinds import MAX_DOCKER_REPLICAS
 from rashomon.harness.clusters.children import HOST, READY_SECONDS
-from rashomon.harness.clusters.controller_client import stop_container_controller
+from rashomon.harness.clusters.detached.controller_client import stop_container_controller
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.engine import Container, Engine, save_log
 from rashomon.harness.clusters.hosts.host import Host, LogTimes

@@ -13,14 +13,14 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
-from rashomon.harness.clusters import failed_starts, replica_programs
+from rashomon.harness.clusters import failed_starts, replica_processes
 from rashomon.harness.clusters.call_connection import CallConnection
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.disks.local import LocalDisks
+from rashomon.harness.clusters.executables.inside import PREPARED_ELSEWHERE, PREPARING, WRITES_INTERCEPTED
+from rashomon.harness.clusters.executables.wire import ECHO_PORT
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.script_process import ScriptProcess
-from rashomon.harness.clusters.programs.inside import PREPARED_ELSEWHERE, PREPARING, WRITES_INTERCEPTED
-from rashomon.harness.clusters.programs.wire import ECHO_PORT
 from rashomon.harness.clusters.shifted_clocks import ShiftedClocks, why_no_clock_shifts
 from rashomon.harness.systems.death import last_output_of
 from rashomon.harness.systems.redact import copy_redacted, redact
@@ -119,17 +119,17 @@ class Processes(Host):
         if (child := self._running(replica)) is None:
             return False
         if self._enter is not None:
-            return replica_programs.request_shutdown(child.pid, number)
+            return replica_processes.request_shutdown(child.pid, number)
         child.send_signal(number)
         return True
 
     def command_lines(self, replica: str) -> list[str]:
         child = self._running(replica)
-        return [redact(line) for line in replica_programs.command_lines(child.pid)] if child and self._enter else []
+        return [redact(line) for line in replica_processes.command_lines(child.pid)] if child and self._enter else []
 
     def environment_of(self, replica: str) -> Mapping[str, str]:
         child = self._running(replica)
-        return replica_programs.environment_of(child.pid) if child else {}
+        return replica_processes.environment_of(child.pid) if child else {}
 
     def _running(self, replica: str) -> subprocess.Popen[bytes] | None:
         return None if self.state(replica) == "down" else self._children.get(replica)

@@ -12,9 +12,9 @@ from typing import Any
 from rashomon.faults.cluster import ClusterError, ReplicaState
 from rashomon.faults.proxy.address import split_address
 from rashomon.harness.clusters.children import Children
+from rashomon.harness.clusters.executables.forward import has_port
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.processes import copy_logs
-from rashomon.harness.clusters.programs.forward import has_port
 from rashomon.harness.systems.builtin_replicas import root_cause_message
 from rashomon.harness.systems.system import Place, System
 

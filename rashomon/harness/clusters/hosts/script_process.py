@@ -17,7 +17,7 @@ class ScriptProcess:
     """One execution of a script. Successive executions append to the same log."""
 
     def __init__(self, spawn: Callable[[], subprocess.Popen[bytes]], log: Path) -> None:
-        """Start the script. `spawn` must run it under `programs/inside.py`, with its output directed to `log`."""
+        """Start the script. `spawn` must run it under `executables/inside.py`, with its output directed to `log`."""
         self._log = log
         self._log_start = log.stat().st_size if log.exists() else 0
         self._process = spawn()

@@ -2,7 +2,7 @@
 containers.
 
     harness --- Unix socket --- clients.py [client]---+
-                                     n1's network ----+--- programs/container_network.py
+                                     n1's network ----+--- executables/container_network.py
                                      n2's network ----+
                                      ...
 """

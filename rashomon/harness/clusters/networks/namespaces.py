@@ -36,7 +36,7 @@ from rashomon.faults.cluster import (
 )
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.networks.network import ClusterNetwork
-from rashomon.harness.clusters.networks.wire_process import PROGRAMS_DIRECTORY, WireNetwork, inside_command
+from rashomon.harness.clusters.networks.wire_process import EXECUTABLES_DIRECTORY, WireNetwork, inside_command
 from rashomon.harness.systems.builtin_replicas import python_path
 from rashomon.harness.systems.client import Connect
 from rashomon.harness.systems.death import last_line
@@ -86,7 +86,7 @@ class Namespaces(ClusterNetwork):
             (directory / "nsswitch.conf").write_text("\n".join([*others, "hosts: files dns", ""]), "utf-8")
 
     def _wire_command(self, addresses: Mapping[str, str]) -> list[str]:
-        return [sys.executable, "-I", str(PROGRAMS_DIRECTORY / "wire.py"), json.dumps(addresses)]
+        return [sys.executable, "-I", str(EXECUTABLES_DIRECTORY / "wire.py"), json.dumps(addresses)]
 
     def _start_wire(self, addresses: Mapping[str, str], *options: str, files: Sequence[int] = ()) -> None:
         """Start `wire.py` with the given options, and let it inherit the file descriptors `files`."""
@@ -221,6 +221,6 @@ class NamespacesToRunning(Namespaces):
         ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with ours, theirs:
             super()._start_wire(addresses, *options, f"forwarder={ours.fileno()}", files=[*files, ours.fileno()])
-            module = "rashomon.harness.clusters.programs.forward"
+            module = "rashomon.harness.clusters.executables.forward"
             command = [sys.executable, "-m", module, json.dumps(self._real_addresses), str(theirs.fileno())]
             self._children.spawn(FORWARDER, command, {"PYTHONPATH": python_path()}, files=[theirs.fileno()])

@@ -21,10 +21,10 @@ from rashomon.faults.cluster import CLEAR, CLIENT, ClusterError, Condition, Link
 from rashomon.faults.proxy.address import split_address
 from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork, wait_for_server
 from rashomon.harness.clusters.children import HOST, READY_SECONDS, Children
+from rashomon.harness.clusters.executables.forward import has_port
+from rashomon.harness.clusters.executables.inside import WEB_PROXY
 from rashomon.harness.clusters.machine_load import describe_load, is_overloaded
 from rashomon.harness.clusters.networks.network import ClusterNetwork
-from rashomon.harness.clusters.programs.forward import has_port
-from rashomon.harness.clusters.programs.inside import WEB_PROXY
 from rashomon.harness.systems.builtin_replicas import python_path
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.external import ExternalSystem

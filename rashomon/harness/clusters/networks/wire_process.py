@@ -33,7 +33,7 @@ from rashomon.faults.cluster import (
 )
 from rashomon.harness.systems.death import last_line
 
-PROGRAMS_DIRECTORY = Path(__file__).parents[1] / "programs"
+EXECUTABLES_DIRECTORY = Path(__file__).parents[1] / "executables"
 """The directory that contains the programs `wire.py` and `inside.py`."""
 _CALL_SECONDS = 5.0
 
@@ -43,7 +43,7 @@ def why_no_namespaces() -> str | None:
     """Return why this machine cannot give replicas their own network namespaces, or None if it can."""
     if sys.platform != "linux":
         return "network namespaces need Linux"
-    command = [sys.executable, "-I", str(PROGRAMS_DIRECTORY / "wire.py"), json.dumps({"n1": "10.77.0.1"})]
+    command = [sys.executable, "-I", str(EXECUTABLES_DIRECTORY / "wire.py"), json.dumps({"n1": "10.77.0.1"})]
     pipe = subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as network:
         assert network.stdin and network.stdout and network.stderr
@@ -87,7 +87,7 @@ def inside_command(
         "record": str(record or ""),
         "interactive": interactive,
     }
-    return [sys.executable, "-I", str(PROGRAMS_DIRECTORY / "inside.py"), json.dumps(config)]
+    return [sys.executable, "-I", str(EXECUTABLES_DIRECTORY / "inside.py"), json.dumps(config)]
 
 
 class WireNetwork:

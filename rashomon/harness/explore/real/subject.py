@@ -17,7 +17,7 @@ from rashomon.harness.clusters.power import why_no_tracing
 from rashomon.harness.errors import BadInput, MissingAbility
 from rashomon.harness.explore.real.playbook import DEFAULT_FAULTS
 from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.spec import ExploreSpec, FaultChoice, FaultStream, RunSpec
+from rashomon.harness.spec.run import ExploreSpec, FaultChoice, FaultStream, RunSpec
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.yaml_document import DocumentError
 

@@ -20,7 +20,7 @@ from rashomon.harness.clusters.watches import DirectoryWatch, LogWatch
 from rashomon.harness.report.log_lines import readable
 from rashomon.harness.runs.triggers import contains
 from rashomon.harness.systems.death import ANSI_COLOR
-from rashomon.harness.systems.programs.clients import PROBE_KEY
+from rashomon.harness.systems.executables.clients import PROBE_KEY
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.workloads.client_process import Task, Wait
 

@@ -7,15 +7,15 @@ from dataclasses import dataclass
 from typing import Any
 
 from rashomon.harness.errors import BadInput, RunFailed
-from rashomon.harness.explore.generate_run import generate_run
+from rashomon.harness.explore.generate.run import generate_run
+from rashomon.harness.explore.generate.targeted_faults import without_fault
 from rashomon.harness.explore.selftest.cases import focus_faults
 from rashomon.harness.explore.shrink.shrink import shrink
 from rashomon.harness.explore.shrink.size import RunSize
 from rashomon.harness.explore.shrink.to_scenario import as_scenario
 from rashomon.harness.explore.simulate_and_check import FindingKind, check_run, findings_of, has_finding
-from rashomon.harness.explore.targeted_faults import without_fault
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec import RunSpec, ScenarioSpec, SimulationSpec
+from rashomon.harness.spec.run import RunSpec, ScenarioSpec, SimulationSpec
 
 MAX_OTHER_RUNS = 30  # how many of the following seeds are tried if the run itself cannot be shrunk
 

@@ -16,7 +16,7 @@ from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import Overrides, load_campaign
 from rashomon.harness.errors import BadInput
 from rashomon.harness.fault_catalog import builtin_faults
-from rashomon.harness.spec import ExploreSpec, FaultChoice, NemesisSpec, RunSpec
+from rashomon.harness.spec.run import ExploreSpec, FaultChoice, NemesisSpec, RunSpec
 from rashomon.node.bugs import Bug, bugs_of
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
 from rashomon.node.registry import UnknownName, unknown_name

@@ -19,7 +19,7 @@ from rashomon.harness.explore.exploration import (
 from rashomon.harness.explore.selftest.attribution import Attribution, attribute_finding
 from rashomon.harness.explore.selftest.cases import Case, focus_faults
 from rashomon.harness.explore.simulate_and_check import ExploredRun, explore_run
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 HARMLESS_SHARE = 0.1  # the fraction of the budget's runs that is spent on each harmless seeded bug
 # The real-time limit for determining which faults one finding needs, not counting the time for shrinking. After a

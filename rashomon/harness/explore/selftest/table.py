@@ -18,9 +18,9 @@ from typing import Any, NamedTuple
 from pydantic import TypeAdapter, ValidationError
 from pydantic.dataclasses import dataclass as checked_dataclass
 
-from rashomon.harness.checkers.finding_text import first_line
-from rashomon.harness.checkers.invariants import ReportedViolations
 from rashomon.harness.checkers.result import Verdict
+from rashomon.harness.checkers.run.invariants import ReportedViolations
+from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
     EXIT_INTERRUPTED,

@@ -13,7 +13,7 @@ from rashomon.harness.explore.shrink.scenario_edits import (
 )
 from rashomon.harness.explore.shrink.size import Progress, RunSize
 from rashomon.harness.explore.simulate_and_check import RunFinding, findings_of
-from rashomon.harness.spec import RunSpec, ScenarioSpec
+from rashomon.harness.spec.run import RunSpec, ScenarioSpec
 
 
 class BudgetUsedUp(Exception):

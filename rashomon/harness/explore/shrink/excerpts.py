@@ -15,7 +15,7 @@ from typing import Any
 
 from rashomon.harness.explore.shrink.scenario_edits import change_times, likely_operations, sent_seconds
 from rashomon.harness.explore.simulate_and_check import RunFinding
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.workloads import WORKLOADS
 
 _FAULT_COUNTS = (1, 1, 1, 2, 2, 3, 4)

@@ -46,7 +46,7 @@ from rashomon.harness.explore.shrink.variations import (
 )
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec import ClientsSpec, ScenarioFault, ScenarioSpec, SimulationSpec
+from rashomon.harness.spec.run import ClientsSpec, ScenarioFault, ScenarioSpec, SimulationSpec
 from rashomon.harness.workloads import WORKLOADS
 
 _PATIENCE = 6  # the number of consecutive failures after which a coarse pass over a program's run is postponed

@@ -11,17 +11,17 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from itertools import count
 
-from rashomon.harness.explore.failover_plans import with_failover_plan
-from rashomon.harness.explore.generate_run import MIN_REPLICAS
-from rashomon.harness.explore.programs import learn_from_trial
+from rashomon.harness.explore.generate.failover_plans import with_failover_plan
+from rashomon.harness.explore.generate.programs import learn_from_trial
+from rashomon.harness.explore.generate.run import MIN_REPLICAS
 from rashomon.harness.explore.shrink.attempts import BudgetUsedUp
 from rashomon.harness.explore.shrink.budget import ShrinkBudget
 from rashomon.harness.explore.shrink.size import MAX_PROGRAM_STEPS
 from rashomon.harness.explore.simulate_and_check import RunFinding, same_finding
-from rashomon.harness.failover_spec import FailoverPlan, FaultStep, HoldStep, PlanStep, RequestStep
 from rashomon.harness.fault_catalog import fault_traits
 from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime
-from rashomon.harness.spec import FaultChoice, RunSpec, SimulationSpec
+from rashomon.harness.spec.failover import FailoverPlan, FaultStep, HoldStep, PlanStep, RequestStep
+from rashomon.harness.spec.run import FaultChoice, RunSpec, SimulationSpec
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.harness.workloads.workload import keys_of
 

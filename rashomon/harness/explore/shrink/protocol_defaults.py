@@ -8,7 +8,7 @@ from operator import mul
 from typing import Any
 
 from rashomon.harness.explore.shrink.scenario_edits import change_times
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
 
 

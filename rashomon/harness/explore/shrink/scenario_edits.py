@@ -17,7 +17,7 @@ from typing import Any
 
 from rashomon.harness.explore.shrink.ddmin import Item, minimize
 from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.spec import RunSpec, ScenarioFault, ScenarioOperation, ScenarioSpec
+from rashomon.harness.spec.run import RunSpec, ScenarioFault, ScenarioOperation, ScenarioSpec
 from rashomon.harness.workloads.workload import keys_of
 from rashomon.node.machine import Operation
 

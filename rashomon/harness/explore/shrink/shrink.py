@@ -38,7 +38,7 @@ from rashomon.harness.explore.simulate_and_check import (
     simulate_and_check,
 )
 from rashomon.harness.simulator.run import SimulationResult, simulate
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 # The fractions of the budget at which the search changes strategy; see `_ShrinkSearch.run`.
 _END_OF_ORIGINAL_RUN = 0.4

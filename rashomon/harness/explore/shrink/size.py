@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from rashomon.harness.spec import RunSpec, ScenarioSpec
+from rashomon.harness.spec.run import RunSpec, ScenarioSpec
 
 # A run of at most this size can be read step by step.
 MAX_SMALL_OPERATIONS = 12

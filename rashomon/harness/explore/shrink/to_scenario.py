@@ -14,15 +14,15 @@ from typing import Any
 
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckerTraits
-from rashomon.harness.checkers.conditions import Conditions
-from rashomon.harness.checkers.final_reads import LAST_ROUND, final_reads_begin, harness_events
+from rashomon.harness.checkers.run.conditions import Conditions
+from rashomon.harness.checkers.run.final_reads import LAST_ROUND, final_reads_begin, harness_events
 from rashomon.harness.explore.simulate_and_check import FindingKind
 from rashomon.harness.fault_catalog import FAULTS, fault_traits
 from rashomon.harness.history.events import FINAL_READS, Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.simulator.run import SimulationResult
 from rashomon.harness.simulator.trace import Step
-from rashomon.harness.spec import (
+from rashomon.harness.spec.run import (
     MAX_SCENARIO_OPERATIONS,
     NemesisSpec,
     RunSpec,

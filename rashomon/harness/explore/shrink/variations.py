@@ -14,8 +14,8 @@ from typing import TypeVar
 
 from rashomon.faults.schedule import MIN_INJECTION_SECONDS, subseed
 from rashomon.harness.campaign.case_names import without_seed
-from rashomon.harness.explore.generate_run import MIN_REPLICAS
-from rashomon.harness.spec import (
+from rashomon.harness.explore.generate.run import MIN_REPLICAS
+from rashomon.harness.spec.run import (
     FaultChoice,
     FaultStream,
     Named,

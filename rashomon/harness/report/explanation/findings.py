@@ -6,8 +6,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from functools import cached_property
 
-from rashomon.harness.checkers.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.result import CheckResult, Finding, MessageExplanation
+from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import find_injections
 from rashomon.harness.history.operations import HistoryOperation, pair_events

@@ -11,8 +11,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from rashomon.harness.checkers.finding_lines import split_finding
 from rashomon.harness.checkers.result import Finding
+from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.faults import RecordedInjection
@@ -24,7 +24,7 @@ from rashomon.harness.report.narration.relevance import (
     is_send_between_replicas,
     without_start_logs,
 )
-from rashomon.harness.spec import ScenarioSpec
+from rashomon.harness.spec.run import ScenarioSpec
 
 _MAX_FINDINGS = 3
 _PROCESS_STATES = {"kill": "down", "die": "down", "wipe": "down", "start": "up", "pause": "paused", "resume": "up"}

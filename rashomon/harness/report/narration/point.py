@@ -1,4 +1,4 @@
-"""Checks whether a run showed the point of its scenario (see `rashomon.harness.point_spec`).
+"""Checks whether a run showed the point of its scenario (see `rashomon.harness.spec.point`).
 
 A condition that the run's files cannot decide counts as not met. For example, only the simulator records every
 message, so only a simulated run can show that no message was sent.
@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from rashomon.harness.history.values import canonical
-from rashomon.harness.point_spec import ANY_MESSAGE, ForbiddenEvent, PointCondition, PointSpec, RequiredEvent
 from rashomon.harness.report.narration.events import StoryEvent
 from rashomon.harness.report.text import format_time, plain_text
+from rashomon.harness.spec.point import ANY_MESSAGE, ForbiddenEvent, PointCondition, PointSpec, RequiredEvent
 from rashomon.node.protocol import Protocol
 
 _LOST = ("lost", "receiver down")

@@ -20,7 +20,7 @@ from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.campaign.checks import expected_operations
 from rashomon.harness.checkers.checker import CheckOptions, run_checker
 from rashomon.harness.checkers.result import Finding
-from rashomon.harness.checkers.scenario import ScenarioChecker
+from rashomon.harness.checkers.run.scenario import ScenarioChecker
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.report.fault_timeline import replica_order
 from rashomon.harness.report.log_lines import read_log_lines
@@ -52,7 +52,7 @@ from rashomon.harness.report.trace_file import (
     find_protocol,
     read_step_file,
 )
-from rashomon.harness.spec import ScenarioSpec, assign_parts
+from rashomon.harness.spec.run import ScenarioSpec, assign_parts
 from rashomon.harness.systems.maelstrom.services import SERVICE_NAMES
 
 MAX_LINES = 70

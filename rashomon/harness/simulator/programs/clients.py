@@ -17,7 +17,7 @@ from rashomon.harness.simulator.programs.messages import decode_body, encode_jso
 from rashomon.harness.simulator.programs.node import Node
 from rashomon.harness.simulator.programs.router import HOP_NS, Router
 from rashomon.harness.simulator.world import BaseWorld
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.maelstrom.clients import CLIENTS
 from rashomon.harness.systems.maelstrom.clients.client import TIMEOUT, Body, MaelstromClient, MalformedResponse
 from rashomon.harness.systems.maelstrom.system import MaelstromOptions

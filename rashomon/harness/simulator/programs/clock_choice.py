@@ -11,7 +11,7 @@ from typing import Literal
 
 from rashomon.harness.errors import MissingAbility
 from rashomon.harness.fault_catalog import fault_traits
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 
 ClockName = Literal["virtual", "real"]
 

@@ -16,7 +16,7 @@ from rashomon.harness.simulator.programs.mistakes import ProgramMistake
 from rashomon.harness.simulator.programs.node import Node
 from rashomon.harness.simulator.programs.router import Router
 from rashomon.harness.simulator.world import BaseWorld
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.death import Death
 from rashomon.harness.systems.maelstrom.system import MaelstromOptions
 

@@ -16,7 +16,7 @@ from rashomon.harness.node_processes.process import Launch, NodeProcess, Virtual
 from rashomon.harness.node_processes.real_time import RealTimeProcess
 from rashomon.harness.simulator.event_loop import MILLISECOND, EventLoop
 from rashomon.harness.simulator.programs.paced_loop import PacedLoop
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.builtin_replicas import python_path
 from rashomon.harness.virtual_time.affinity import on_one_cpu
 from rashomon.harness.virtual_time.environment import repeatable_environment

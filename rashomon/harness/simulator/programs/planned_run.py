@@ -10,7 +10,10 @@ from rashomon.harness.engine.clients import Clients
 from rashomon.harness.engine.ordering import StepOrder
 from rashomon.harness.engine.phases import Phases, show_phase
 from rashomon.harness.engine.runtime import Tasks
-from rashomon.harness.failover_spec import (
+from rashomon.harness.simulator.event_loop import SECOND
+from rashomon.harness.simulator.programs.elections import ElectionObserver
+from rashomon.harness.simulator.world import BaseWorld
+from rashomon.harness.spec.failover import (
     AwaitedEvent,
     FailoverPlan,
     FaultStep,
@@ -19,10 +22,7 @@ from rashomon.harness.failover_spec import (
     RequestStep,
     WaitStep,
 )
-from rashomon.harness.simulator.event_loop import SECOND
-from rashomon.harness.simulator.programs.elections import ElectionObserver
-from rashomon.harness.simulator.world import BaseWorld
-from rashomon.harness.spec import ScenarioSpec
+from rashomon.harness.spec.run import ScenarioSpec
 from rashomon.harness.workloads.client_process import ClientProcess, Task
 from rashomon.node.machine import Operation
 

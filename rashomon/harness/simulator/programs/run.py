@@ -6,7 +6,7 @@ from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
 
-from rashomon.harness.checkers.liveness import DIED, observation
+from rashomon.harness.checkers.run.liveness import DIED, observation
 from rashomon.harness.engine.phases import Phases
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.node_processes.process import VirtualTimeUnavailable
@@ -22,7 +22,7 @@ from rashomon.harness.simulator.recording import InMemoryHistory, WrittenHistory
 from rashomon.harness.simulator.simulation import RunControls, Simulation, SimulationResult
 from rashomon.harness.simulator.trace import CompactTrace
 from rashomon.harness.simulator.world import BaseWorld
-from rashomon.harness.spec import RunSpec
+from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.death import error_signature, last_line
 
 _WATCH_NS = 100 * MILLISECOND

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from rashomon.harness.spec import Named
+from rashomon.harness.spec.run import Named
 from rashomon.harness.studies.availability.failures import Episode, Failures
 from rashomon.harness.studies.availability.outages import (
     CAUSES,

@@ -27,7 +27,7 @@ from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.simulator.cluster import SimulatedCluster
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND, TooManyEvents
 from rashomon.harness.simulator.world import World
-from rashomon.harness.spec import Named, RunSpec, SimulationSpec, SystemSpec
+from rashomon.harness.spec.run import Named, RunSpec, SimulationSpec, SystemSpec
 from rashomon.harness.studies.availability.failures import Failures, Span
 from rashomon.node.machine import Operation
 from rashomon.node.machines import MACHINES

@@ -10,7 +10,7 @@ from pydantic import BeforeValidator, Field, field_validator
 
 from rashomon.faults.traits import FaultTraits
 from rashomon.harness.errors import BadInput
-from rashomon.harness.spec import MAX_PROGRAM_REPLICAS, RunSpec
+from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS, RunSpec
 from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.maelstrom.clients import CLIENTS
 from rashomon.harness.systems.maelstrom.program import program_problem

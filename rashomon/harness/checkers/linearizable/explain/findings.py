@@ -10,7 +10,6 @@ from dataclasses import dataclass
 from itertools import islice
 
 from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.checkers.describe import did, seconds
 from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.linearizable.decision import PartitionResult
 from rashomon.harness.checkers.linearizable.explain.counterexample import Counterexample, find_counterexamples
@@ -24,6 +23,7 @@ from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.user_model import GuardedModel, guard_model, limit_guarded_model
 from rashomon.harness.checkers.result import Finding, sort_findings
+from rashomon.harness.checkers.text.describe import did, seconds
 from rashomon.harness.history.gc_pause import garbage_collection_paused
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Any, NamedTuple
 
-from rashomon.harness.checkers.final_reads import final_reads_begin
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.traits import load_part, traits_of
+from rashomon.harness.checkers.run.final_reads import final_reads_begin
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import HistoryOperation, end_of, pair_events
 from rashomon.harness.history.values import canonical, single_line

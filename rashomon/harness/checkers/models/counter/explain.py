@@ -14,12 +14,12 @@ import math
 from collections.abc import Collection, Hashable, Sequence
 from itertools import combinations
 
-from rashomon.harness.checkers.describe import called, did, via, what, who
 from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.sentences.failed_operation import find_explaining
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.wording import fact, format_finding, timeline
+from rashomon.harness.checkers.text.describe import called, did, via, what, who
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import show
 

@@ -28,7 +28,7 @@ class Counter(Model):
         algorithms="rashomon.harness.checkers.models.counter.algorithms:CounterAlgorithms",
         explainer="rashomon.harness.checkers.models.counter.explain:CounterExplainer",
         lost_operations_rule="rashomon.harness.checkers.models.counter.lost:count_lost",
-        missing_updates_rule="rashomon.harness.checkers.missing_updates:in_collections",
+        missing_updates_rule="rashomon.harness.checkers.run.missing_updates:in_collections",
     )
 
     def initial(self) -> State:

@@ -8,9 +8,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from rashomon.harness.checkers.describe import called, did, returned, via, who
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.maelstrom_gaps import MaelstromGap
 from rashomon.harness.checkers.models.counter.model import Counter as LinearizableCounter
 from rashomon.harness.checkers.models.eventual_counter.sums import SubsetSums
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS
@@ -25,6 +23,8 @@ from rashomon.harness.checkers.models.shared.convergence import (
 )
 from rashomon.harness.checkers.result import CheckResult, Finding, Omission
 from rashomon.harness.checkers.rule_checker import RuleChecker
+from rashomon.harness.checkers.text.describe import called, did, returned, via, who
+from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, precedes
 
 _MAX_SHOWN_ADDS = 6

@@ -8,9 +8,7 @@ from dataclasses import replace
 from itertools import islice
 
 from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.checkers.describe import called, returned, via, who
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.maelstrom_gaps import MaelstromGap
 from rashomon.harness.checkers.models.eventual_set.elements import Element, Elements, follow_elements
 from rashomon.harness.checkers.models.eventual_set.stability import Stability, measure_stability
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS
@@ -27,6 +25,8 @@ from rashomon.harness.checkers.models.shared.repeated_elements import describe_r
 from rashomon.harness.checkers.models.shared.wording import acknowledged, fact, failed_write_seen, invoked
 from rashomon.harness.checkers.result import CheckResult, Finding, Omission
 from rashomon.harness.checkers.rule_checker import RuleChecker, check_run_by_rules
+from rashomon.harness.checkers.text.describe import called, returned, via, who
+from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 from rashomon.harness.history.values import canonical, describe_unexpected_value, show

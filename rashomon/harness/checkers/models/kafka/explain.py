@@ -7,12 +7,12 @@ from collections.abc import Hashable, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from rashomon.harness.checkers.describe import doubt_failures
-from rashomon.harness.checkers.maelstrom_gaps import MaelstromGap
 from rashomon.harness.checkers.models.kafka.steps import POLL_ALL, AssignStep, PollStep, SendStep
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel
 from rashomon.harness.checkers.models.shared.wording import action
 from rashomon.harness.checkers.result import Finding
+from rashomon.harness.checkers.text.describe import doubt_failures
+from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.final_reads import final_reads_begin, were_cut_short
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.models.kafka.steps import POLL_ALL, Malformed, PollStep, all_steps, steps_of
 from rashomon.harness.checkers.models.rule_model import RuleModel
 from rashomon.harness.checkers.models.traits import ModelTraits
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.rule_checker import RuleChecker, check_run_by_rules
+from rashomon.harness.checkers.run.final_reads import final_reads_begin, were_cut_short
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 
@@ -40,7 +40,7 @@ class Kafka(RuleModel):
     }
     changes = ("send", "txn")
     observations = ("poll", "poll_all", "txn")
-    traits = ModelTraits(missing_updates_rule="rashomon.harness.checkers.missing_updates:in_message_logs")
+    traits = ModelTraits(missing_updates_rule="rashomon.harness.checkers.run.missing_updates:in_message_logs")
     final_polls_are_complete = True
     """False if the run ended while it was still waiting for missing messages."""
 

@@ -11,7 +11,6 @@ from typing import Any
 from msgspec.structs import replace
 
 from rashomon.harness.checkers.anomalies import Anomaly
-from rashomon.harness.checkers.describe import did, what
 from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
 from rashomon.harness.checkers.linearizable.explain.core import Core, find_core
@@ -35,6 +34,7 @@ from rashomon.harness.checkers.models.shared.wording import (
     invoked,
     timeline,
 )
+from rashomon.harness.checkers.text.describe import did, what
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 

@@ -11,7 +11,6 @@ from itertools import permutations
 from msgspec.structs import replace
 
 from rashomon.harness.checkers.anomalies import Anomaly
-from rashomon.harness.checkers.describe import REENTRANT_LOCK, called, via, what, who
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable.decide import decide
 from rashomon.harness.checkers.linearizable.explain.core import Core, find_core, is_contradiction
@@ -22,6 +21,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.violation import E
 from rashomon.harness.checkers.models.lock.model import holder_of
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.wording import format_finding, timeline
+from rashomon.harness.checkers.text.describe import REENTRANT_LOCK, called, via, what, who
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 

@@ -7,7 +7,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from rashomon.harness.checkers.anomalies import Anomaly
-from rashomon.harness.checkers.describe import called, seconds, who
 from rashomon.harness.checkers.models.lock.grants import (
     Grant,
     SuffixMinimum,
@@ -21,6 +20,7 @@ from rashomon.harness.checkers.models.lock.grants import (
 )
 from rashomon.harness.checkers.models.lock.terms import is_number, terms_in
 from rashomon.harness.checkers.models.shared.wording import fact, timeline
+from rashomon.harness.checkers.text.describe import called, seconds, who
 from rashomon.harness.history.operations import HistoryOperation, end_of
 
 

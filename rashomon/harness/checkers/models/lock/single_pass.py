@@ -7,7 +7,6 @@ from typing import NamedTuple
 
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.checker import CheckOptions
-from rashomon.harness.checkers.describe import REENTRANT_LOCK, called, returned, via, who
 from rashomon.harness.checkers.models.lock.leases import LeasedLock
 from rashomon.harness.checkers.models.lock.model import holder_of
 from rashomon.harness.checkers.models.lock.terms import is_number
@@ -15,6 +14,7 @@ from rashomon.harness.checkers.models.shared.wording import action, format_findi
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.rule_checker import check_run_by_rules
 from rashomon.harness.checkers.single_pass.base import KeyHistory, SinglePassChecker
+from rashomon.harness.checkers.text.describe import REENTRANT_LOCK, called, returned, via, who
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical

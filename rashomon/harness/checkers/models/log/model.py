@@ -28,7 +28,7 @@ class Log(Model):
         algorithms="rashomon.harness.checkers.models.log.algorithms:LogAlgorithms",
         explainer="rashomon.harness.checkers.models.log.explain:LogExplainer",
         lost_operations_rule="rashomon.harness.checkers.models.log.lost:count_lost",
-        missing_updates_rule="rashomon.harness.checkers.missing_updates:in_collections",
+        missing_updates_rule="rashomon.harness.checkers.run.missing_updates:in_collections",
         is_faster_with_unique_values=True,
     )
 

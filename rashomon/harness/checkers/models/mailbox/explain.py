@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Sequence
 
 from rashomon.harness.checkers.anomalies import Anomaly
-from rashomon.harness.checkers.describe import returned, via, who
 from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import has_newer_value, lost_or_stale
@@ -17,6 +16,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.violation import E
 from rashomon.harness.checkers.linearizable.explain.values import values_read
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.wording import acknowledged, action, format_finding, in_order, invoked
+from rashomon.harness.checkers.text.describe import returned, via, who
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 

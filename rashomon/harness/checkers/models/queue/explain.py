@@ -9,7 +9,6 @@ from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Sequence
 
 from rashomon.harness.checkers.anomalies import Anomaly
-from rashomon.harness.checkers.describe import called, did
 from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.prefixes import interval_of
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import are_enough
@@ -22,6 +21,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.violation import (
 from rashomon.harness.checkers.linearizable.explain.values import project, values_of
 from rashomon.harness.checkers.models.shared.queue_or_stack import QueueOrStack
 from rashomon.harness.checkers.models.shared.wording import action, fact, format_finding, timeline
+from rashomon.harness.checkers.text.describe import called, did
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 

@@ -7,14 +7,6 @@ from collections.abc import Callable, Hashable, Sequence
 from typing import Any
 
 from rashomon.harness.checkers.anomalies import IGNORED_ON_MISSING_KEY, Anomaly
-from rashomon.harness.checkers.describe import (
-    called,
-    did,
-    via,
-    what,
-    who,
-)
-from rashomon.harness.checkers.initial_value_hint import initial_value_hint
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import are_enough
 from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value import explain_other_type
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
@@ -34,6 +26,14 @@ from rashomon.harness.checkers.models.shared.wording import (
     invoked,
     timeline,
 )
+from rashomon.harness.checkers.text.describe import (
+    called,
+    did,
+    via,
+    what,
+    who,
+)
+from rashomon.harness.checkers.text.initial_value_hint import initial_value_hint
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 

@@ -12,7 +12,6 @@ from itertools import permutations
 from msgspec.structs import replace
 
 from rashomon.harness.checkers.anomalies import Anomaly
-from rashomon.harness.checkers.describe import called, via, who
 from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import are_enough
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
@@ -20,6 +19,7 @@ from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.revisions.fast import claim, written
 from rashomon.harness.checkers.models.revisions.model import Revisions, is_change, revision_of
 from rashomon.harness.checkers.models.shared.wording import during, fact, format_finding, in_order, timeline
+from rashomon.harness.checkers.text.describe import called, via, who
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show, single_line
 

@@ -6,7 +6,6 @@ from collections.abc import Hashable, Iterable, Iterator, Sequence
 from itertools import islice
 
 from rashomon.harness.checkers.anomalies import Anomaly
-from rashomon.harness.checkers.describe import returned, via, who
 from rashomon.harness.checkers.linearizable.explain.core import is_contradiction
 from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
@@ -31,6 +30,7 @@ from rashomon.harness.checkers.models.shared.wording import (
     invoked,
     timeline,
 )
+from rashomon.harness.checkers.text.describe import returned, via, who
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 

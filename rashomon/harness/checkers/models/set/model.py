@@ -30,7 +30,7 @@ class Set(Model):
         algorithms="rashomon.harness.checkers.models.set.algorithms:SetAlgorithms",
         explainer="rashomon.harness.checkers.models.set.explain:SetExplainer",
         lost_operations_rule="rashomon.harness.checkers.models.set.lost:count_lost",
-        missing_updates_rule="rashomon.harness.checkers.missing_updates:in_collections",
+        missing_updates_rule="rashomon.harness.checkers.run.missing_updates:in_collections",
         remark="rashomon.harness.checkers.models.shared.repeated_elements:describe_repeated_elements",
         is_faster_with_unique_values=True,
     )

@@ -19,9 +19,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from rashomon.harness.checkers.describe import who
 from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel, operations_by_key
 from rashomon.harness.checkers.result import NEEDS_WHOLE_HISTORY, CheckResult, Finding
+from rashomon.harness.checkers.text.describe import who
 from rashomon.harness.history.formats.text import SECOND
 from rashomon.harness.history.operations import FINAL, HistoryOperation, PairedOperations
 from rashomon.harness.history.values import single_line

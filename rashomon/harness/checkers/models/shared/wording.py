@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from rashomon.harness.checkers.describe import called, did, doubt_failures, returned, via, what, who
+from rashomon.harness.checkers.text.describe import called, did, doubt_failures, returned, via, what, who
 from rashomon.harness.history.operations import HistoryOperation
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from rashomon.harness.checkers.describe import called, returned, what
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.missing_value import lost_or_stale
 from rashomon.harness.checkers.linearizable.explain.sentences.unwritten_value import explain_unwritten_value
@@ -10,6 +9,7 @@ from rashomon.harness.checkers.linearizable.explain.sentences.violation import E
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.one_value import OneValueExplainer
 from rashomon.harness.checkers.models.shared.wording import acknowledged, action, fact, format_finding
+from rashomon.harness.checkers.text.describe import called, returned, what
 from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical
 

@@ -27,7 +27,7 @@ class WriteOnce(Model):
         algorithms="rashomon.harness.checkers.models.write_once.algorithms:WriteOnceAlgorithms",
         explainer="rashomon.harness.checkers.models.write_once.explain:WriteOnceExplainer",
         lost_operations_rule="rashomon.harness.checkers.models.register.lost:count_lost",
-        missing_updates_rule="rashomon.harness.checkers.missing_updates:in_registers",
+        missing_updates_rule="rashomon.harness.checkers.run.missing_updates:in_registers",
         write_may_be_rejected=True,
     )
 

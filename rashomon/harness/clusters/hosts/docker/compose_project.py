@@ -4,7 +4,7 @@ The project has its own container names, networks and volumes, and publishes no 
 running containers from the same file.
 
 Each replica is split into two services. For example, `etcd1-network` holds the host names and addresses, and keeps them
-while `etcd1` is killed and restarted. See `programs/container_network.py`.
+while `etcd1` is killed and restarted. See `executables/container_network.py`.
 """
 
 from __future__ import annotations

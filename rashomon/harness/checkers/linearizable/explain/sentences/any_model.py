@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from rashomon.harness.checkers.describe import what
 from rashomon.harness.checkers.linearizable.abstraction import NEVER_READ
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation, did_during
+from rashomon.harness.checkers.text.describe import what
 
 _MAX_LISTED = 6
 _MAX_REASONS = 2

@@ -11,11 +11,11 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from rashomon.harness.checkers.describe import doubt_failures, what
 from rashomon.harness.checkers.linearizable.explain.core import is_contradiction
 from rashomon.harness.checkers.linearizable.explain.explainer import explainer_of
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.linearizable.explain.values import values_of
+from rashomon.harness.checkers.text.describe import doubt_failures, what
 from rashomon.harness.history.operations import HistoryOperation
 
 _EXPLAINED_ALREADY = ("value from nowhere", "value from the future", "failed write seen")

@@ -8,9 +8,9 @@ import json
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 
-from rashomon.harness.checkers.describe import called, doubt_failures, returned, via, what, who
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.linearizable.explain.values import values_read
+from rashomon.harness.checkers.text.describe import called, doubt_failures, returned, via, what, who
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from rashomon.harness.checkers.anomalies import Anomaly
-from rashomon.harness.checkers.describe import did, returned, span
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.models.model import Model, State
+from rashomon.harness.checkers.text.describe import did, returned, span
 from rashomon.harness.history.operations import HistoryOperation
 
 

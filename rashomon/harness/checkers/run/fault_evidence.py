@@ -1,0 +1,132 @@
+"""The `faults` checker, which verifies that the faults took effect. A run whose faults had no effect proves nothing.
+
+The verdict is `valid` if a measurement verified at least one injection, or if no faults were configured. It is
+`unknown` if faults were configured and none was verified. The statistics look like this::
+
+    {"injections": [{"number": 3, "fault": "kill", "targets": ["n1"], "roles": {"n1": "leader"}, "description": "...",
+                     "proof": "verified", "detail": "...", "packets": "38 packets lost (n1->n2 38)",
+                     "healing": "verified", "healing_detail": "...", "at": 11.05, "healed_at": 14.1}],
+     "verified": 7, "ineffective": 0, "unverified": 1, "failed": 0, "unfinished": 0, "healing_failed": 0,
+     "by_fault": {"kill": {"injected": 3, "verified": 3}},
+     "roles_hit": {"leader": 2, "follower": 5}}
+
+`roles_hit` counts the replicas that verified injections affected, by the role that each replica had at the time.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Any
+
+from rashomon.harness.checkers.checker import Checker, CheckOptions
+from rashomon.harness.checkers.result import CheckResult, Verdict
+from rashomon.harness.checkers.run.conditions import TEST_SOUND
+from rashomon.harness.history.events import HARNESS, Event
+from rashomon.harness.history.faults import Proof, RecordedInjection, find_injections
+
+_PROOFS: tuple[Proof, ...] = ("verified", "ineffective", "unverified", "failed", "unfinished")
+
+
+class FaultsChecker(Checker):
+    """Checks that the injected faults had a measurable effect, and reports which replicas they hit and whether they
+    were healed.
+
+    The verdict is `unknown` if faults were configured but none could be verified, because such a run proves nothing.
+    """
+
+    name = "faults"
+    question = "Did the faults take effect, on which replicas, and were they healed?"
+
+    def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
+        injections = find_injections(history)
+        verdict, sentence = _verdict(injections, options.faults_expected)
+        if not injections and (missed := [str(event["value"]) for event in history if event.get("never_triggered")]):
+            verdict, sentence = "unknown", f"no fault took effect: {'; '.join(missed)}"
+        if failure := describe_failed_healings(injections):
+            sentence += f"; {failure}"
+        unmet = None if verdict == "valid" else TEST_SOUND
+        return CheckResult(self.name, verdict, sentence, statistics=_statistics(injections), unmet=unmet)
+
+
+def never_triggered(sentence: str) -> Event:
+    """Return an event that records that a fault was never injected because its trigger event did not occur."""
+    return {"type": "info", "process": HARNESS, "f": "note", "value": sentence, "never_triggered": True}
+
+
+def describe_failed_healings(injections: Sequence[RecordedInjection]) -> str:
+    """Describe the faults that could not be healed, as in `healing kill #2 failed (and 1 more): ...`. Empty if all were
+    healed.
+    """
+    unhealed = [injection for injection in injections if _is_unhealed(injection)]
+    if not unhealed:
+        return ""
+    first = unhealed[0]
+    more = f" (and {len(unhealed) - 1} more)" if len(unhealed) > 1 else ""
+    return f"healing {_title(first)} failed{more}: {first.healing_detail or 'it was still in effect'}"
+
+
+def _verdict(injections: Sequence[RecordedInjection], faults_expected: bool) -> tuple[Verdict, str]:
+    if not injections:
+        if faults_expected:
+            return (
+                "unknown",
+                "no fault took effect: faults were configured but none was injected; make the run longer",
+            )
+        return "valid", "no faults were configured"
+    counts = Counter(injection.proof for injection in injections)
+    verified = counts["verified"]
+    if not verified:
+        first = next((injection for injection in injections if injection.detail), injections[0])
+        reason = f" ({_title(first)}: {first.detail})" if first.detail else ""
+        if counts["failed"] == len(injections):  # a failed injection may still have had a part of its effect
+            return "unknown", f"no fault was fully injected{reason}"
+        return "unknown", f"no fault took effect: none of the {len(injections)} injections could be verified{reason}"
+    if verified == len(injections):
+        return "valid", "the fault is verified" if verified == 1 else f"all {verified} faults are verified"
+    others = ", ".join(f"{counts[proof]} {proof}" for proof in _PROOFS[1:] if counts[proof])
+    return "valid", f"{verified} of {len(injections)} faults are verified ({others})"
+
+
+def _title(injection: RecordedInjection) -> str:
+    return f"{injection.fault} #{injection.number}"
+
+
+def _is_unhealed(injection: RecordedInjection) -> bool:
+    return injection.healing in ("failed", "ineffective")
+
+
+def _statistics(injections: Sequence[RecordedInjection]) -> dict[str, Any]:
+    proofs: Counter[Proof] = Counter(injection.proof for injection in injections)
+    by_fault: dict[str, dict[str, int]] = {}
+    roles: Counter[str] = Counter()
+    for injection in injections:
+        counts = by_fault.setdefault(injection.fault, {"injected": 0, "verified": 0})
+        counts["injected"] += 1
+        if injection.proof == "verified":
+            counts["verified"] += 1
+            roles.update(injection.roles.values())
+    return {
+        "injections": [_entry(injection) for injection in injections],
+        **{str(proof): proofs[proof] for proof in _PROOFS},
+        "healing_failed": sum(map(_is_unhealed, injections)),
+        "by_fault": by_fault,
+        "roles_hit": dict(roles),
+    }
+
+
+def _entry(injection: RecordedInjection) -> dict[str, Any]:
+    return {
+        "number": injection.number,
+        "fault": injection.fault,
+        "targets": injection.targets,
+        "roles": injection.roles,
+        "description": injection.description,
+        "proof": injection.proof,
+        "detail": injection.detail,
+        "packets": injection.packets_sentence,
+        "healing": injection.healing,
+        "healing_detail": injection.healing_detail,
+        "at": None if injection.applied_at is None else round(injection.applied_at / 1e9, 3),
+        "healed_at": None if injection.healed_at is None else round(injection.healed_at / 1e9, 3),
+    }

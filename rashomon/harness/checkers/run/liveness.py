@@ -1,0 +1,135 @@
+"""The `liveness` checker, which verifies that no replica crashed and that the cluster recovered after the faults.
+
+Clients cannot distinguish a crashed replica from a slow one, so the harness monitors the replicas and records events::
+
+    {"type": "info", "process": "harness", "f": "died", "value": "n1 crashed: exit code 5", "replicas": ["n1"]}
+    {"type": "info", "process": "harness", "f": "stalled", "value": "no progress for 60 s with n1, n2, n3 connected",
+     "replicas": ["n1", "n2", "n3"]}
+    {"type": "info", "process": "harness", "f": "progress", "value": "<how soon the replicas responded>",
+     "replicas": ["n1", "n2", "n3"]}
+
+A crash or a stall is a violation, unless its event has a `doubt` field that says why the system may not be at fault.
+For example, the SIGKILL may have come from outside, or the harness's own pings may have been slower than the clients'
+timeout. The verdict is then `unknown`. It is also `unknown` if an earlier fault destroyed a replica's data.
+
+There are four more kinds of events:
+
+- `silent` lists replicas that served no operation after healing. They appear in the statistic `silent_replicas`, and do
+  not affect the verdict.
+- `unread` means that no final read was sent or succeeded. It makes the verdict `unknown`.
+- `script failed` means that the system's `recover` or `ready` script did not succeed. Limits are then not checked.
+- `stall in logs` is recorded after a stall, and summarizes what the replicas' logs say about it. It can also have a
+  `doubt`.
+
+Simulated runs are stricter than real runs. They also require the cluster to make progress when only a majority of the
+replicas is free of faults.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from rashomon.harness.checkers.checker import Checker, CheckOptions
+from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.history.events import HARNESS, NEMESIS, Event
+
+DIED = "died"
+STALLED = "stalled"
+STALL_IN_LOGS = "stall in logs"
+PROGRESS = "progress"
+SILENT = "silent"
+UNREAD = "unread"
+SCRIPT_FAILED = "script failed"
+CRASHED = "replica crashed"
+NO_PROGRESS = "no progress"
+_LAST_EVENTS = 1000
+_AFTER_WIPE = "a replica had lost its data earlier, which few systems promise to survive"
+
+
+class Liveness(Checker):
+    """Checks that no replica exited unexpectedly, and that the cluster served requests again after the faults were
+    healed.
+
+    If a crash or a stall may have an outside cause, such as an overloaded machine or an earlier wipe of a replica's
+    data, the verdict is `unknown`.
+    """
+
+    name = "liveness"
+    question = "Did every replica keep running, and did the cluster respond again after the faults?"
+
+    def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
+        findings, doubts, progress, wiped = list[Finding](), list[str](), list[str](), False
+        statistics: dict[str, Any] = {}
+        for event in _with_logs(history):
+            f = event.get("f")
+            if event.get("process") == NEMESIS:
+                wiped = wiped or destroys_data(event)
+            elif f in (DIED, STALLED):
+                doubt = event.get("doubt") or (_AFTER_WIPE if wiped else None)
+                if doubt is None:
+                    findings.append(_finding(event))
+                else:
+                    doubts.append(f"{event['value']}, but the system may not be at fault: {doubt}")
+            elif f == PROGRESS:
+                progress.append(str(event["value"]))
+            elif f == UNREAD:
+                doubts.append(str(event["value"]))
+            elif f == SILENT:
+                statistics["silent_replicas"] = list(event["replicas"])
+        if findings:
+            return CheckResult(self.name, "violation", first_line(findings[0].sentence), findings, statistics)
+        if doubts:
+            return CheckResult(self.name, "unknown", "; ".join(doubts), statistics=statistics)
+        untested = "no replica crashed, but the run ended before recovery was tested"
+        sentence = progress[0] if progress else untested
+        if statistics:
+            sentence += f"; {', '.join(statistics['silent_replicas'])} served no operation after healing"
+        return CheckResult(self.name, "valid", sentence, statistics=statistics)
+
+
+def destroys_data(event: Event) -> bool:
+    """Return whether an event is the injection of a fault such as `wipe` or `corrupt`."""
+    is_injection = (event.get("process"), event.get("f")) == (NEMESIS, "inject")
+    return is_injection and recorded_fault_traits(str(event.get("fault"))).loses_data
+
+
+def silent_replicas(history: Sequence[Event]) -> list[str]:
+    """Return the replicas that served no operation after healing. A run records this near the end of its history."""
+    events = history[-_LAST_EVENTS:]
+    return next(
+        (list(event["replicas"]) for event in events if (event.get("process"), event.get("f")) == (HARNESS, SILENT)), []
+    )
+
+
+def _with_logs(history: Sequence[Event]) -> list[Event]:
+    """Return the nemesis and harness events, with the information from the replicas' logs merged into each stall event."""
+    events = [event for event in history if event.get("process") in (NEMESIS, HARNESS)]
+    for logs in [event for event in events if event.get("f") == STALL_IN_LOGS]:
+        events = [
+            {**event, "value": f"{event['value']}; {logs['value']}", "doubt": event.get("doubt") or logs.get("doubt")}
+            if event.get("f") == STALLED
+            else event
+            for event in events
+        ]
+    return events
+
+
+def observation(f: str, text: str, replicas: Sequence[str] = (), doubt: str | None = None) -> Event:
+    """Return a history event that records an observation about replicas, such as a crash or a stall."""
+    event = {"type": "info", "process": HARNESS, "f": f, "value": text, "replicas": list(replicas)}
+    return event if doubt is None else {**event, "doubt": doubt}
+
+
+def _finding(event: Event) -> Finding:
+    text, time = str(event["value"]), int(event["time"])
+    detail = text.removesuffix(".")
+    if event["f"] == DIED:
+        replicas = " and ".join(event.get("replicas") or ["A replica"])
+        return Finding(
+            Liveness.name, CRASHED, f"{replicas} crashed.\nAt {time / 1e9:.3f} s, {detail}.", prefix_end=time
+        )
+    sentence = f"The cluster stopped making progress.\n{detail[:1].upper()}{detail[1:]}."
+    return Finding(Liveness.name, NO_PROGRESS, sentence, prefix_end=time)

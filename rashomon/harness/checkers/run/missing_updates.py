@@ -1,0 +1,105 @@
+"""Finds the acknowledged writes that the latest final read on some replica lacks.
+
+A model names its rule in the trait `missing_updates_rule`. A write that may have been overwritten is not missing.
+Unlike the rules for lost writes, these rules hold at every consistency level, and look at each replica by itself.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from rashomon.harness.checkers.causal_durability import find_missing_writes as find_missing_causal_writes
+from rashomon.harness.checkers.isolation.durability import find_missing_writes as find_missing_transaction_writes
+from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.checkers.models.traits import load_part, traits_of
+from rashomon.harness.checkers.run.final_reads import final_reads_begin
+from rashomon.harness.checkers.written_values import NO_VALUE, written_value
+from rashomon.harness.history.events import Event
+from rashomon.harness.history.operations import HistoryOperation, pair_events, precedes
+from rashomon.harness.history.values import canonical
+
+
+class MissingUpdate(NamedTuple):
+    key: str
+    write: HistoryOperation
+    read: HistoryOperation
+    """The latest final read of the key on the replica that lacks the write."""
+    holder: HistoryOperation | None
+    """A final read that shows the write on another replica, or None if no replica has it."""
+
+
+class _KeyHistory(NamedTuple):
+    key: str
+    operations: list[HistoryOperation]
+    changes: list[HistoryOperation]
+    """The changes that were acknowledged or have an unknown outcome."""
+    reads: list[HistoryOperation]
+    """The latest final read on each replica."""
+
+
+def find_missing_updates(history: Sequence[Event], model: Model) -> list[MissingUpdate]:
+    """Return the missing writes. The list is empty if the model has no rule."""
+    rule = traits_of(model).missing_updates_rule
+    return [] if rule is None else list(load_part(rule)(history, model))
+
+
+def in_transactions(history: Sequence[Event], model: Model) -> Iterator[MissingUpdate]:
+    for write in find_missing_transaction_writes(history):
+        holder = next((read.transaction for read in write.reads if read not in write.missed_by), None)
+        yield from (MissingUpdate(write.key, write.transaction, read.transaction, holder) for read in write.missed_by)
+
+
+def in_registers(history: Sequence[Event], model: Model) -> Iterator[MissingUpdate]:
+    """Compare the replicas with each other, because weak consistency lets either of two writes win, even the earlier."""
+    for key, operations, changes, reads in _by_key(history, model):
+        writers = {canonical(value): write for write in changes if (value := written_value(write)) is not NO_VALUE}
+        for read in reads:
+            kept = writers.get(canonical(read.result))
+            for holder in reads:
+                write = writers.get(canonical(holder.result))
+                if write is None or write is kept or write.type != "ok":
+                    continue
+                if kept is None or (kept.type == "ok" and not precedes(write, kept)):
+                    yield MissingUpdate(key, write, read, holder)
+                    break
+        begin = min(read.began for read in reads) - 1
+        latest = [operation for operation in operations if not operation.is_final or operation in reads]
+        for lost in find_missing_causal_writes(latest, begin):
+            yield from (MissingUpdate(key, lost.write, read, None) for read in lost.reads)
+
+
+def in_collections(history: Sequence[Event], model: Model) -> Iterator[MissingUpdate]:
+    """Apply the model's rule for lost operations to each replica by itself."""
+    count_lost = load_part(str(traits_of(model).lost_operations_rule))
+    for key, operations, changes, reads in _by_key(history, model):
+        losses = {read: count_lost(operations, changes, [read], model) for read in reads}
+        lacking = {read: candidates for read, (count, candidates) in losses.items() if count}
+        for read, candidates in lacking.items():
+            holder = next((other for other in reads if candidates[-1] not in lacking.get(other, ())), None)
+            yield MissingUpdate(key, candidates[-1], read, holder)
+
+
+def in_message_logs(history: Sequence[Event], model: Model) -> Iterator[MissingUpdate]:
+    """Compare the acknowledged sends with the `[offset, message]` pairs of the final polls that read a whole log."""
+    for key, _, changes, reads in _by_key(history, model):
+        whole = (read for read in reads if read.value is None or len(read.result or ()) < read.value)
+        messages = {read: {canonical(message) for _, message in read.result or ()} for read in whole}
+        for send in changes:
+            lacking = [read for read in messages if send.type == "ok" and canonical(send.value) not in messages[read]]
+            holder = next((read for read in messages if read not in lacking), None)
+            yield from (MissingUpdate(key, send, read, holder) for read in lacking)
+
+
+def _by_key(history: Sequence[Event], model: Model) -> Iterator[_KeyHistory]:
+    """Yield the operations of each key that has a successful final read."""
+    if final_reads_begin(history) is None:
+        return
+    by_key: dict[str, list[HistoryOperation]] = {}
+    for operation in pair_events(history).operations:
+        by_key.setdefault(operation.key, []).append(operation)
+    for key, operations in by_key.items():
+        changes = [change for change in operations if model.is_change(change) and not model.pure(change)]
+        latest = {read.replica: read for read in operations if read.is_final and read.type == "ok"}
+        if latest:
+            yield _KeyHistory(key, operations, changes, list(latest.values()))

@@ -1,0 +1,72 @@
+"""The findings about data that is unreadable or missing when `recovery_seconds` end."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from rashomon.harness.checkers.models.shared.convergence import list_names
+from rashomon.harness.checkers.result import Finding
+from rashomon.harness.checkers.run.conditions import LOST_WRITE, REPLICA_BEHIND, UNREADABLE_KEY, Conditions
+from rashomon.harness.checkers.run.missing_updates import MissingUpdate
+from rashomon.harness.checkers.text.describe import called, returned, seen, via, what, who
+from rashomon.harness.history.operations import TRANSACTION, HistoryOperation
+from rashomon.harness.history.values import single_line
+
+
+def describe_keys(keys: Sequence[str]) -> str:
+    return f"{'key' if len(keys) == 1 else 'keys'} {list_names([single_line(key) or '(none)' for key in keys])}"
+
+
+def unreadable_key_finding(
+    keys: Sequence[str],
+    write: HistoryOperation,
+    failures: Sequence[HistoryOperation],
+    working: HistoryOperation,
+    recovery_seconds: float,
+) -> Finding:
+    """Return the finding for `keys`, of which one has the acknowledged `write` and the last attempts `failures`.
+
+    `working` is a later read of another key that succeeded.
+    """
+    error = next((failure.error for failure in failures if failure.type == "info"), failures[0].error)
+    lines = [
+        "Acknowledged data can no longer be read.",
+        f"{_describe_write(write, write.key)} was acknowledged at {returned(write)}.",
+        f"For {recovery_seconds:g} s after healing, no replica could read {describe_keys(keys)}: "
+        f"{single_line(error or 'no reason given')}.",
+        f"Other keys work: {who(working)}'s {working.f}{via(working)} succeeded at {returned(working)}.",
+    ]
+    return _finding(UNREADABLE_KEY, lines, write.key, [write, *failures, working])
+
+
+def missing_update_finding(updates: Sequence[MissingUpdate], recovery_seconds: float) -> Finding:
+    """Return the finding for writes that were still missing in the last round of final reads."""
+    key, write, read, holder = next((update for update in updates if update.holder is None), updates[0])
+    keys = sorted({update.key for update in updates if update.read.replica == read.replica})
+    lines = [
+        "An acknowledged write was lost."
+        if holder is None
+        else f"{read.replica} never caught up with the other replicas.",
+        f"{_describe_write(write, key)} was acknowledged at {returned(write)}.",
+        *(
+            f"{shown.replica} returned {seen(_result(shown, key))} at {called(shown)}."
+            for shown in (holder, read)
+            if shown is not None
+        ),
+        f"After {recovery_seconds:g} s without faults, {read.replica} still lacked writes to {describe_keys(keys)}.",
+    ]
+    return _finding(LOST_WRITE if holder is None else REPLICA_BEHIND, lines, key, [write, read, holder or read])
+
+
+def _describe_write(write: HistoryOperation, key: str) -> str:
+    subject = f"{who(write)}'s transaction{via(write)}" if write.f == TRANSACTION else what(write)
+    return f"{subject} on {single_line(key)}" if key else subject
+
+
+def _result(read: HistoryOperation, key: str) -> object:
+    return next(step[2] for step in read.result if step[1] == key) if read.f == TRANSACTION else read.result
+
+
+def _finding(anomaly: str, lines: Sequence[str], key: str, proof: Sequence[HistoryOperation]) -> Finding:
+    operations = [operation.as_json() for operation in sorted(set(proof), key=lambda operation: operation.index)]
+    return Finding(Conditions.name, anomaly, "\n".join(lines), key or None, operations)

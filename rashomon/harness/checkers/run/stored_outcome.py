@@ -1,0 +1,45 @@
+"""Applies what a run has stored about itself to a later check of its history."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.run.conditions import Circumstances, decide
+from rashomon.harness.history.values import single_line
+
+
+def stored_circumstances(directory: Path) -> Circumstances:
+    """Return the facts about a run that only its `results.json` has. They have their defaults if the file is missing."""
+    stored = _stored_results(directory)
+
+    def text(name: str) -> str | None:
+        return single_line(value) if isinstance(value := stored.get(name), str) else None
+
+    return Circumstances(text("error"), (), text("tainted"), stored.get("interrupted") is True, text("client_bug"))
+
+
+def with_stored_conditions(result: CheckResult, directory: Path) -> CheckResult:
+    """Return the result of checking a run's history with any model. It is not `valid` if the run missed a condition."""
+    if result.verdict != "valid":
+        return result
+    verdict, reason, unmet = decide([result], stored_circumstances(directory))
+    if verdict == "valid" and isinstance(unmet := (stored := _stored_results(directory)).get("unmet"), str):
+        reason = single_line(str(stored.get("reason")))
+    return (
+        replace(result, verdict="unknown", sentence=reason, findings=[], unmet=unmet)
+        if isinstance(unmet, str)
+        else result
+    )
+
+
+def _stored_results(directory: Path) -> dict[str, Any]:
+    path = directory / "results.json"
+    try:
+        stored = json.loads(path.read_bytes()) if path.is_file() else None
+    except (OSError, ValueError, RecursionError):
+        return {}
+    return stored if isinstance(stored, dict) else {}

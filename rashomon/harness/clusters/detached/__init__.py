@@ -1,0 +1,1 @@
+"""Clusters that outlive a command, and the controller through which faults are injected into them by hand."""

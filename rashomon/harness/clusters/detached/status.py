@@ -1,0 +1,136 @@
+"""The output of `rashomon status`: the replicas of a detached cluster, its active faults, and its proxy server."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from rashomon.faults.cluster import ClusterError
+from rashomon.faults.parallel import in_parallel
+from rashomon.harness.clusters.detached.controller_client import FaultState, FaultSummary, read_state
+from rashomon.harness.clusters.detached.kinds import DetachedKind, DetachedReplica, replica_state
+from rashomon.harness.clusters.leaders import current_leader
+from rashomon.harness.clusters.records import ClusterRecord
+from rashomon.harness.clusters.waiting import wait_until
+from rashomon.harness.errors import BadInput
+from rashomon.harness.fault_catalog import recorded_fault_traits
+from rashomon.harness.systems.external_loader import load_external_system
+from rashomon.harness.systems.system import Place
+
+LEADER_SECONDS = 30.0
+"""How long `rashomon status --address leader` waits for a leader."""
+
+
+def describe_external(record: ClusterRecord) -> list[str]:
+    """Return lines with the state and role of each replica of an external system, the faults, and suggested commands. For
+    replicas that Rashomon did not start, the lines show the address instead of the state.
+    """
+    system, state = load_external_system(record.facts["system"])(), read_state(record)
+    system.status_socket_path = record.data / "harness.sock"
+
+    def describe_role(replica: str) -> str:
+        status = system.status(Place(replica, replica, 0, 0))
+        return ("not responding" if status is None else status["role"] or "responding") + _isolation(replica, state)
+
+    if addresses := record.facts.get("addresses"):
+        lines = [f"{replica:<4}{address}  {describe_role(replica)}" for replica, address in addresses.items()]
+        return [*lines, *_describe_faults(state, {}), *_describe_proxy(record.facts.get("proxy_server"))]
+    states = {replica: replica_state(record, replica) for replica in record.facts["replicas"]}
+    return [
+        *(f"{name:<4}{now:<7}{describe_role(name) if now == 'up' else ''}".rstrip() for name, now in states.items()),
+        *_describe_faults(state, states),
+        "",
+        "rashomon exec n1 COMMAND   runs a command in a replica's environment",
+        "rashomon logs n1           prints its output",
+    ]
+
+
+def describe_builtin(
+    kind: DetachedKind, record: ClusterRecord | None, replicas: Sequence[DetachedReplica]
+) -> list[str]:
+    """Return lines with the address, state and role of each built-in replica, the faults, and a request to try."""
+    state, statuses = read_state(kind.controller_record(record)), _statuses(replicas)
+    lines = [_line(replica, statuses[replica.place.replica], state) for replica in replicas]
+    lines += _describe_faults(state, {replica.place.replica: replica.state for replica in replicas})
+    lines += _describe_proxy(kind.proxy_server(record))
+    serving = [replica for replica in replicas if (statuses[replica.place.replica] or {}).get("run")]
+    if usable := [replica for replica in serving if replica.place.replica not in state["isolated"]]:
+        lines.append(f"Try a write: curl -X PUT {usable[0].address}/kv/x -d 1")
+    return lines
+
+
+def describe_evidence(fault: FaultSummary) -> str:
+    """Return the latest measurement of a fault, such as `verified: 1 of 1 replicas are down`."""
+    return f"verified: {fault['evidence']}" if fault["effective"] else fault["evidence"]
+
+
+def find_address(kind: DetachedKind, record: ClusterRecord | None, target: str) -> str:
+    """Return the URL at which clients reach `target`: a replica's name, `leader` or `isolated`."""
+    if target == "leader":
+        return _wait_for_leader(kind, record)
+    addresses = {replica.place.replica: replica.address for replica in kind.replicas(record)}
+    if target == "isolated":
+        isolated = read_state(kind.controller_record(record))["isolated"]
+        if not isolated:
+            raise BadInput("no replica is isolated: isolate one with `rashomon fault partition --target leader`")
+        return addresses[isolated[0]]
+    if target not in addresses:
+        raise BadInput(f"there is no replica {target!r}: use {', '.join(addresses)}, `leader` or `isolated`")
+    return addresses[target]
+
+
+def _wait_for_leader(kind: DetachedKind, record: ClusterRecord | None) -> str:
+    """Wait for a leader that is not isolated, and return its URL."""
+    address = ""
+
+    def find() -> bool:
+        nonlocal address
+        replicas, state = kind.replicas(record), read_state(kind.controller_record(record))
+        leader = current_leader(_statuses(replicas), state["isolated"])
+        address = next((replica.address for replica in replicas if replica.place.replica == leader), "")
+        return bool(address)
+
+    if not wait_until(find, LEADER_SECONDS, 0.2):
+        raise ClusterError(
+            f"no replica that can reach a majority became the leader within {LEADER_SECONDS:g} s: see `rashomon status`"
+        )
+    return address
+
+
+def _statuses(replicas: Sequence[DetachedReplica]) -> dict[str, dict[str, Any] | None]:
+    statuses = in_parallel(DetachedReplica.status, replicas)
+    return {replica.place.replica: status for replica, status in zip(replicas, statuses, strict=True)}
+
+
+def _line(replica: DetachedReplica, status: Mapping[str, Any] | None, state: FaultState) -> str:
+    name = replica.place.replica
+    start = f"{name:<4}{replica.address}  {replica.state:<7}"
+    if status is None:
+        return (start + ("not responding" if replica.state == "up" else "")).rstrip()
+    if not status.get("protocol"):
+        return start + "responding, but not running a protocol yet"
+    role = status["role"] if name in status.get("members", [name]) else "not a member"
+    words = [f"{status['protocol']}, {role}{_isolation(name, state)}"]
+    if status.get("term") is not None:
+        words.append(f"term {status['term']}")
+    words += [f"log {status['log_index']}, applied {status['commit_index']}", f"state {status['digest']}"]
+    return start + ", ".join(words)
+
+
+def _isolation(replica: str, state: FaultState) -> str:
+    return " (isolated)" if replica in state["isolated"] else ""
+
+
+def _describe_faults(state: FaultState, replica_states: Mapping[str, str]) -> Iterator[str]:
+    if state["faults"]:
+        yield from ("", "Active faults (`rashomon heal` heals them):")
+    for fault in state["faults"]:
+        yield f"{fault['number']:<4}{fault['name']} {fault['description']}"
+        yield f"    {describe_evidence(fault)}"
+        running = [replica for replica in fault["targets"] if replica_states.get(replica) == "up"]
+        if running and recorded_fault_traits(fault["name"]).target_state:
+            yield f"    no longer in effect on {', '.join(running)}, which has been started or resumed since"
+
+
+def _describe_proxy(server: str | None) -> list[str]:
+    return ["", f"Proxy on every link: {server}"] if server else [""]

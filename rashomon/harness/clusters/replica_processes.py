@@ -1,0 +1,70 @@
+"""Finds the programs of a replica that runs under `executables/inside.py`, and asks them to shut down.
+
+    supervisor --- PID 1 --- [strace] --- [shells] --- program --- the program's own workers
+
+Only the program gets the signal. A shell or strace would exit at once, and end the replica in the middle of its
+shutdown. Workers are left to the program, which knows in which order to stop them.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+_WRAPPERS = {"strace", "sh", "ash", "bash", "dash", "ksh", "zsh"}
+
+
+def request_shutdown(supervisor: int, number: signal.Signals) -> bool:
+    """Send a signal to the programs of a replica. Returns False if no program is running yet."""
+    children = children_by_parent()
+    was_sent = False
+    for init in children[supervisor]:
+        for pid in list(_programs_below(init, children)):
+            with suppress(ProcessLookupError):
+                os.kill(init, signal.SIGUSR1)
+                os.kill(pid, number)
+                was_sent = True
+    return was_sent
+
+
+def command_lines(supervisor: int) -> list[str]:
+    """Return the command line of each program of a replica."""
+    children = children_by_parent()
+    programs = [pid for init in children[supervisor] for pid in _programs_below(init, children)]
+    return sorted(" ".join(_read_strings(pid, "cmdline")).strip() for pid in programs)
+
+
+def environment_of(pid: int) -> dict[str, str]:
+    """Return the environment with which a process was started. Empty if the process has exited."""
+    return dict(entry.split("=", 1) for entry in _read_strings(pid, "environ") if "=" in entry)
+
+
+def _programs_below(parent: int, children: Mapping[int, Sequence[int]]) -> Iterator[int]:
+    for pid in children.get(parent, ()):
+        name = Path(_read_strings(pid, "cmdline")[0]).name
+        if name in _WRAPPERS:
+            yield from _programs_below(pid, children)
+        elif name:  # a zombie has no command line
+            yield pid
+
+
+def children_by_parent() -> defaultdict[int, list[int]]:
+    """Return the pids of the children of every process on this machine."""
+    children = defaultdict(list)
+    for entry in Path("/proc").iterdir():
+        if entry.name.isdigit():
+            with suppress(OSError, IndexError):  # the process has exited
+                parent = (entry / "stat").read_bytes().rpartition(b")")[2].split()[1]  # `pid (name) state ppid ...`
+                children[int(parent)].append(int(entry.name))
+    return children
+
+
+def _read_strings(pid: int, file: str) -> list[str]:
+    try:
+        return Path(f"/proc/{pid}/{file}").read_bytes().decode(errors="replace").split("\0")
+    except OSError:
+        return [""]
