@@ -32,6 +32,7 @@ from rashomon.harness.spec.run import ChecksSpec, FaultChoice, Named, RunSpec, S
 from rashomon.harness.systems.by_name import make_system
 from rashomon.harness.systems.maelstrom.clients import CLIENTS
 from rashomon.harness.systems.system import System
+from rashomon.harness.text import join_names
 from rashomon.harness.workloads import WORKLOADS, default_candidates, has_lock_holders
 from rashomon.harness.workloads.workload import Workload
 from rashomon.harness.yaml_document import explain, validation_error
@@ -277,10 +278,10 @@ def check_client(system: System, workload: Named, is_stated: bool, *key_path: st
         return
     if client.methods is not None and not can_serve(system, workload.name, client.methods):
         names = [workload.name] if is_stated else _nearest_workloads(client.methods)
-        needs = [f"{name} needs {_join_names(_required_functions(name))}" for name in names]
+        needs = [f"{name} needs {join_names(_required_functions(name))}" for name in names]
         operations = sorted(name for name in client.methods - _NON_OPERATION_METHODS if not name.startswith("_"))
         sentence = (
-            f"{client.client_name} has {_join_names(operations) or 'no operation'}; the workload {', '.join(needs)}"
+            f"{client.client_name} has {join_names(operations) or 'no operation'}; the workload {', '.join(needs)}"
         )
         raise validation_error(sentence, *key_path)
     try:
@@ -318,10 +319,6 @@ def _nearest_workloads(methods: Set[str]) -> list[str]:
     return [name for needed, name in known.items() if len(needed - methods) == min_missing]
 
 
-def _join_names(names: Sequence[str]) -> str:
-    return " and ".join(filter(None, [", ".join(names[:-1]), *names[-1:]]))
-
-
 def leaderless_systems(cases: Sequence[RunSpec], systems_by_name: Mapping[str, System]) -> list[str]:
     """Return the systems that are tested with `mode: leader` although clients have no way to identify the leader."""
     names = {case.system.name for case in cases if case.clients.mode == "leader"}
@@ -356,7 +353,7 @@ def _check_machine(case: RunSpec, system: System, *key_path: str | int) -> None:
             programs = ", or a program that speaks Maelstrom's protocol" * (case.workload.name in CLIENTS)
             sentence = (
                 f"{short_name(case.system.name)} cannot run the workload {case.workload.name!r}, which has no state machine: "
-                f"this workload needs an external system whose client has {_join_names(methods) or '`transaction(steps)`'}"
+                f"this workload needs an external system whose client has {join_names(methods) or '`transaction(steps)`'}"
                 f"{programs}"
             )
             raise validation_error(sentence, *key_path)

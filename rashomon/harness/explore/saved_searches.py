@@ -15,6 +15,7 @@ from pydantic import BaseModel, ValidationError
 
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.text import join_names
 
 Digests = dict[str, str]
 """The SHA-256 of everything that a search depends on, by file name. The campaign's settings are under `SETTINGS`."""
@@ -82,4 +83,4 @@ def digest_classes(cases: Iterable[RunSpec]) -> Digests:
 def describe_changes(saved: Mapping[str, str], current: Mapping[str, str]) -> str:
     """Say what differs between two sets of digests, such as `store.py has changed`."""
     names = [name for name in {**current, **saved} if saved.get(name) != current.get(name)] or [SETTINGS]
-    return f"{names[0]} has changed" if len(names) == 1 else f"{', '.join(names[:-1])} and {names[-1]} have changed"
+    return f"{join_names(names)} {'has' if len(names) == 1 else 'have'} changed"

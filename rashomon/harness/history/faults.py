@@ -9,6 +9,7 @@ from typing import Any, Literal, TypeGuard
 
 from rashomon.faults.cluster import CLIENT
 from rashomon.harness.history.events import NEMESIS, Event
+from rashomon.harness.text import counted, list_first
 
 _UNSYNCED = "not synced"
 """The phrase in a fault's evidence that marks data lost in a power failure. Stored histories depend on its wording."""
@@ -89,10 +90,9 @@ class RecordedInjection:
             links = sorted(
                 ((counts[effect], link) for link, counts in self.packets.items() if effect in counts), reverse=True
             )
-            names = ", ".join(f"{link} {count:,}" for count, link in links[:_MAX_LINKS_LISTED])
-            more = f" and {len(links) - _MAX_LINKS_LISTED} more" if len(links) > _MAX_LINKS_LISTED else ""
+            names = list_first([f"{link} {count:,}" for count, link in links], _MAX_LINKS_LISTED)
             total = sum(count for count, _ in links)
-            parts.append(f"{total:,} packet{'s' * (total != 1)} {effect} ({names}{more})")
+            parts.append(f"{counted(total, 'packet')} {effect} ({names})")
         return ", ".join(parts) or "it hit no packet of the system"
 
     @property

@@ -14,6 +14,8 @@ from collections.abc import Hashable
 from operator import index
 from typing import Any
 
+from rashomon.harness.text import shorten
+
 PLAIN_TYPES = frozenset({int, str, float, bool, type(None)})
 """The Python types of scalar JSON values."""
 
@@ -144,8 +146,7 @@ def single_line(name: object) -> str:
 
 def show(value: Any, limit: int = 60) -> str:
     """Format a value as JSON for use in a message, truncated to `limit` characters."""
-    text = json.dumps(value, ensure_ascii=False, separators=(", ", ": "), default=str)
-    return text if len(text) <= limit else text[: limit - 3] + "..."
+    return shorten(json.dumps(value, ensure_ascii=False, separators=(", ", ": "), default=str), limit)
 
 
 _MAX_ELEMENTS = 3

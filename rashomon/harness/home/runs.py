@@ -26,9 +26,10 @@ from rashomon.harness.report.text import (
     format_seconds,
     name_with_options,
     plain_text,
-    shorten,
+    shorten_with_length,
 )
 from rashomon.harness.run_result import RunResult
+from rashomon.harness.text import capitalize
 
 QUIET_SECONDS = 10.0
 """A run without results and without a lock counts as running until its files have not changed for this long.
@@ -78,7 +79,7 @@ def read_run(directory: Path, path: str) -> ResultEntry:
 def _headline(run: RunResult) -> str:
     """Return the run's outcome. For a violation of an earlier version, which has no headline, name the first anomaly."""
     text = run.anomalies[0] if run.anomalies and not run.headline else ""
-    return shorten(text[:1].upper() + text[1:] or outcome_line(run), 240)
+    return shorten_with_length(capitalize(text) or outcome_line(run), 240)
 
 
 def _note(run: RunResult) -> str:

@@ -20,6 +20,7 @@ from collections.abc import Callable, Collection, Hashable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
+from rashomon.harness.text import capitalize, shorten
 from rashomon.node.describe import describe_value
 from rashomon.node.machine import Operation
 from rashomon.node.observations import (
@@ -224,9 +225,9 @@ class InvariantChecker:
     ) -> None:
         """Report two different values that must be equal. `before` and `now` each pair a value with its reporting replica."""
         (first_value, first), (second_value, second) = before, now
-        texts = _shorten(describe_value(first_value, format)), _shorten(describe_value(second_value, format))
+        texts = _omit_middle(describe_value(first_value, format)), _omit_middle(describe_value(second_value, format))
         if texts[0] == texts[1]:  # the values differ only in a part that their descriptions omit
-            texts = _shorten(repr(first_value)), _shorten(repr(second_value))
+            texts = _omit_middle(repr(first_value)), _omit_middle(repr(second_value))
         values = _PLURAL_BY_FORMAT.get(format, "values")
         where = place if "after " in str(place) else f"for {place}"
         if first == second:
@@ -248,15 +249,13 @@ class InvariantChecker:
 
 def _capitalize(source: str) -> str:
     """Capitalize a phrase such as "a replay of the log" for the start of a sentence, but leave a replica's name as it is."""
-    return source[0].upper() + source[1:] if " " in source else source
+    return capitalize(source) if " " in source else source
 
 
 def _distinct(first: str, second: str) -> tuple[str, ...]:
     return (first,) if first == second else (first, second)
 
 
-def _shorten(text: str) -> str:
-    if len(text) <= MAX_VALUE_LENGTH:
-        return text
+def _omit_middle(text: str) -> str:
     half = MAX_VALUE_LENGTH // 2
-    return f"{text[:half]} ... {text[-half:]}"
+    return shorten(text, MAX_VALUE_LENGTH, start=half, end=half, marker=" ... ")

@@ -17,7 +17,7 @@ from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.values import canonical, show_steps
 from rashomon.harness.report.operations import DisplayedOperation, read_operations
-from rashomon.harness.report.text import plain_text, shorten
+from rashomon.harness.report.text import plain_text, shorten_with_length
 from rashomon.node.describe import describe_operation
 
 _MAX_TEXT = 120
@@ -51,7 +51,7 @@ class ComparedOperation(NamedTuple):
         if displayed.outcome != "ok":
             return "fails" if displayed.outcome == "fail" else "has an unknown outcome"
         result = f"({displayed.value})" if displayed.f == TRANSACTION else displayed.result
-        return "succeeds" if result is None else f"returns {shorten(result, _MAX_TEXT)}"
+        return "succeeds" if result is None else f"returns {shorten_with_length(result, _MAX_TEXT)}"
 
 
 Pair = tuple[ComparedOperation, ComparedOperation]

@@ -27,7 +27,7 @@ from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.fault_timeline import replica_order
 from rashomon.harness.report.operations import OUTCOME_NAMES, DisplayedOperation, operation_of_finding
 from rashomon.harness.report.proof_axis import Gap, OrderAxis, Tick, TimeAxis
-from rashomon.harness.report.text import format_duration, format_time, plain_text, shorten
+from rashomon.harness.report.text import format_duration, format_time, plain_text, shorten_with_length
 
 _MAX_OTHER_OPERATIONS = 80
 _MAX_OTHER_LANES = 4
@@ -260,7 +260,10 @@ def _fault_lanes(axis: TimeAxis, faults: Sequence[RecordedInjection]) -> list[La
         fault for fault in faults if fault.began < axis.ended and (fault.ended is None or fault.ended > axis.began)
     ]
     rows = [
-        Row([Bar(*axis.span(fault.began, fault.ended), "fault", False, label)], shorten(label, _MAX_LABEL_LENGTH))
+        Row(
+            [Bar(*axis.span(fault.began, fault.ended), "fault", False, label)],
+            shorten_with_length(label, _MAX_LABEL_LENGTH),
+        )
         for fault in active[:_MAX_FAULTS]
         for label in [_fault_label(fault)]
     ]
@@ -289,7 +292,7 @@ def _operation_lanes(
         label = operation.label_with_key if has_several_keys else operation.label
         row = Row(
             bars=[_bar(axis, operation, _certain_end(operation))],
-            label=label if operation.is_transaction else shorten(label, _MAX_LABEL_LENGTH),
+            label=label if operation.is_transaction else shorten_with_length(label, _MAX_LABEL_LENGTH),
             client=operation.client if has_replicas else "",
             remark=_remark(operation),
             name=operation.name,

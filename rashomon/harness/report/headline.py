@@ -29,6 +29,7 @@ from rashomon.harness.report.persisted_write import stored_before_reply
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.text import as_dictionary, as_integer, as_sentences
 from rashomon.harness.run_result import RunResult
+from rashomon.harness.text import capitalize
 
 _MAX_FINDINGS = 50
 """The maximum number of findings that a report shows. The report also states the total number."""
@@ -254,7 +255,7 @@ def headline(result: RunResult, causes: Causes, point: CheckedPoint | None = Non
     if first.checker in (REQUIREMENTS, Conditions.name):
         return first.lines.headline.rstrip(".")
     anomaly = first.anomaly
-    return f"{_LOST[anomaly]} was lost" if anomaly in _LOST else f"{anomaly[:1].upper()}{anomaly[1:]}"
+    return f"{_LOST[anomaly]} was lost" if anomaly in _LOST else capitalize(anomaly)
 
 
 def _lost_counts_by_key(result: RunResult) -> dict[str, int]:
@@ -307,4 +308,4 @@ def _last_acknowledged_write(operations: Sequence[DisplayedOperation]) -> Displa
 def _first_clause(sentence: str) -> str:
     """Return the beginning of a sentence, up to its first colon, semicolon or parenthesis, with a capital first letter."""
     clause = sentence.partition(":")[0].partition(";")[0].partition(" (")[0]
-    return f"{clause[:1].upper()}{clause[1:]}"
+    return capitalize(clause)

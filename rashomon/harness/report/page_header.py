@@ -23,6 +23,7 @@ from rashomon.harness.report.text import (
     format_count,
 )
 from rashomon.harness.run_result import RunResult
+from rashomon.harness.text import capitalize
 
 
 @dataclass(frozen=True)
@@ -57,7 +58,7 @@ def loss_line(result: RunResult) -> str:
         line = line[len(result.headline) :].lstrip(":; ")
         if line.startswith("("):
             line = line[1:].replace(")", "", 1)
-    return f"{line[:1].upper()}{line[1:]}"
+    return capitalize(line)
 
 
 def strongest_model(result: RunResult) -> list[KeyFigure]:
@@ -133,7 +134,7 @@ def page_warnings(run: RunDirectory, result: RunResult) -> list[str]:
     if silent := silent_sentence(result):
         warnings.append(f"{silent}: see the replicas' logs below.")
     warnings += [f"The network can't be trusted: {sentence}" for sentence in as_sentences(run.results.tainted)]
-    warnings += [f"{sentence[:1].upper()}{sentence[1:]}" for sentence in as_sentences(run.results.caveats)]
+    warnings += [capitalize(sentence) for sentence in as_sentences(run.results.caveats)]
     warnings += [f"The history is malformed: {problem}" for problem in as_sentences(run.results.audit)]
     client_bugs = [error for error in error_rows(run.results) if error.is_mistake]
     warnings += [

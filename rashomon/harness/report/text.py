@@ -12,7 +12,7 @@ from rashomon.harness.history.values import visible
 from rashomon.harness.sources import short_name
 
 
-def shorten(text: str, limit: int) -> str:
+def shorten_with_length(text: str, limit: int) -> str:
     """Truncate a string to `limit` characters and append its original length, unless the result would be no shorter."""
     return min(text, f"{text[:limit]}… ({len(text):,} characters)", key=len)
 
@@ -25,12 +25,12 @@ def value_text(value: Any, limit: int = 300) -> str:
         return "(nested too deeply to be shown)"
     except (TypeError, ValueError):
         text = repr(value)
-    return shorten(visible(text), limit)
+    return shorten_with_length(visible(text), limit)
 
 
 def plain_text(value: Any, limit: int = 600) -> str:
     """Format a value for display, truncated to `limit` characters. Strings are not quoted, and other values become JSON."""
-    return shorten(visible(value), limit) if isinstance(value, str) else value_text(value, limit)
+    return shorten_with_length(visible(value), limit) if isinstance(value, str) else value_text(value, limit)
 
 
 def as_number(value: Any) -> float | None:

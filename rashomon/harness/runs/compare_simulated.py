@@ -15,6 +15,7 @@ from typing import Any, Literal, NamedTuple
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import HARNESS, NEMESIS
 from rashomon.harness.report.run_directory import read_results
+from rashomon.harness.text import shorten
 
 Label = Literal["same", "differs", "note"]
 
@@ -104,7 +105,7 @@ def _field(line: _Line, name: str) -> Any:
 
 
 def _describe_difference(name: str, old: _Line, new: _Line) -> str:
-    return f"{name} first differs at line {old.number}: {_shorten(old.text)} versus {_shorten(new.text)}"
+    return f"{name} first differs at line {old.number}: {_quote(old.text)} versus {_quote(new.text)}"
 
 
 def _read_lines(path: Path) -> list[bytes]:
@@ -124,9 +125,8 @@ def _parse(lines: list[bytes]) -> list[_Line]:
     return parsed
 
 
-def _shorten(line: bytes) -> str:
-    text = line.decode("utf-8", "replace")
-    return text if len(text) <= _MAX_LINE_LENGTH else f"{text[:_MAX_LINE_LENGTH]}..."
+def _quote(line: bytes) -> str:
+    return shorten(line.decode("utf-8", "replace"), _MAX_LINE_LENGTH, start=_MAX_LINE_LENGTH)
 
 
 def _was_interrupted(directory: Path) -> bool:

@@ -31,6 +31,7 @@ from rashomon.harness.report.log_lines import line_pattern, readable
 from rashomon.harness.spec.run import FaultStream, RunSpec
 from rashomon.harness.systems.death import ANSI_COLOR
 from rashomon.harness.systems.redact import redact
+from rashomon.harness.text import counted
 from rashomon.harness.workloads.client_process import Task, Wait
 
 POLL_SECONDS = 0.002
@@ -212,7 +213,7 @@ class _TriggeredStream:
         if self._unused:
             reasons = ["too close to the end of the run"]
             reasons += ["not on the leader"] * (trigger.of == "leader") + ["skipped by `share`"] * (trigger.share < 1)
-            times = f"{self._unused:,} time{'s' * (self._unused != 1)}"
+            times = counted(self._unused, "time")
             return f"{sentence}: the event occurred {times}, but was {' or '.join(reasons)}"
         if trigger.log and self._is_line_in_any_log():
             return f"{sentence}: the line was logged only while the trigger was inactive, such as before the clients started"

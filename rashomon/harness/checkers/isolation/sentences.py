@@ -18,9 +18,10 @@ from rashomon.harness.checkers.isolation.transactions import (
     WRITE,
     TransactionHistory,
 )
-from rashomon.harness.checkers.text.describe import seen as shorten
+from rashomon.harness.checkers.text.describe import seen as show_read
 from rashomon.harness.checkers.text.initial_value_hint import initial_value_hint
 from rashomon.harness.history.values import canonical, show
+from rashomon.harness.text import join_names
 
 _CONTRADICTIONS: Final[dict[Contradiction, tuple[str, ...]]] = {
     "element twice": (
@@ -143,7 +144,7 @@ def explain_witnesses(history: TransactionHistory, proof: IsolationProof, names:
     parts = [f"{names(witness)}, which {_describe_steps(history, witness, keys)}" for witness in described]
     if others:
         replicas = sorted(set(filter(None, map(history.replica, others))))
-        parts.append(f"{len(others):,} more{f' (on {_enumerate(replicas)})' if replicas else ''}")
+        parts.append(f"{len(others):,} more{f' (on {join_names(replicas)})' if replicas else ''}")
     return [f"This also depends on {part}." for part in parts]
 
 
@@ -152,14 +153,10 @@ def _describe_steps(history: TransactionHistory, transaction: int, keys: set[int
     steps = [step for step in history.steps_of(transaction) if history.step_kind[step] != READ_UNKNOWN]
     steps = [step for step in steps if history.step_key[step] in keys] or steps
     parts = [
-        _ACTIONS[f].format(value=shorten(value), key=show_key(key))
+        _ACTIONS[f].format(value=show_read(value), key=show_key(key))
         for f, key, value in map(history.as_written, steps[:_MAX_DESCRIBED])
     ]
-    return _enumerate(parts) or "has no steps"
-
-
-def _enumerate(parts: Sequence[str]) -> str:
-    return " and ".join(filter(None, [", ".join(parts[:-1]), *parts[-1:]]))
+    return join_names(parts) or "has no steps"
 
 
 def _explain_order(history: TransactionHistory, names: TransactionNames, excluded: ExcludedOrder) -> str:
@@ -268,7 +265,7 @@ def explain_contradiction(
     reader, writer = (int(history.step_transaction[step]) for step in (anomaly.steps[0], anomaly.steps[-1]))
     _, key, seen = history.as_written(anomaly.steps[0])
     _, _, value = history.as_written(anomaly.steps[-1])
-    words = {"seen": shorten(seen), "value": shorten(value), "key": show_key(key)}
+    words = {"seen": show_read(seen), "value": show_read(value), "key": show_key(key)}
     if anomaly.kind == "lists differ":
         words |= dict(zip(("seen", "value"), _where_they_differ(seen, value), strict=True))
     if anomaly.kind != "appends out of order":
@@ -277,7 +274,7 @@ def explain_contradiction(
     lines = [line.format(**words) for line in _CONTRADICTIONS[anomaly.kind]]
     is_register = history.step_kind[anomaly.steps[0]] == READ_VALUE
     if anomaly.kind == "value from nowhere" and is_register and history.initial is None:
-        lines.append(initial_value_hint(shorten(seen)))
+        lines.append(initial_value_hint(show_read(seen)))
     return lines
 
 
@@ -288,7 +285,7 @@ def _where_they_differ(first_list: Sequence[Any], second_list: Sequence[Any]) ->
     first, end = max(0, index - 1), index + 2
 
     def show_part(values: Sequence[Any]) -> str:
-        shown = ", ".join(map(shorten, values[first:end]))
+        shown = ", ".join(map(show_read, values[first:end]))
         return f"[{'..., ' if first else ''}{shown}{', ...' if end < len(values) else ''}]"
 
     return show_part(first_list), show_part(second_list)

@@ -27,6 +27,7 @@ from rashomon.harness.checkers.text.describe import called, span, what
 from rashomon.harness.history.events import BadHistory, Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, pair_events_in_parts
 from rashomon.harness.history.values import single_line
+from rashomon.harness.text import counted, list_first
 
 if TYPE_CHECKING:
     from rashomon.harness.checkers.linearizable.explain.lost_operations import LostOperations
@@ -213,9 +214,8 @@ def _valid_sentence(statistics: dict[str, Any]) -> str:
 def _violation_sentence(keys: Sequence[str], undecided: str) -> str:
     sentence = "the history is not linearizable"
     if list(keys) != [""]:
-        names = ", ".join(single_line(key) or "(none)" for key in keys[:_MAX_KEYS_IN_SENTENCE])
-        more = len(keys) - _MAX_KEYS_IN_SENTENCE
-        sentence += f" for {'key' if len(keys) == 1 else 'keys'} {names}{f' and {more:,} more' if more > 0 else ''}"
+        names = list_first([single_line(key) or "(none)" for key in keys], _MAX_KEYS_IN_SENTENCE)
+        sentence += f" for {'key' if len(keys) == 1 else 'keys'} {names}"
     return f"{sentence}; {undecided}" if undecided else sentence
 
 
@@ -227,7 +227,7 @@ def _undecided_sentence(parts: Sequence[_Part], undecided_keys: int) -> str:
         return ""
     name, reason = next(part.undecided for part in parts if part.undecided is not None)
     others = undecided_keys - 1
-    more = "" if not others else f" (and {'1 more key' if others == 1 else f'{others:,} more keys'})"
+    more = "" if not others else f" (and {counted(others, 'more key')})"
     return f"{name} is undecided{more}: {reason}"
 
 

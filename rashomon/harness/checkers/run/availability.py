@@ -47,6 +47,7 @@ from rashomon.harness.checkers.run.downtime import (
 )
 from rashomon.harness.history.events import HARNESS, NEMESIS, RESOURCE, Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
+from rashomon.harness.text import list_first
 
 
 class Availability(Checker):
@@ -119,8 +120,7 @@ def _measure_failovers(history: Sequence[Event], options: CheckOptions) -> dict[
     relation = " after" if fault.completed_at is None else ", the longest outage during"
     text = f"{_seconds(longest.length):.3f} s{relation} {describe_fault(fault)}"
     if overlapping := [other for other in faults if other is not fault and longest.begin <= other.began < longest.end]:
-        more = f" and {len(overlapping) - 1} more" if len(overlapping) > 1 else ""
-        text += f", followed by {describe_fault(overlapping[0])}{more}"
+        text += f", followed by {list_first(list(map(describe_fault, overlapping)), 1)}"
     if longest.success is None:
         text = f"at least {text}, because no later write succeeded"
     elif longest.length - index.proved(longest) >= PAUSE_NS:

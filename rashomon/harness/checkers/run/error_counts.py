@@ -13,6 +13,7 @@ from typing import Any
 
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
 from rashomon.harness.history.operation_errors import OperationError
+from rashomon.harness.text import shorten
 
 READING_FUNCTIONS = frozenset({"read", "contains", "dequeue"})
 """The operations that return an empty result for a key that has not been written."""
@@ -130,10 +131,6 @@ def scan_errors(history: Iterable[Event]) -> tuple[list[ErrorCount], set[str]]:
 
 def _new_count(f: str, text: str) -> ErrorCount:
     error = OperationError.parse(text)
-    name, message = _shorten(error.name), _shorten(error.message)
+    texts = (" ".join(text.split()) for text in (error.name, error.message))
+    name, message = (shorten(text, _MAX_TEXT_LENGTH, start=_MAX_TEXT_LENGTH) for text in texts)
     return ErrorCount(f, name, error.place, error.is_mistake, message, error.while_connecting)
-
-
-def _shorten(text: str) -> str:
-    text = " ".join(text.split())
-    return text if len(text) <= _MAX_TEXT_LENGTH else f"{text[:_MAX_TEXT_LENGTH]}..."

@@ -35,6 +35,7 @@ from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
+from rashomon.harness.text import capitalize
 
 DIED = "died"
 STALLED = "stalled"
@@ -131,5 +132,5 @@ def _finding(event: Event) -> Finding:
         return Finding(
             Liveness.name, CRASHED, f"{replicas} crashed.\nAt {time / 1e9:.3f} s, {detail}.", prefix_end=time
         )
-    sentence = f"The cluster stopped making progress.\n{detail[:1].upper()}{detail[1:]}."
+    sentence = f"The cluster stopped making progress.\n{capitalize(detail)}."
     return Finding(Liveness.name, NO_PROGRESS, sentence, prefix_end=time)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rashomon.harness.checkers.models.shared.convergence import list_names
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.conditions import LOST_WRITE, REPLICA_BEHIND, UNREADABLE_KEY, Conditions
 from rashomon.harness.checkers.run.missing_updates import MissingUpdate
 from rashomon.harness.checkers.text.describe import called, returned, seen, via, what, who
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation
 from rashomon.harness.history.values import single_line
+from rashomon.harness.text import list_names
 
 
 def describe_keys(keys: Sequence[str]) -> str:

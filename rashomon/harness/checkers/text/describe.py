@@ -19,6 +19,7 @@ from typing import Any
 
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import show, single_line
+from rashomon.harness.text import shorten
 
 
 def who(operation: HistoryOperation) -> str:
@@ -98,8 +99,7 @@ def _verb_phrase(operation: HistoryOperation) -> str:
 
 def seen(value: Any) -> str:
     """Format a value that was read. A long value is shortened in the middle, because appended values differ at the end."""
-    text = show(value, 10**9)
-    return text if len(text) <= _MAX_LENGTH else f"{text[:12]}...{text[-(_MAX_LENGTH - 15) :]}"
+    return shorten(show(value, 10**9), _MAX_LENGTH, end=_MAX_LENGTH - 15)
 
 
 REENTRANT_LOCK = (

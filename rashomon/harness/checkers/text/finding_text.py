@@ -16,6 +16,7 @@ from typing import Any
 from rashomon.harness.history.formats.jepsen import RETURNING, is_transaction
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.values import show, show_steps, single_line, visible
+from rashomon.harness.text import shorten
 
 _MAX_AXIS_WIDTH = 48
 _MAX_STEP_WIDTH = 6
@@ -56,8 +57,7 @@ def _bar(operation: Mapping[str, Any], column_by_time: Mapping[int, int], end: i
 def _label(operation: Mapping[str, Any]) -> str:
     process = operation["process"]
     name = f"p{process}" if isinstance(process, int) else process
-    text = single_line(visible(f"{name} {describe_operation(operation)}"))
-    return text if len(text) <= _MAX_LABEL_WIDTH else f"{text[: _MAX_LABEL_WIDTH - 3]}..."
+    return shorten(single_line(visible(f"{name} {describe_operation(operation)}")), _MAX_LABEL_WIDTH)
 
 
 def describe_operation(operation: Mapping[str, Any]) -> str:

@@ -20,6 +20,7 @@ from rashomon.harness.clusters.disks.async_io import AsyncIoLimits
 from rashomon.harness.clusters.disks.damage import damage_file
 from rashomon.harness.systems.death import Death
 from rashomon.harness.systems.redact import redact
+from rashomon.harness.text import list_first
 from rashomon.node.synced import lose_unsynced
 
 _MAX_LISTED = 5
@@ -192,10 +193,9 @@ class LocalDisks:
                 "at the time of the kills"
             )
         if early := sorted(self._startup_files):
-            more = f" and {len(early) - _MAX_LISTED} more" if len(early) > _MAX_LISTED else ""
             notes.append(
                 f"a power loss discarded data that was written before the workload began and never synced: "
-                f"{redact(', '.join(early[:_MAX_LISTED]))}{more}. Linux stores such data after about 30 s. To test a "
+                f"{redact(list_first(early, _MAX_LISTED))}. Linux stores such data after about 30 s. To test a "
                 "replica that has run for longer, create these files in `prepare`, whose files count as synced"
             )
         if dropped := [f"{count:,} bytes on {replica}" for replica, count in sorted(self._dropped_bytes.items())]:

@@ -33,6 +33,7 @@ from rashomon.harness.errors import (
 from rashomon.harness.explore.selftest.cases import Case, CaseCategory
 from rashomon.harness.files import write_atomically
 from rashomon.harness.report.markdown import markdown_table
+from rashomon.harness.text import counted
 
 FORMAT = 1
 
@@ -176,11 +177,7 @@ def summarize(rows: Sequence[SelftestRow]) -> str:
 
 
 def _count_runs(rows: Sequence[SelftestRow]) -> str:
-    return _count(sum(row.runs for row in rows), "run")
-
-
-def _count(number: int, noun: str) -> str:
-    return f"{number:,} {noun}" if number == 1 else f"{number:,} {noun}s"
+    return counted(sum(row.runs for row in rows), "run")
 
 
 def describe_findings(row: SelftestRow) -> str:
@@ -204,8 +201,8 @@ def describe_size(row: SelftestRow) -> str:
     """Describe the size of the shrunk run, such as `5 operations, 2 faults`. Return "" if the run was not shrunk."""
     if row.operations is None:
         return ""
-    words = [_count(row.operations, "operation"), _count(row.faults or 0, "fault")]
-    return ", ".join(words + ([_count(row.messages, "message")] if row.messages else []))
+    words = [counted(row.operations, "operation"), counted(row.faults or 0, "fault")]
+    return ", ".join(words + ([counted(row.messages, "message")] if row.messages else []))
 
 
 class ResultTable(NamedTuple):

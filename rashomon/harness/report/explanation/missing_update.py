@@ -12,11 +12,11 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from rashomon.harness.checkers.models.shared.convergence import list_names
 from rashomon.harness.report.explanation.element_fields import ElementFields
 from rashomon.harness.report.explanation.traffic import SentMessage, TracedCause, Traffic, seconds
 from rashomon.harness.report.fault_timeline import replica_order
 from rashomon.harness.report.narration.bodies import payload
+from rashomon.harness.text import list_names
 
 _MAX_ATTEMPTS = 6
 

@@ -18,6 +18,7 @@ from typing import Any, Literal, NamedTuple, TypeGuard
 from rashomon.harness.history.values import show
 from rashomon.harness.report.narration.bodies import MAX_ENTRIES, describe_body, describe_json
 from rashomon.harness.systems.maelstrom.errors import describe_error
+from rashomon.harness.text import counted
 from rashomon.node.describe import describe_message, describe_operation, describe_value
 from rashomon.node.protocol import Protocol
 
@@ -241,7 +242,7 @@ class Narrator:
         return Line(time_ns, "violation", f"VIOLATION: {headline}")
 
     def routine(self, time_ns: int, name: str, count: int) -> Line:
-        return Line(time_ns, "note", f"{name}: {count:,} message{'s' * (count != 1)}")
+        return Line(time_ns, "note", f"{name}: {counted(count, 'message')}")
 
     def omitted(self, time_ns: int, last_ns: int, counts_by_name: Counter[str]) -> Line:
         """Describe the events that a long story omits. `counts_by_name` counts them by message type or kind of line."""

@@ -15,6 +15,7 @@ from rashomon.harness.checkers.run.final_reads import final_reads_begin
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import HistoryOperation, end_of, pair_events
 from rashomon.harness.history.values import canonical, single_line
+from rashomon.harness.text import counted, list_first
 
 READ_FUNCTIONS = frozenset({"read", "get", "dequeue", "pop"})
 _CHANGES = frozenset({"write", "cas", "put", "delete", "append", "add", "remove", "enqueue", "push"})
@@ -80,11 +81,10 @@ def describe_lost_operations(losses: Sequence[LostOperations]) -> str:
     noun = "write" if functions <= _WRITES else functions.pop() if len(functions) == 1 else "operation"
     when = f"at {first:.1f} s" if f"{first:.1f}" == f"{last:.1f}" else f"between {first:.1f} s and {last:.1f} s"
     keys = [loss.key for loss in sorted(losses, key=lambda loss: -loss.lost_count) if loss.key]
-    more = f" and {len(keys) - _MAX_KEYS_IN_SENTENCE:,} more" if len(keys) > _MAX_KEYS_IN_SENTENCE else ""
-    listed = single_line(", ".join(keys[:_MAX_KEYS_IN_SENTENCE]))
-    names = f"{'key' if len(keys) == 1 else 'keys'} {listed}{more}; " if keys else ""
+    listed = single_line(list_first(keys, _MAX_KEYS_IN_SENTENCE))
+    names = f"{'key' if len(keys) == 1 else 'keys'} {listed}; " if keys else ""
     verb = "was" if count == 1 else "were"
-    return f"at least {count:,} acknowledged {noun}{'s' * (count > 1)} {verb} lost ({names}acknowledged {when})"
+    return f"at least {counted(count, f'acknowledged {noun}')} {verb} lost ({names}acknowledged {when})"
 
 
 def lost_operation_statistics(losses: Sequence[LostOperations]) -> dict[str, Any]:

@@ -17,7 +17,6 @@ from rashomon.harness.checkers.models.shared.convergence import (
     KeyAssessment,
     KeyOperations,
     describe_nodes,
-    list_names,
     node_of,
     split_operations,
 )
@@ -26,6 +25,7 @@ from rashomon.harness.checkers.rule_checker import RuleChecker
 from rashomon.harness.checkers.text.describe import called, did, returned, via, who
 from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, precedes
+from rashomon.harness.text import counted, list_names
 
 _MAX_SHOWN_ADDS = 6
 _TOO_MANY_SUMS = "the adds have too many different sums to check every read exactly: add smaller numbers"
@@ -138,8 +138,8 @@ class EventualCounter(EventualModel):
         lines = [
             f"The final read of {node_of(read)} is {_WORDING[anomaly]}: {read.result}.",
             f"{who(read)}'s final read{via(read)} began at {called(read)}.",
-            f"By then, {_count_adds(len(acknowledged))} with the sum {certain} had been acknowledged.",
-            f"With {_count_adds(unknown)} of unknown outcome, the sum can be {bounds.describe(read.result)}."
+            f"By then, {counted(len(acknowledged), 'add')} with the sum {certain} had been acknowledged.",
+            f"With {counted(unknown, 'add')} of unknown outcome, the sum can be {bounds.describe(read.result)}."
             if unknown
             else "",
             _describe_other_nodes(read, operations.final.reads),
@@ -168,7 +168,8 @@ class EventualCounter(EventualModel):
         lines = [
             f"A read returned {read.result}, which is not the sum of any of the adds.",
             f"{did(read)} by {returned(read)}.",
-            f"By then, {_count_adds(len(adds))} had begun and not failed, so the sum could be {bounds.describe(read.result)}.",
+            f"By then, {counted(len(adds), 'add')} had begun and not failed, "
+            f"so the sum could be {bounds.describe(read.result)}.",
         ]
         is_complete = len(adds) <= _MAX_SHOWN_ADDS
         gap = None if read.is_final or read in operations.final.reads else MaelstromGap.ONLY_FINAL_READS
@@ -220,10 +221,6 @@ def _possible_final_sums(
                 sums.add(add.value)
             sums_by_counts = {counts: (sum(add.value for add in adds if precedes(add, read)), sums)}
         yield read, *sums_by_counts[counts]
-
-
-def _count_adds(count: int) -> str:
-    return "1 add" if count == 1 else f"{count:,} adds"
 
 
 def _describe_other_nodes(read: HistoryOperation, final_reads: Sequence[HistoryOperation]) -> str:

@@ -17,7 +17,6 @@ from rashomon.harness.checkers.models.shared.convergence import (
     KeyAssessment,
     KeyOperations,
     describe_nodes,
-    list_names,
     node_of,
     split_operations,
 )
@@ -30,6 +29,7 @@ from rashomon.harness.checkers.text.maelstrom_gaps import MaelstromGap
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 from rashomon.harness.history.values import canonical, describe_unexpected_value, show
+from rashomon.harness.text import list_names
 
 
 class EventualSet(EventualModel):

@@ -23,6 +23,7 @@ from rashomon.harness.checkers.models.rule_model import RuleModel
 from rashomon.harness.checkers.result import CheckResult, sort_findings
 from rashomon.harness.history.operations import PairedOperations
 from rashomon.harness.history.values import show
+from rashomon.harness.text import counted
 
 
 def check_logs(
@@ -42,7 +43,7 @@ def check_logs(
     polls = sum(isinstance(step, PollStep) and step.operation.type == "ok" for step in steps)
     keys = sum(bool(log.send_by_message or log.entry_by_offset) for log in logs.by_key.values())
     statistics = {"keys": keys, "sent": sent, "polls": polls, "anomalies": findings.counts}
-    summary = f"{_counted(sent, 'acknowledged message')} in {_counted(keys, 'log')}"
+    summary = f"{counted(sent, 'acknowledged message')} in {counted(keys, 'log')}"
     if findings.described:
         counts = ", ".join(f"{anomaly}: {count:,}" for anomaly, count in findings.counts.items())
         sentence = f"{summary}; {counts}"
@@ -51,10 +52,6 @@ def check_logs(
         return CheckResult(model.name, "unknown", f"no anomaly was found, but {doubt}", statistics=statistics)
     sentence = f"{summary}; none was lost, repeated, reordered or skipped"
     return CheckResult(model.name, "valid", sentence, statistics=statistics)
-
-
-def _counted(count: int, noun: str) -> str:
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
 def _transaction_doubt(steps: Sequence[Step]) -> str:
@@ -84,10 +81,10 @@ def _unseen_doubt(unseen: Sequence[SendStep], steps: Sequence[Step], record: Pai
     )
     if unrecorded := sum(isinstance(step, PollStep) and step.lacks_response for step in steps):
         advice = (
-            f"{_counted(unrecorded, 'poll')} completed without a recorded response; record the responses, or keep "
+            f"{counted(unrecorded, 'poll')} completed without a recorded response; record the responses, or keep "
             "Maelstrom's history.txt, which has them, next to its history.edn"
         )
     return (
-        f"no poll confirms {_counted(len(unseen), 'acknowledged message')}, such as {show(unseen[0].message)} in log "
+        f"no poll confirms {counted(len(unseen), 'acknowledged message')}, such as {show(unseen[0].message)} in log "
         f"{show(unseen[0].key)}, which may be lost or only late: {advice}"
     )

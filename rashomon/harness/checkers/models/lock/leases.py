@@ -19,6 +19,7 @@ from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS, RuleModel,
 from rashomon.harness.checkers.result import CheckResult, Finding, sort_findings
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 from rashomon.harness.history.values import is_boolean_or_null, show
+from rashomon.harness.text import counted
 
 
 class LeasedLock(RuleModel, Lock):
@@ -67,7 +68,7 @@ class LeasedLock(RuleModel, Lock):
                 anomalies[violation.anomaly] += 1
                 if anomalies[violation.anomaly] <= MAX_FINDINGS:
                     findings.append(self._explain(violation))
-        total = f"{counts['acquired']:,} acquisition{'s' * (counts['acquired'] != 1)}"
+        total = counted(counts["acquired"], "acquisition")
         if findings:
             found = ", ".join(f"{anomaly} ({count:,})" for anomaly, count in anomalies.items())
             return CheckResult(self.name, "violation", f"{total}: {found}", sort_findings(findings), counts)

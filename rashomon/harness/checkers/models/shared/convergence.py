@@ -25,23 +25,17 @@ from rashomon.harness.checkers.text.describe import who
 from rashomon.harness.history.formats.text import SECOND
 from rashomon.harness.history.operations import FINAL, HistoryOperation, PairedOperations
 from rashomon.harness.history.values import single_line
+from rashomon.harness.text import list_names
 
 QUIET_SECONDS = 5
 """The pause after the last update that identifies unmarked final reads. Maelstrom pauses for twice as long."""
 HAS_FINAL_PHASE = "has_final_phase"
 """The name of a statistic that is true if every key has final reads for which the nodes had time to converge."""
-_MAX_LISTED = 5
 
 
 def node_of(operation: HistoryOperation) -> str:
     """Return the name of the node that served an operation: its replica, or else its process."""
     return single_line(operation.replica) if operation.replica else who(operation)
-
-
-def list_names(names: Sequence[str]) -> str:
-    """Join names for a sentence: `n1`, `n1 and n2`, or `n1, n2, n3, n4, n5 and 20 more`."""
-    *others, last = [*names[:_MAX_LISTED], f"{len(names) - _MAX_LISTED:,} more"] if len(names) > _MAX_LISTED else names
-    return f"{', '.join(others)} and {last}" if others else last
 
 
 @dataclass(frozen=True)

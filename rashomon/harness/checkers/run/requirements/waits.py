@@ -19,6 +19,7 @@ from rashomon.harness.checkers.run.requirements.assessment import (
 from rashomon.harness.checkers.text.describe import called, returned, seconds, what
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.text import counted, list_first
 
 SLOW_FAILOVER = "slow failover"
 LONG_OUTAGE = "long outage"
@@ -206,14 +207,13 @@ class _Waits:
 
     def _describe_other_faults(self, period: Downtime) -> str:
         names = [describe_fault(fault) for fault in self._faults_during(period) if fault is not period.fault]
-        more = f" and {len(names) - _MAX_FAULTS_LISTED} more" if len(names) > _MAX_FAULTS_LISTED else ""
         label = "Other faults" if period.fault else "Faults"
-        return f"{label} in that time: {', '.join(names[:_MAX_FAULTS_LISTED])}{more}." if names else ""
+        return f"{label} in that time: {list_first(names, _MAX_FAULTS_LISTED)}." if names else ""
 
     def _describe_failures(self, failures: Sequence[ClientCall]) -> str:
         if not failures:
             return ""
-        count = f"{len(failures):,} {self.noun}{'s' * (len(failures) != 1)}"
+        count = counted(len(failures), self.noun)
         return f"{count} did not succeed. {most_common_error(failures)}".strip()
 
     def _describe_end(self, period: Downtime) -> str:

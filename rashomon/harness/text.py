@@ -1,0 +1,40 @@
+"""The pieces of a sentence that every package needs: counts, lists of names, and shortened text."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+
+def counted(number: int, singular: str, plural: str | None = None) -> str:
+    """Format a number with the matching form of a noun: `1 run`, `1,204 runs`."""
+    return f"{number:,} {singular if number == 1 else plural or f'{singular}s'}"
+
+
+def capitalize(text: str) -> str:
+    """Capitalize the first letter. Unlike `str.capitalize`, this leaves the other letters as they are."""
+    return text[:1].upper() + text[1:]
+
+
+def join_names(names: Sequence[str]) -> str:
+    """Join all names for a sentence: `n1`, `n1 and n2`, `n1, n2 and n3`."""
+    return " and ".join(filter(None, [", ".join(names[:-1]), *names[-1:]]))
+
+
+def list_first(names: Sequence[str], limit: int) -> str:
+    """List at most `limit` names, and count the others: `n1, n2`, or `n1, n2, n3 and 20 more`."""
+    return ", ".join(names[:limit]) + (f" and {len(names) - limit:,} more" if len(names) > limit else "")
+
+
+def list_names(names: Sequence[str], limit: int = 5) -> str:
+    """Join the names for a sentence, or list the first ones if there are more than `limit`."""
+    return list_first(names, limit) if len(names) > limit else join_names(names)
+
+
+def shorten(text: str, limit: int, *, start: int | None = None, end: int = 0, marker: str = "...") -> str:
+    """If a text is longer than `limit`, keep only its first `start` and last `end` characters, with `marker` between them.
+
+    By default, `start` is chosen so that the result has `limit` characters.
+    """
+    if len(text) <= limit:
+        return text
+    return text[: limit - end - len(marker) if start is None else start] + marker + text[len(text) - end :]
