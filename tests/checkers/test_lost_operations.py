@@ -12,8 +12,8 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.linearizable import Linearizable
-from rashomon.harness.checkers.linearizable.explain.lost_operations import find_lost_operations
 from rashomon.harness.checkers.models import MODELS
+from rashomon.harness.checkers.run.lost_operations import find_lost_operations
 from rashomon.harness.history.events import FINAL_READS, HARNESS, Event
 from rashomon.harness.history.operations import HistoryOperation, precedes, set_positions_by_time
 

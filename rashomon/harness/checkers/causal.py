@@ -57,6 +57,7 @@ from rashomon.harness.checkers.run.final_reads import (
     client_bugs_by_key,
     describe_doubt,
     final_reads_begin,
+    final_reads_position,
     harness_events,
 )
 from rashomon.harness.checkers.single_pass.base import MAX_FINDINGS
@@ -475,11 +476,6 @@ class Convergent(Causal):
 
 
 # ---- operations
-
-
-def final_reads_position(history: Sequence[Event]) -> float:
-    position = final_reads_begin(history)
-    return float("inf") if position is None else position
 
 
 def _read_value(operation: HistoryOperation) -> Any:

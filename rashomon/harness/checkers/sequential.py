@@ -30,13 +30,13 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from rashomon.harness.checkers.causal import final_reads_position
 from rashomon.harness.checkers.checker import Checker, CheckOptions, Limits
 from rashomon.harness.checkers.limits import Budget, Stopped
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.checkers.models.rule_model import RuleModel, describe_missing_specification
 from rashomon.harness.checkers.models.user_model import guard_model
 from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.run.final_reads import final_reads_position
 from rashomon.harness.checkers.text.describe import did, who
 from rashomon.harness.checkers.written_values import NO_VALUE, READS, written_value
 from rashomon.harness.history.events import BadHistory, Event

@@ -28,8 +28,8 @@ from typing import Any, ClassVar, NamedTuple
 
 from pydantic import BaseModel, ConfigDict
 
-from rashomon.harness.checkers.linearizable.explain.lost_operations import keys_with_lost_operations
 from rashomon.harness.checkers.models import MODELS
+from rashomon.harness.checkers.run.lost_operations import keys_with_lost_operations
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation
 from rashomon.node.machine import Machine, Operation

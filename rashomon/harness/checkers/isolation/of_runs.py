@@ -16,15 +16,15 @@ from rashomon.harness.checkers.isolation.checker import STRONGEST, check_list
 from rashomon.harness.checkers.isolation.durability import MissingWrite, find_missing_writes
 from rashomon.harness.checkers.isolation.models import MODEL_OF
 from rashomon.harness.checkers.isolation.requirement import RequiredLevel
-from rashomon.harness.checkers.linearizable.explain.lost_operations import (
-    LostOperations,
-    describe_lost_operations,
-    lost_operation_statistics,
-)
 from rashomon.harness.checkers.options import CheckerOptions
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.checkers.run.final_reads import describe_doubt
 from rashomon.harness.checkers.run.liveness import silent_replicas
+from rashomon.harness.checkers.run.lost_operations import (
+    LostOperations,
+    describe_lost_operations,
+    lost_operation_statistics,
+)
 from rashomon.harness.checkers.text.describe import called, round_times, seen, who
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory, Event, read_history

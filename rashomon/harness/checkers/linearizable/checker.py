@@ -30,7 +30,7 @@ from rashomon.harness.history.values import single_line
 from rashomon.harness.text import counted, list_first
 
 if TYPE_CHECKING:
-    from rashomon.harness.checkers.linearizable.explain.lost_operations import LostOperations
+    from rashomon.harness.checkers.run.lost_operations import LostOperations
 
 _MIN_MB_TO_EXPLAIN = 16  # memory reserved for findings, even if the verdicts used up the limit
 _MAX_KEYS_IN_SENTENCE = 5
@@ -102,7 +102,7 @@ class Linearizable(Checker):
         if violated and not self.verdict_only:
             # These modules are slow to import.
             from rashomon.harness.checkers.linearizable.explain.findings import explain_violations
-            from rashomon.harness.checkers.linearizable.explain.lost_operations import find_lost_operations
+            from rashomon.harness.checkers.run.lost_operations import find_lost_operations
 
             reporter.set_phase("explaining")
             left_mb = max(_MIN_MB_TO_EXPLAIN, reporter.limits.memory_mb - round(max(0.0, budget.grown_mb())))
@@ -132,7 +132,7 @@ class Linearizable(Checker):
             sentence = _violation_sentence(statistics["violating_keys"], undecided)
             gone = ""
             if lost := [loss for part in parts for loss in part.losses]:
-                from rashomon.harness.checkers.linearizable.explain.lost_operations import (
+                from rashomon.harness.checkers.run.lost_operations import (
                     describe_lost_operations,
                     lost_operation_statistics,
                 )

@@ -34,6 +34,12 @@ def final_reads_begin(history: Sequence[Event]) -> int | None:
     return None
 
 
+def final_reads_position(history: Sequence[Event]) -> float:
+    """Return `final_reads_begin`, or infinity if the run has no final reads."""
+    position = final_reads_begin(history)
+    return float("inf") if position is None else position
+
+
 def harness_events(history: Sequence[Event], begin: int) -> dict[str, int]:
     """Return the position of the last harness event of each kind (`f`), considering only the events from `begin` onward."""
     events = enumerate(history[begin:], begin)

@@ -14,6 +14,7 @@ from rashomon.harness.checkers.isolation.durability import find_missing_writes a
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.traits import load_part, traits_of
 from rashomon.harness.checkers.run.final_reads import final_reads_begin
+from rashomon.harness.checkers.run.lost_operations import KeyHistory, LossRule
 from rashomon.harness.checkers.written_values import NO_VALUE, written_value
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import HistoryOperation, pair_events, precedes
@@ -27,15 +28,6 @@ class MissingUpdate(NamedTuple):
     """The latest final read of the key on the replica that lacks the write."""
     holder: HistoryOperation | None
     """A final read that shows the write on another replica, or None if no replica has it."""
-
-
-class _KeyHistory(NamedTuple):
-    key: str
-    operations: list[HistoryOperation]
-    changes: list[HistoryOperation]
-    """The changes that were acknowledged or have an unknown outcome."""
-    reads: list[HistoryOperation]
-    """The latest final read on each replica."""
 
 
 def find_missing_updates(history: Sequence[Event], model: Model) -> list[MissingUpdate]:
@@ -71,9 +63,9 @@ def in_registers(history: Sequence[Event], model: Model) -> Iterator[MissingUpda
 
 def in_collections(history: Sequence[Event], model: Model) -> Iterator[MissingUpdate]:
     """Apply the model's rule for lost operations to each replica by itself."""
-    count_lost = load_part(str(traits_of(model).lost_operations_rule))
+    count_lost: LossRule = load_part(str(traits_of(model).lost_operations_rule))
     for key, operations, changes, reads in _by_key(history, model):
-        losses = {read: count_lost(operations, changes, [read], model) for read in reads}
+        losses = {read: count_lost(KeyHistory(key, operations, changes, [read]), model) for read in reads}
         lacking = {read: candidates for read, (count, candidates) in losses.items() if count}
         for read, candidates in lacking.items():
             holder = next((other for other in reads if candidates[-1] not in lacking.get(other, ())), None)
@@ -91,8 +83,8 @@ def in_message_logs(history: Sequence[Event], model: Model) -> Iterator[MissingU
             yield from (MissingUpdate(key, send, read, holder) for read in lacking)
 
 
-def _by_key(history: Sequence[Event], model: Model) -> Iterator[_KeyHistory]:
-    """Yield the operations of each key that has a successful final read."""
+def _by_key(history: Sequence[Event], model: Model) -> Iterator[KeyHistory]:
+    """Yield the operations of each key that has a successful final read, with the latest such read on each replica."""
     if final_reads_begin(history) is None:
         return
     by_key: dict[str, list[HistoryOperation]] = {}
@@ -102,4 +94,4 @@ def _by_key(history: Sequence[Event], model: Model) -> Iterator[_KeyHistory]:
         changes = [change for change in operations if model.is_change(change) and not model.pure(change)]
         latest = {read.replica: read for read in operations if read.is_final and read.type == "ok"}
         if latest:
-            yield _KeyHistory(key, operations, changes, list(latest.values()))
+            yield KeyHistory(key, operations, changes, list(latest.values()))

@@ -6,5 +6,4 @@
 - `values`: tracks which values operations write and observe.
 - `explainer`: the steps that depend on the model. A model overrides them in `models/<name>/explain.py`.
 - `sentences/`: explanations that several models share.
-- `lost_operations`: counts the acknowledged operations that were lost.
 """

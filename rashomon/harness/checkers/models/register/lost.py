@@ -2,37 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Sequence
+from collections.abc import Hashable
 from typing import Any
 
-from rashomon.harness.checkers.linearizable.explain.lost_operations import READ_FUNCTIONS, LossCount
 from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.checkers.run.lost_operations import READ_FUNCTIONS, KeyHistory, LossCount
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
 
-def count_lost(
-    operations: Sequence[HistoryOperation],
-    changes: Sequence[HistoryOperation],
-    last_reads: Sequence[HistoryOperation],
-    model: Model,
-) -> LossCount:
+def count_lost(history: KeyHistory, model: Model) -> LossCount:
     """Count the acknowledged writes that began after the value returned by the final reads had been written.
 
     Reports no loss if the writer of that value is unknown, or if the key has appends.
     """
-    if any(change.f == "append" for change in changes):
+    if any(change.f == "append" for change in history.changes):
         return 0, []
     writers: dict[Hashable, list[HistoryOperation]] = {}
-    for change in changes:
+    for change in history.changes:
         writers.setdefault(_written(change, model), []).append(change)
     seen_by: dict[Hashable, float] = {}
-    for operation in operations:
+    for operation in history.operations:
         if operation.type == "ok" and (value := _seen(operation)) is not _NOTHING:
             seen_by[value] = min(seen_by.get(value, NEVER), end_of(operation))
     cutoff = -1.0
     """The event position by which the values returned by the final reads had certainly been written."""
-    for value in {canonical(read.result) for read in last_reads}:
+    for value in {canonical(read.result) for read in history.reads}:
         written = writers.get(value, [])
         is_initial = value == model.initial()
         if not written and not is_initial:
@@ -41,7 +36,7 @@ def count_lost(
         if len(written) == 1 and not is_initial:
             written_by = min(written_by, seen_by[value])
         cutoff = max(cutoff, written_by)
-    lost = [change for change in changes if change.type == "ok" and change.began > cutoff]
+    lost = [change for change in history.changes if change.type == "ok" and change.began > cutoff]
     return len(lost), lost
 
 

@@ -16,8 +16,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from rashomon.harness.checkers.anomalies import Anomaly
-from rashomon.harness.checkers.linearizable.explain.lost_operations import MIN_FINAL_READS
 from rashomon.harness.checkers.linearizable.explain.values import values_read
+from rashomon.harness.checkers.run.lost_operations import MIN_FINAL_READS
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of, precedes
 from rashomon.harness.history.values import canonical
 

@@ -1,7 +1,7 @@
 """Counts all acknowledged operations that the final reads show to be lost, whereas a finding shows only a few.
 
-`docs/concepts/anomalies.md` defines when an operation counts as lost. Apart from sorting, counting
-takes time linear in the number of operations.
+A model names its `LossRule` in the trait `lost_operations_rule`. `docs/concepts/anomalies.md` defines when an operation
+counts as lost. Apart from sorting, counting takes time linear in the number of operations.
 """
 
 from __future__ import annotations
@@ -23,6 +23,17 @@ _WRITES = frozenset({"write", "cas", "put"})
 MIN_FINAL_READS = 2
 """The number of final reads needed to conclude that a write is lost. A single read could merely be stale."""
 _MAX_KEYS_IN_SENTENCE = 3
+
+
+class KeyHistory(NamedTuple):
+    """The operations on one key, from which a model's rule decides what is missing at the end."""
+
+    key: str
+    operations: Sequence[HistoryOperation]
+    changes: Sequence[HistoryOperation]
+    """The changes that were acknowledged or have an unknown outcome."""
+    reads: Sequence[HistoryOperation]
+    """The successful final reads to compare the changes with."""
 
 
 class LostOperations(NamedTuple):
@@ -69,7 +80,7 @@ def find_lost_operations(
     if len(last_reads) < MIN_FINAL_READS or not is_settled:
         return None
     rule: LossRule = load_part(path)
-    count, candidates = rule(operations, changes, last_reads, model)
+    count, candidates = rule(KeyHistory(key, operations, changes, last_reads), model)
     return LostOperations(key, count, candidates) if count else None
 
 
@@ -100,13 +111,8 @@ def lost_operation_statistics(losses: Sequence[LostOperations]) -> dict[str, Any
 
 LossCount = tuple[int, list[HistoryOperation]]
 """The number of lost operations, and the operations that may be among them."""
-LossRule = Callable[
-    [Sequence[HistoryOperation], Sequence[HistoryOperation], Sequence[HistoryOperation], Model], LossCount
-]
-"""A model's function for counting lost operations.
-
-Its arguments are all operations of a key, the operations among them that change state, the final reads, and the model.
-"""
+LossRule = Callable[[KeyHistory, Model], LossCount]
+"""A model's function for counting lost operations."""
 
 
 def count_missing(changes: Iterable[HistoryOperation], times_found: Callable[[Hashable], int]) -> LossCount:
