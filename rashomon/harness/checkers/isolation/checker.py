@@ -1,4 +1,4 @@
-"""The entry points for checking transactions. Modules that need numpy and scipy are imported only when a check runs."""
+"""The entry points for checking transactions. Modules that need numpy are imported only when a check runs."""
 
 from __future__ import annotations
 

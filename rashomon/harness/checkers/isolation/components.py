@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import numpy as np
-from scipy.sparse import coo_matrix
-from scipy.sparse.csgraph import connected_components
 
 from rashomon.harness.checkers.isolation.edges import Edges
 from rashomon.harness.checkers.isolation.models import RW, Shape
@@ -21,13 +19,42 @@ BYTES_PER_PYTHON_EDGE = 160
 
 
 def components(source: Numbers, target: Numbers, nodes: int) -> Numbers:
-    """Return the index of the strongly connected component of each node.
+    """Return the index of the strongly connected component of each node. No edge leads to a higher index.
 
-    scipy is needed only here. With rustworkx, or Tarjan's algorithm in Python, this call takes about ten times as long.
+    This is Tarjan's algorithm, without recursion. The edges stay in arrays, because lists would take five times the memory.
     """
-    graph = coo_matrix((np.ones(len(source), np.bool_), (source, target)), shape=(nodes, nodes))
-    component: Numbers = connected_components(graph.tocsr(), directed=True, connection="strong")[1]
-    return component
+    successors = (np.sort(source.astype(np.int64, copy=False) * nodes + target) % nodes).data
+    counts = np.bincount(source, minlength=nodes)
+    last = np.cumsum(counts) - 1
+    next_edge, end = last.data, (last - counts).data  # each node's successors are visited in descending order
+    low = [0] * nodes
+    """For each node: 0 before its visit, then the lowest height in `stack` that it reaches, and finally its component's
+    `label`. Labels exceed all heights, so edges to finished components have no effect.
+    """
+    label = nodes + 1
+    for root in range(nodes):
+        if low[root]:
+            continue
+        path, stack, low[root] = [root], [root], 1
+        while path:
+            node = path[-1]
+            lowest = low[node]
+            for edge in range(next_edge[node], end[node], -1):
+                if (reached := low[successors[edge]]) < lowest:
+                    if not reached:  # visit the successor, and then look at this edge again
+                        next_edge[node], low[node], successor = edge, lowest, successors[edge]
+                        path.append(successor)
+                        stack.append(successor)
+                        low[successor] = len(stack)
+                        break
+                    lowest = reached
+            else:
+                low[path.pop()] = lowest
+                if stack[lowest - 1] == node:
+                    while len(stack) >= lowest:
+                        low[stack.pop()] = label
+                    label += 1
+    return np.array(low, np.int64) - (nodes + 1)
 
 
 def inside_components(source: Numbers, target: Numbers, nodes: int) -> Flags:
