@@ -4,11 +4,15 @@
     python bench/command.py --against ../old-checkout   alternate between this checkout and another
     python bench/command.py --history history.jsonl --against ../old-checkout
     python bench/command.py --transactions --against ../old-checkout
+    python bench/command.py --start-up --against ../old-checkout
 
 The long history has 25 clients that use a single register. Each value is written once, and 1% of the operations have an
 unknown outcome. With --transactions, the benchmark uses the list-append history of bench/isolation.py instead, both as
 JSON lines and as EDN. It then also checks a history with a single long list, which must need far less memory than the
 size of its file.
+
+With --start-up, the benchmark measures commands that have little work to do: `check` of small files, and `fault`,
+`status` and `heal` on a local cluster of three replicas. The goal for each is 0.4 CPU seconds.
 
 Each row shows the median CPU seconds, the peak memory, and the ratio of this checkout's CPU time to that of the other
 checkout. Both checkouts run with the current Python interpreter and its packages.
@@ -39,18 +43,18 @@ PROGRAM = """
 import sys
 from rashomon.harness.cli.main import main
 try:
-    main(["check", "--time-limit", "3600", sys.argv[1]])
+    main(sys.argv[1:])
 finally:
     peak = next(line for line in open("/proc/self/status") if line.startswith("VmHWM:"))
     print(int(peak.split()[1]) // 1024, file=sys.stderr)
 """
 
 
-def measure(checkout: Path, history: Path) -> tuple[float, int]:
-    """Return the CPU seconds of one check, and its peak memory in MB."""
-    before = os.times()
-    # With `-c`, Python looks for modules in the working directory first.
-    ran = subprocess.run([sys.executable, "-c", PROGRAM, history], cwd=checkout, capture_output=True, text=True)
+def measure(checkout: Path, arguments: list[str], directory: Path) -> tuple[float, int]:
+    """Run a command in `directory`. Return its CPU seconds, and its peak memory in MB."""
+    before, environment = os.times(), {**os.environ, "PYTHONPATH": str(checkout)}
+    command = [sys.executable, "-P", "-c", PROGRAM, *arguments]
+    ran = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True)
     after = os.times()
     if ran.returncode:
         raise SystemExit(f"{checkout}: {ran.stdout or ran.stderr}")
@@ -58,12 +62,33 @@ def measure(checkout: Path, history: Path) -> tuple[float, int]:
     return used, int(ran.stderr.split()[-1])
 
 
+def print_rows(commands: dict[str, list[str]], directory: Path, checkouts: list[Path], rounds: int) -> None:
+    """Print a row for each named command. In every round, each checkout runs the commands in the given order."""
+    _, *measured = [
+        [{name: measure(checkout, command, directory) for name, command in commands.items()} for checkout in checkouts]
+        for _ in range(1 + rounds)
+    ]
+    for name in commands:
+        medians = [statistics.median(results[name][0] for results in column) for column in zip(*measured, strict=True)]
+        cells = [
+            f"{seconds:>8.2f} s {first[name][1]:>5} MB" for seconds, first in zip(medians, measured[0], strict=True)
+        ]
+        ratio = f"  {medians[0] / medians[1]:.2f} times the CPU time" if len(medians) > 1 else ""
+        print(f"{name:<30}{''.join(cells)}{ratio}", flush=True)
+
+
 def print_row(name: str, history: Path, checkouts: list[Path], rounds: int) -> None:
-    _, *measured = [[measure(checkout, history) for checkout in checkouts] for _ in range(1 + rounds)]
-    medians = [statistics.median(seconds for seconds, _ in column) for column in zip(*measured, strict=True)]
-    cells = [f"{seconds:>8.2f} s {mb:>5} MB" for seconds, (_, mb) in zip(medians, measured[0], strict=True)]
-    ratio = f"  {medians[0] / medians[1]:.2f} times the CPU time" if len(medians) > 1 else ""
-    print(f"{name:<30}{''.join(cells)}{ratio}", flush=True)
+    print_rows({name: ["check", "--time-limit", "3600", str(history)]}, ROOT, checkouts, rounds)
+
+
+def print_start_up_rows(directory: Path, checkouts: list[Path], rounds: int) -> None:
+    write_history(list_append_events(20, 1, False), directory / "short.jsonl", "jsonl")
+    commands = ("check short.csv", "check short.jsonl", "fault partition --target n1", "status", "heal")
+    measure(ROOT, ["up", "raft", "--cluster", "local", "--replicas", "3"], directory)
+    try:
+        print_rows({command: command.split() for command in commands}, directory, checkouts, rounds)
+    finally:
+        measure(ROOT, ["down", "--cluster", "local"], directory)
 
 
 def long_list_events(transactions: int) -> Iterator[dict[str, Any]]:
@@ -101,6 +126,7 @@ def main() -> None:
     parser.add_argument(
         "--transactions", action="store_true", help="generate transactions instead of single operations"
     )
+    parser.add_argument("--start-up", action="store_true", help="measure commands that have little work to do")
     parser.add_argument("--rounds", type=int, default=3, help="number of measurements per row (default: %(default)s)")
     chosen = parser.parse_args()
     checkouts = [ROOT, *([chosen.against.resolve()] if chosen.against else [])]
@@ -114,6 +140,9 @@ def main() -> None:
             return
         short, long = Path(directory, "short.csv"), chosen.history and chosen.history.resolve()
         short.write_text("f,value,result,call,return\nwrite,5,,0,1\nread,,5,2,3\n")
+        if chosen.start_up:
+            print_start_up_rows(Path(directory), checkouts, chosen.rounds)
+            return
         if long is None:
             long = Path(directory, "long.jsonl")
             operations = long_history(RegisterMachine(), chosen.operations, 25, 0.01)

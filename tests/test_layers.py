@@ -1,4 +1,4 @@
-"""Names in registries (`package.module:Class`) keep to the layers, as imports do; and a check imports little."""
+"""Names in registries (`package.module:Class`) keep to the layers, as imports do; and short commands import little."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_protocols_can_be_imported_without_the_harness() -> None:
 
 
 OF_RUNS = """
-docker flask jinja2 multiprocessing pebble pydantic pysat requests scipy toxiproxy urllib3 waitress yaml
+docker flask jinja2 multiprocessing pebble pydantic pysat requests toxiproxy urllib3 waitress yaml
 rashomon.harness.checkers.linearizable.explain rashomon.harness.clusters.cluster rashomon.harness.explore
 rashomon.harness.report rashomon.harness.runs rashomon.harness.spec.run rashomon.harness.workloads rashomon.node.protocol
 """
@@ -82,16 +82,25 @@ CHECK = (
     "from rashomon import check; assert check([{'f': 'write', 'value': 1, 'call': 0, 'return': 1}]).verdict == 'valid'"
 )
 COMMAND = "from rashomon.harness.cli.main import main; main(['check', 'one.csv'], standalone_mode=False)"
+TRANSACTION = """{"type": "invoke", "process": 0, "f": "txn", "value": [["append", 1, 7], ["r", 1, null]]}
+{"type": "ok", "process": 0, "f": "txn", "value": [["append", 1, 7], ["r", 1, [7]]]}
+"""
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("code", "unneeded"),
-    [("import rashomon", "rashomon.harness rashomon.node"), (CHECK, f"{OF_RUNS} click rich"), (COMMAND, OF_RUNS)],
-    ids=["import", "function", "command"],
+    [
+        ("import rashomon", "rashomon.harness rashomon.node"),
+        (CHECK, f"{OF_RUNS} click numpy rich"),
+        (COMMAND, f"{OF_RUNS} numpy"),
+        (COMMAND.replace("one.csv", "one.jsonl"), f"{OF_RUNS} scipy"),
+    ],
+    ids=["import", "function", "command", "transactions"],
 )
 def test_a_check_imports_only_what_it_needs(tmp_path: Path, code: str, unneeded: str) -> None:
     (tmp_path / "one.csv").write_text("f,value,result,call,return\nwrite,5,,0,1\n")
+    (tmp_path / "one.jsonl").write_text(TRANSACTION)
     program = f"import sys\ntry:\n  {code}\nexcept SystemExit as end:\n  assert not end.code\nprint(*sys.modules)"
     ran = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True, check=True)
     assert set(ran.stdout.split()) & set(unneeded.split()) == set()
@@ -106,11 +115,8 @@ def test_a_check_imports_only_what_it_needs(tmp_path: Path, code: str, unneeded:
     ],
     ids=["list", "dry-run"],
 )
-def test_commands_that_run_nothing_skip_slow_imports(arguments: list[str], unneeded: str) -> None:
-    command = f"from rashomon.harness.cli.main import main; main({arguments}, standalone_mode=False)"
-    program = f"import sys; {command}; print(*sys.modules, file=sys.stderr)"
-    ran = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
-    assert set(ran.stderr.split()) & set(unneeded.split()) == set()
+def test_commands_that_run_nothing_skip_slow_imports(tmp_path: Path, arguments: list[str], unneeded: str) -> None:
+    assert modules_of_command(" ".join(arguments), tmp_path) & set(unneeded.split()) == set()
 
 
 @pytest.mark.slow
@@ -122,4 +128,33 @@ def test_a_run_without_containers_or_transactions_imports_none_of_their_packages
         "print(*sys.modules, file=sys.stderr)"
     )
     ran = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True, check=True)
-    assert set(ran.stderr.split()) & {"docker", "psycopg", "pymysql", "pysat", "scipy"} == set()
+    assert set(ran.stderr.split()) & {"docker", "psycopg", "pymysql", "pysat"} == set()
+
+
+def modules_of_command(command: str, directory: Path) -> set[str]:
+    """Run a command that must succeed, and return the modules that it has imported."""
+    call = f"from rashomon.harness.cli.main import main; main({command.split()}, standalone_mode=False)"
+    program = f"import sys; {call}; print(*sys.modules, file=sys.stderr)"
+    ran = subprocess.run([sys.executable, "-c", program], cwd=directory, capture_output=True, text=True)
+    assert ran.returncode == 0, ran.stderr
+    return set(ran.stderr.splitlines()[-1].split())
+
+
+@pytest.mark.slow
+def test_commands_for_a_running_cluster_import_nothing_that_starts_a_cluster(tmp_path: Path) -> None:
+    unneeded = {*OF_RUNS.split(), "asyncio", "numpy", "rich", "rashomon.harness.checkers"}
+    modules_of_command("up primary-backup --cluster local --replicas 3", tmp_path)
+    try:
+        # The options of a fault are a pydantic model.
+        assert modules_of_command("fault partition --target n3", tmp_path) & unneeded == {"pydantic"}
+        for command in ("status", "status --address leader", "heal"):
+            assert modules_of_command(command, tmp_path) & unneeded == set(), command
+    finally:
+        modules_of_command("down --cluster local", tmp_path)
+
+
+@pytest.mark.slow
+def test_finding_the_containers_imports_nothing_that_starts_a_cluster() -> None:
+    program = "import sys, rashomon.harness.clusters.hosts.docker.layout; print(*sys.modules)"
+    ran = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
+    assert set(ran.stdout.split()) & set(OF_RUNS.split()) <= {"docker", "requests", "toxiproxy", "urllib3", "yaml"}

@@ -11,6 +11,7 @@ message. An unsupported method raises `ClusterError`. A fault that needs such a 
 from __future__ import annotations
 
 import enum
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Literal, NamedTuple, Protocol
@@ -355,3 +356,8 @@ class ClusterError(Exception):
         super().__init__(*args)
         self.replica = replica
         """The replica that caused the error, or None if no single replica did."""
+
+
+def term_sort_key(term: object) -> tuple[int, ...]:
+    """Return a sort key made of the integers in a term, which may be written as `7`, `3.n2` or `(3, n2)`."""
+    return tuple(int(digits) for digits in re.findall(r"\d+", str(term)))

@@ -36,7 +36,8 @@ from rashomon.faults.traits import FaultTraits
 class FaultOptions(BaseModel):
     """The base class of a fault's options. Give every field a default and a description. Unknown options are rejected."""
 
-    model_config = ConfigDict(extra="forbid", frozen=True)
+    # `rashomon fault` reads only the fields, and starts faster without the validators.
+    model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True)
 
 
 @dataclass(frozen=True)

@@ -23,7 +23,7 @@ from typing import Any
 
 from pydantic import Field
 
-from rashomon.faults.cluster import SPARE, Cluster
+from rashomon.faults.cluster import SPARE, Cluster, term_sort_key
 from rashomon.faults.fault import FaultOptions, RunContext
 from rashomon.faults.parallel import in_parallel
 
@@ -266,8 +266,3 @@ def _choose_by_role(target: str, cluster: Cluster, members: Sequence[str], rng: 
 
 def _roles(statuses: dict[str, Status]) -> dict[str, str]:
     return {replica: str(status["role"]) for replica, status in statuses.items() if status.get("role")}
-
-
-def term_sort_key(term: object) -> tuple[int, ...]:
-    """Return a sort key made of the integers in a term, which may be written as `7`, `3.n2` or `(3, n2)`."""
-    return tuple(int(digits) for digits in re.findall(r"\d+", str(term)))

@@ -45,3 +45,10 @@ class UnexpectedVerdict(AssertionError):
 
 class OperationFailed(AssertionError):
     """Raised if a test needs an operation on a cluster to succeed, and the operation failed or has an unknown outcome."""
+
+
+def root_cause_message(error: BaseException) -> str:
+    """Return the innermost cause of an error, such as `Connection refused`, without the layers that HTTP clients add."""
+    while error.__cause__ or error.__context__:
+        error = error.__cause__ or error.__context__ or error
+    return (error.strerror if isinstance(error, OSError) else None) or str(error) or type(error).__name__

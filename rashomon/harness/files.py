@@ -106,3 +106,9 @@ def reject_links(directory: Path) -> None:
         for path in (Path(parent, name) for name in (*subdirectories, *files)):
             if path.is_symlink() or not (path.is_file() or path.is_dir()):
                 raise BadInput(f"{path}: is a link, a device or a pipe, which a run never creates: remove it first")
+
+
+def python_path() -> str:
+    """Return a PYTHONPATH that lets replicas import the same modules as the harness, including a user-defined protocol."""
+    paths = (*sys.path, str(PACKAGE_DIRECTORY.resolve().parent))
+    return os.pathsep.join(dict.fromkeys(path or str(Path.cwd()) for path in paths))

@@ -24,9 +24,9 @@ from rashomon.harness.cli.main import main
 from rashomon.harness.clusters.detached import controller_client
 from rashomon.harness.clusters.detached import faults as detached_faults
 from rashomon.harness.clusters.detached import kinds as detached_kinds
-from rashomon.harness.clusters.hosts.containers import API_PORT
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.engine import Engine
+from rashomon.harness.clusters.hosts.docker.layout import API_PORT
 from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.clusters.networks.network import ping
 from rashomon.harness.clusters.networks.wire_process import why_no_namespaces

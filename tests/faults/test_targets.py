@@ -8,8 +8,9 @@ from dataclasses import replace
 import pytest
 from inline_snapshot import snapshot
 
+from rashomon.faults.cluster import term_sort_key
 from rashomon.faults.fault import RunContext
-from rashomon.faults.targets import TARGETS, candidates_of, choose_targets, names_role, target_problem, term_sort_key
+from rashomon.faults.targets import TARGETS, candidates_of, choose_targets, names_role, target_problem
 from tests.support.fake_cluster import FakeCluster
 from tests.support.snapshots import wording
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import codecs
 import json
+import os
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -130,6 +131,8 @@ def check_command(
     Exit codes: 0 valid, 1 violation, 2 unknown, 3 FILE is not a history that can be
     checked, or OUT cannot be written.
     """
+    # Importing numpy starts a thread for each core. By default, each of them spins for a while before it sleeps.
+    os.environ.setdefault("OPENBLAS_THREAD_TIMEOUT", "4")
     if isinstance(sys.stdout, TextIOWrapper):
         sys.stdout.reconfigure(errors=_ESCAPED)
     if consistency is not None and linearization:

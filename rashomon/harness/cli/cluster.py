@@ -1,4 +1,4 @@
-"""`rashomon up`, `status`, `exec`, `logs` and `down`: manage a cluster that keeps running, for manual experiments."""
+"""`rashomon up`, `status`, `heal`, `exec`, `logs` and `down`: manage a cluster that keeps running, for manual experiments."""
 
 from __future__ import annotations
 
@@ -9,12 +9,13 @@ from pathlib import Path
 
 import click
 
-from rashomon.harness.campaign.load import locate_system
 from rashomon.harness.clusters.detached import commands as detached
+from rashomon.harness.clusters.detached import faults as detached_faults
+from rashomon.harness.clusters.detached.controller_client import FaultSummary
+from rashomon.harness.clusters.detached.status import describe_evidence
 from rashomon.harness.database_url import is_database_url, short_url
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.values import visible
-from rashomon.harness.systems.by_name import make_system
 from rashomon.node.registry import UnknownName
 
 running_cluster_option = click.option(
@@ -43,6 +44,9 @@ def up_command(cluster: str | None, replicas: int | None, system: str) -> None:
     rashomon status --cluster local
     rashomon down --cluster local
     """
+    from rashomon.harness.campaign.load import locate_system  # slow to import
+    from rashomon.harness.systems.by_name import make_system
+
     with (
         detached.noting_failure(short_url(system) if is_database_url(system) else system),
         _deferred_notices() as notify,
@@ -121,6 +125,32 @@ def status_command(cluster: str | None, address: str | None) -> None:
         )
 
 
+@click.command("heal")
+@running_cluster_option
+@click.argument("number", type=int, required=False)
+def heal_command(cluster: str | None, number: int | None) -> None:
+    """Heal all faults of `rashomon fault`, or only the fault NUMBER, and verify that their targets work again.
+
+    `rashomon status` lists the active faults with their numbers. Healing restores links, resumes paused replicas and
+    restarts killed replicas, unless another fault still affects them.
+
+    Examples:
+
+    \b
+    rashomon up raft --cluster local
+    rashomon fault kill --target n1
+    rashomon fault pause --target n2
+    rashomon heal 1
+    rashomon heal
+    rashomon down
+    """
+    healed = detached_faults.heal(cluster, number, print_notice)
+    for fault in healed:
+        print_fault("healed", fault)
+    if not healed:
+        click.echo("no fault is active, so there is nothing to heal")
+
+
 @click.command("down")
 @running_cluster_option
 def down_command(cluster: str | None) -> None:
@@ -133,6 +163,11 @@ def down_command(cluster: str | None) -> None:
     rashomon down --cluster local
     """
     _print(detached.down(cluster, print_notice))
+
+
+def print_fault(verb: str, fault: FaultSummary) -> None:
+    click.echo(visible(f"{verb} fault {fault['number']}: {fault['name']} {fault['description']}"))
+    click.echo(visible(f"  {describe_evidence(fault)}"))
 
 
 def print_notice(sentence: str) -> None:

@@ -1,4 +1,4 @@
-"""`rashomon fault` and `rashomon heal`: inject faults into a running cluster by hand, and heal them."""
+"""`rashomon fault`: injects a fault into a running cluster by hand."""
 
 from __future__ import annotations
 
@@ -9,17 +9,13 @@ from collections.abc import Callable
 from typing import Any, Literal, cast, get_args, get_origin
 
 import click
-import yaml
 from pydantic.fields import FieldInfo
 
 from rashomon.faults.fault import Fault
-from rashomon.harness.cli.cluster import print_notice, running_cluster_option
+from rashomon.harness.cli.cluster import print_fault, print_notice, running_cluster_option
 from rashomon.harness.clusters.detached import faults as detached_faults
-from rashomon.harness.clusters.detached.controller_client import FaultSummary
-from rashomon.harness.clusters.detached.status import describe_evidence
 from rashomon.harness.errors import EXIT_UNKNOWN, BadInput
 from rashomon.harness.fault_catalog import fault_class, fault_traits
-from rashomon.harness.history.values import visible
 from rashomon.node.registry import UnknownName
 
 _METAVARS: dict[object, str] = {int: "N", float: "NUMBER", str: "TEXT"}
@@ -62,32 +58,6 @@ def fault_command(context: click.Context, cluster: str | None, name: str, option
         command.invoke(fault_context)
 
 
-@click.command("heal")
-@running_cluster_option
-@click.argument("number", type=int, required=False)
-def heal_command(cluster: str | None, number: int | None) -> None:
-    """Heal all faults of `rashomon fault`, or only the fault NUMBER, and verify that their targets work again.
-
-    `rashomon status` lists the active faults with their numbers. Healing restores links, resumes paused replicas and
-    restarts killed replicas, unless another fault still affects them.
-
-    Examples:
-
-    \b
-    rashomon up raft --cluster local
-    rashomon fault kill --target n1
-    rashomon fault pause --target n2
-    rashomon heal 1
-    rashomon heal
-    rashomon down
-    """
-    healed = detached_faults.heal(cluster, number, print_notice)
-    for fault in healed:
-        _print_fault("healed", fault)
-    if not healed:
-        click.echo("no fault is active, so there is nothing to heal")
-
-
 def _command_for(name: str, fault: type[Fault], default_cluster: str | None) -> click.Command:
     """Create a command whose options are the fields of the fault's option model."""
     fields = fault.Options.model_fields
@@ -96,7 +66,7 @@ def _command_for(name: str, fault: type[Fault], default_cluster: str | None) -> 
         cluster = default_cluster if "cluster" in fields else values["cluster"] or default_cluster
         options = {info.alias or key: values[key] for key, info in fields.items() if values[key] is not None}
         injected = detached_faults.inject(cluster, name, options, print_notice)
-        _print_fault("injected", injected)
+        print_fault("injected", injected)
         if not injected["effective"]:
             sys.exit(EXIT_UNKNOWN)
 
@@ -133,6 +103,8 @@ def _parser_for(kind: Any) -> Callable[[str], Any]:
 
 
 def _parse_yaml(text: str) -> Any:
+    import yaml  # slow to import, and most options do not need it
+
     try:
         return json.loads(json.dumps(yaml.safe_load(text), default=str))
     except yaml.YAMLError as error:
@@ -144,8 +116,3 @@ def _help_of(fault: type[Fault]) -> str:
     paragraphs = inspect.cleandoc(fault.__doc__ or getattr(fault, "summary", "")).split("\n\n")
     # Click removes the indentation of the first paragraph only, which is never a diagram.
     return "\n\n".join(f"\b\n{paragraph}" if paragraph.startswith(" ") else paragraph for paragraph in paragraphs)
-
-
-def _print_fault(verb: str, fault: FaultSummary) -> None:
-    click.echo(visible(f"{verb} fault {fault['number']}: {fault['name']} {fault['description']}"))
-    click.echo(visible(f"  {describe_evidence(fault)}"))

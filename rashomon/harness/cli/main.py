@@ -38,7 +38,7 @@ COMMANDS: Mapping[str, tuple[str, str]] = {
     "up": ("cluster:up_command", "Start a cluster and leave it running."),
     "status": ("cluster:status_command", "Show the addresses, roles and active faults of the running cluster."),
     "fault": ("fault:fault_command", "Inject a fault into the running cluster, and verify its effect."),
-    "heal": ("fault:heal_command", "Heal the faults of the running cluster."),
+    "heal": ("cluster:heal_command", "Heal the faults of the running cluster."),
     "exec": ("cluster:exec_command", "Run a command in the network and directory of a replica."),
     "logs": ("cluster:logs_command", "Print the output of the replicas."),
     "down": ("cluster:down_command", "Stop the running cluster."),

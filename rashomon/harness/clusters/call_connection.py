@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.systems.builtin_replicas import python_path
+from rashomon.harness.files import python_path
 
 _SERVER = "rashomon.harness.call_server.server"
 _LAUNCHER = Path(__file__).with_name("executables") / "call_filter.py"

@@ -24,14 +24,12 @@ from rashomon.harness.clusters.ports import PortLease
 from rashomon.harness.clusters.process_ids import is_stopped
 from rashomon.harness.clusters.records import ClusterRecord
 from rashomon.harness.clusters.waiting import wait_until
-from rashomon.harness.systems.builtin_replicas import python_path
+from rashomon.harness.files import python_path
 from rashomon.harness.systems.death import last_line
-from rashomon.harness.systems.place import ProgramEnded
+from rashomon.harness.systems.place import HOST, ProgramEnded
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.systems.system import System
 
-HOST = "127.0.0.1"
-"""The address on which processes listen if they have no network namespace."""
 READY_SECONDS = 20.0
 """The time limit for a newly started process to respond."""
 _STOP_SECONDS = 5.0

@@ -6,8 +6,9 @@ from collections.abc import Mapping
 from typing import Any
 
 from rashomon.harness.clusters.cluster import RealCluster
-from rashomon.harness.clusters.hosts.containers import TOXIPROXY, Containers, StartedParts
+from rashomon.harness.clusters.hosts.containers import Containers, StartedParts
 from rashomon.harness.clusters.hosts.docker import compose
+from rashomon.harness.clusters.hosts.docker.layout import TOXIPROXY
 from rashomon.harness.clusters.networks.proxies_in_container import ProxiesInContainer
 from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
 

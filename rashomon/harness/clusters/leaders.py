@@ -7,9 +7,9 @@ user is waiting for after a partition, so it does not count as the leader here.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from typing import Any
 
-from rashomon.faults.cluster import Condition, Link, Mode
-from rashomon.faults.targets import Status, term_sort_key
+from rashomon.faults.cluster import Condition, Link, Mode, term_sort_key
 
 
 def isolated_replicas(members: Sequence[str], conditions: Mapping[Link, Condition]) -> list[str]:
@@ -23,7 +23,7 @@ def isolated_replicas(members: Sequence[str], conditions: Mapping[Link, Conditio
 
 
 def current_leader(
-    statuses: Mapping[str, Status | None], isolated: Collection[str], leader_role: str | None = None
+    statuses: Mapping[str, Mapping[str, Any] | None], isolated: Collection[str], leader_role: str | None = None
 ) -> str | None:
     """Return the leader with the highest term that is not isolated, or None if there is no such leader.
 

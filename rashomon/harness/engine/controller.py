@@ -37,6 +37,7 @@ from rashomon.harness.clusters.detached.controller_client import (
 )
 from rashomon.harness.engine.live_cluster import InjectedFault, LiveCluster
 from rashomon.harness.errors import EXIT_RUN_FAILED, RashomonError
+from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.files import write_atomically
 from rashomon.harness.history.events import HistoryWriter
 from rashomon.harness.systems.by_name import make_system
@@ -126,6 +127,7 @@ def _summarize(fault: InjectedFault) -> FaultSummary:
         "description": fault.description,
         "effective": fault.evidence.effective,
         "evidence": fault.evidence.detail,
+        "stops_targets": bool(recorded_fault_traits(fault.name).target_state),
     }
 
 

@@ -17,7 +17,6 @@ import itertools
 import json
 import select
 import socket
-import time
 from http.client import HTTPException, HTTPResponse, IncompleteRead
 from typing import Any, Never
 from urllib.parse import urlsplit
@@ -26,7 +25,9 @@ import requests
 from requests.adapters import BaseAdapter
 
 from rashomon.harness.history.operation_errors import REFUSED, connect_failure, no_response
-from rashomon.harness.systems.client import Client, Connect, RequestId
+from rashomon.harness.systems.client import Client, RequestId
+from rashomon.harness.systems.control_port import DeadlineSocket
+from rashomon.harness.systems.place import Connect
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
@@ -137,7 +138,7 @@ class OnceAdapter(BaseAdapter):
     def __init__(self, connect: Connect = socket.create_connection) -> None:
         super().__init__()
         self._connect = connect
-        self._idle: list[_DeadlineSocket] = []
+        self._idle: list[DeadlineSocket] = []
 
     def send(
         self, request: requests.PreparedRequest, stream: bool = False, timeout: Any = None, *_: Any, **__: Any
@@ -176,7 +177,7 @@ class OnceAdapter(BaseAdapter):
         while self._idle:
             self._idle.pop().close()
 
-    def _connection(self, address: tuple[str, int], timeout_seconds: float) -> _DeadlineSocket:
+    def _connection(self, address: tuple[str, int], timeout_seconds: float) -> DeadlineSocket:
         """Return the idle connection, or a new connection if the replica has closed the idle connection or sent
         unsolicited data on it.
         """
@@ -193,26 +194,4 @@ class OnceAdapter(BaseAdapter):
             raise requests.ConnectTimeout(str(error)) from error
         except OSError as error:
             raise NotConnected(str(error)) from error
-        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return _DeadlineSocket(plain.family, plain.type, plain.proto, fileno=plain.detach())
-
-
-class _DeadlineSocket(socket.socket):
-    """A socket whose timeout is a deadline for the entire response, counted from the call to `settimeout`.
-
-    A normal timeout applies to each `recv` separately. On a slow link, a response could then trickle in for minutes.
-    """
-
-    _deadline: float | None = None
-
-    def settimeout(self, value: float | None) -> None:
-        super().settimeout(value)
-        self._deadline = None if value is None else time.monotonic() + value
-
-    def recv_into(self, *args: Any) -> int:
-        if self._deadline is not None:
-            left = self._deadline - time.monotonic()
-            if left <= 0:
-                raise TimeoutError("timed out")
-            super().settimeout(left)
-        return super().recv_into(*args)
+        return DeadlineSocket(plain)

@@ -1,39 +1,36 @@
 """The `System` for the built-in replicas (`rashomon.node`), which can run any protocol with any state machine.
 
-The harness manages each replica through its control port, which it reaches directly and never through a proxy.
-docs/reference/http.md describes the requests.
+The harness manages each replica through its control port (`control_port.py`).
 """
 
 from __future__ import annotations
 
 import contextlib
-import os
+import json
 import socket
 import sys
 import time
 from collections.abc import Iterable, Mapping, Sequence
-from pathlib import Path
+from http.client import HTTPException
 from typing import Any, ClassVar, Literal
-
-import requests
 
 from rashomon.faults.cluster import ClockReading, ClusterError, Link, Ping, WipeResult
 from rashomon.faults.parallel import in_parallel
-from rashomon.harness.files import PACKAGE_DIRECTORY
+from rashomon.harness.errors import root_cause_message
+from rashomon.harness.files import python_path
 from rashomon.harness.invariants.declaration import invariants_of
-from rashomon.harness.systems.builtin_client import HttpClient, OnceAdapter
-from rashomon.harness.systems.client import Client, Connect
-from rashomon.harness.systems.system import PING_SECONDS, Place, System, http_ping
+from rashomon.harness.systems.builtin_client import HttpClient
+from rashomon.harness.systems.client import Client
+from rashomon.harness.systems.control_port import read_status, send_control_request
+from rashomon.harness.systems.place import PING_SECONDS, Connect
+from rashomon.harness.systems.system import Place, System, http_ping
 from rashomon.node.consistency import ConsistencyLevel
-from rashomon.node.links import TOKEN_HEADER
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import Outcome, Protocol
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import UnknownName
 from rashomon.node.runtime import EXIT_BAD_INPUT, EXIT_CORRUPT, EXIT_JOURNAL_FAILED
 
-PROJECT = PACKAGE_DIRECTORY.resolve().parent
-"""The directory that contains the `rashomon` package."""
 _CALL_SECONDS = 10.0
 
 
@@ -140,18 +137,13 @@ class BuiltinReplicas(System):
         if self._run is not None:
             return (self.status(place) or {}).get("run") == self._run
         try:
-            return _send(place, "GET", "/ping", PING_SECONDS).ok
-        except requests.RequestException:
+            return send_control_request(place, "/ping", PING_SECONDS)[0] < 400
+        except (OSError, HTTPException):
             return False
 
     def status(self, place: Place) -> dict[str, Any] | None:
         """Return the replica's status (see `rashomon.node.protocol.Status`), or None if the replica does not respond."""
-        try:
-            response = _send(place, "GET", "/status", PING_SECONDS)
-            value = response.json() if response.ok else None
-        except (requests.RequestException, ValueError):
-            return None
-        return value if isinstance(value, dict) else None
+        return read_status(place)
 
     def begin_run(self, places: Sequence[Place], run: str, seed: int, timeout_seconds: float) -> None:
         """Erase each replica's data, and start the protocol and the state machine on it."""
@@ -205,8 +197,7 @@ class BuiltinReplicas(System):
         began = time.monotonic()
         body = {"peer": peer, "timeout_seconds": timeout_seconds}
         try:
-            response = self._post(place, "ping", body, timeout_seconds + PING_SECONDS)
-            value = response.json()
+            value = json.loads(self._post(place, "ping", body, timeout_seconds + PING_SECONDS))
             return Ping(link, value["outcome"], float(value["seconds"]), str(value.get("detail", "")))
         except (ClusterError, ValueError, KeyError, TypeError) as error:
             return Ping(link, "unprobed", time.monotonic() - began, f"the request to {place.replica} failed: {error}")
@@ -230,7 +221,7 @@ class BuiltinReplicas(System):
     ) -> Outcome:
         body = {"f": f, "replica": other.replica, "timeout_seconds": timeout_seconds}
         try:
-            response = self._post(place, "members", body, timeout_seconds + PING_SECONDS).json()
+            response = json.loads(self._post(place, "members", body, timeout_seconds + PING_SECONDS))
             return Outcome(response["type"], response.get("result"), response.get("error"), response.get("leader"))
         except (ClusterError, ValueError, KeyError, TypeError) as error:
             return Outcome.info(str(error))
@@ -242,50 +233,27 @@ class BuiltinReplicas(System):
         size = (self.status(place) or {}).get("host", {}).get("journal_bytes")
         return size if isinstance(size, int) else None
 
-    def _post(self, place: Place, path: str, body: Mapping[str, Any], timeout_seconds: float) -> requests.Response:
+    def _post(self, place: Place, path: str, body: Mapping[str, Any], timeout_seconds: float) -> bytes:
         """Send a request to the replica's control port. Raises `ClusterError` if there is no response or the replica
         rejects the request.
         """
         try:
-            response = _send(place, "POST", f"/control/{path}", timeout_seconds, body)
-        except requests.RequestException as error:
+            code, content = send_control_request(place, f"/control/{path}", timeout_seconds, body)
+        except (OSError, HTTPException) as error:
             raise ClusterError(
                 f"{place.replica} did not respond to /control/{path}: {root_cause_message(error)}",
                 replica=place.replica,
             ) from error
-        if not response.ok:
+        if code >= 400:
             raise ClusterError(
-                f"{place.replica} rejected /control/{path}: {_rejection_reason(response)}", replica=place.replica
+                f"{place.replica} rejected /control/{path}: {_rejection_reason(code, content)}", replica=place.replica
             )
-        return response
+        return content
 
 
-def python_path() -> str:
-    """Return a PYTHONPATH that lets replicas import the same modules as the harness, including a user-defined protocol."""
-    return os.pathsep.join(dict.fromkeys(path or str(Path.cwd()) for path in (*sys.path, str(PROJECT))))
-
-
-def root_cause_message(error: BaseException) -> str:
-    """Return the innermost cause of an error, such as `Connection refused`, without the layers that HTTP clients add."""
-    while error.__cause__ or error.__context__:
-        error = error.__cause__ or error.__context__ or error
-    return (error.strerror if isinstance(error, OSError) else None) or str(error) or type(error).__name__
-
-
-def _send(
-    place: Place, method: str, path: str, timeout_seconds: float, body: Mapping[str, Any] | None = None
-) -> requests.Response:
-    """Send a request to the replica's control port. Raises `requests.RequestException` if there is no response."""
-    with requests.Session() as session:
-        session.trust_env = False
-        session.mount("http://", OnceAdapter(place.connect))
-        url = f"http://{place.host}:{place.control_port}{path}"
-        return session.request(method, url, headers={TOKEN_HEADER: place.token}, json=body, timeout=timeout_seconds)
-
-
-def _rejection_reason(response: requests.Response) -> str:
+def _rejection_reason(code: int, content: bytes) -> str:
     with contextlib.suppress(ValueError, AttributeError):
-        error = response.json().get("error")
+        error = json.loads(content).get("error")
         if error:
             return str(error)
-    return f"status {response.status_code}"
+    return f"status {code}"

@@ -34,7 +34,6 @@ combines the outcomes of these attempts into the outcome of the operation.
 from __future__ import annotations
 
 import contextlib
-import socket
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
@@ -55,12 +54,6 @@ class RequestId(NamedTuple):
     """The name of the client that sends the operation."""
     sequence: int
     """The client's sequence number, which increases by one with each of its operations."""
-
-
-Connect = Callable[[tuple[str, int], float], socket.socket]
-"""A function that opens a TCP connection, like `socket.create_connection`. It takes `(host, port)` and a timeout in
-seconds, and raises `OSError` on failure.
-"""
 
 
 class Client(ABC):

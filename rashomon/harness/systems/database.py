@@ -19,9 +19,9 @@ from pydantic import BeforeValidator, create_model
 
 from rashomon.harness.database_url import DatabaseUrl, parse_url, short_url
 from rashomon.harness.errors import BadInput, RashomonError, RunFailed
+from rashomon.harness.files import python_path
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.history.values import show
-from rashomon.harness.systems.builtin_replicas import python_path
 from rashomon.harness.systems.database_driver import DatabaseEndpoint, DatabaseFailure, load_driver
 from rashomon.harness.systems.description import Description
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY, SQL_LEVELS, ExternalSystem

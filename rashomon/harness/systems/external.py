@@ -51,10 +51,10 @@ from rashomon.harness.systems.description import (
 )
 from rashomon.harness.systems.external_client import ExternalClient
 from rashomon.harness.systems.header_variables import problem_of_headers
-from rashomon.harness.systems.place import Place, ProgramEnded, Programs, RunClients
+from rashomon.harness.systems.place import PING_SECONDS, Place, ProgramEnded, Programs, RunClients
 from rashomon.harness.systems.replica_kinds import ReplicaKind, kind_variables, problem_of_kinds
 from rashomon.harness.systems.software import DOCKER_COMPOSE, PROGRAMS_BY_SYSTEM, Software, describe_missing, drivers_of
-from rashomon.harness.systems.system import HARNESS, PING_SECONDS, System
+from rashomon.harness.systems.system import HARNESS, System
 from rashomon.harness.systems.upgrades import missing_program, problem_of_changes
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import SPARE, Outcome

@@ -8,7 +8,16 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.systems.client import Connect
+
+HOST = "127.0.0.1"
+"""The address on which processes listen if they have no network namespace."""
+PING_SECONDS = 1.0
+"""The timeout for health checks and status requests that the harness sends to a replica."""
+
+Connect = Callable[[tuple[str, int], float], socket.socket]
+"""A function that opens a TCP connection, like `socket.create_connection`. It takes `(host, port)` and a timeout in
+seconds, and raises `OSError` on failure.
+"""
 
 
 @dataclass(frozen=True)

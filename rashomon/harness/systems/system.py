@@ -29,11 +29,11 @@ from pydantic import BaseModel, ConfigDict
 from rashomon.faults.cluster import ClockReading, ClusterError, Ping, WipeResult
 from rashomon.faults.traits import FaultTraits
 from rashomon.harness.spec.run import MAX_REPLICAS, RunSpec
-from rashomon.harness.systems.client import Client, Connect
+from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.client_interface import ClientInterface
+from rashomon.harness.systems.place import PING_SECONDS, Connect, RunClients
 from rashomon.harness.systems.place import Place as Place
 from rashomon.harness.systems.place import Programs as Programs
-from rashomon.harness.systems.place import RunClients
 from rashomon.harness.systems.software import Software
 from rashomon.node.machine import Machine
 from rashomon.node.protocol import SERVER, SPARE, Outcome
@@ -42,8 +42,6 @@ HARNESS = "harness"
 """The name of the harness as a network endpoint. Faults never affect its connections. The workload's clients are called
 `client`.
 """
-PING_SECONDS = 1.0
-"""The timeout for health checks and status requests that the harness sends to a replica."""
 
 
 class SystemOptions(BaseModel):

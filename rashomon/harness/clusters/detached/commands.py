@@ -32,9 +32,8 @@ from rashomon.harness.clusters.failed_starts import FailedStart
 from rashomon.harness.clusters.process_ids import is_alive
 from rashomon.harness.clusters.records import ClusterRecord, current_directory, records
 from rashomon.harness.errors import BadInput
-from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.systems.place import Place
 from rashomon.harness.systems.redact import redact_for_processes
-from rashomon.harness.systems.system import Place
 
 Say = Callable[[str], object]
 """A callback that prints a notice for the user, such as which cluster a command refers to. Notices are kept separate
@@ -52,6 +51,8 @@ def up(kind: str, replicas: int, name: str, say: Say = _say_nothing) -> list[str
     Raises `ClusterError` if this directory already has a cluster of that kind, or if the start fails. A failed start
     leaves nothing running.
     """
+    from rashomon.harness.systems.by_name import make_system  # slow to import
+
     system, other = make_system(name), next(iter(_left_running(kind)), None)
     if other is not None and other.folder == current_directory():
         raise ClusterError(

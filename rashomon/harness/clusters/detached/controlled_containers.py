@@ -15,8 +15,9 @@ from typing import Any
 from rashomon.faults.cluster import ClusterError, NetworkError
 from rashomon.harness.clusters.cluster import RealCluster, replica_names
 from rashomon.harness.clusters.detached.controlled import ControlledCluster
-from rashomon.harness.clusters.hosts.containers import TOXIPROXY, Containers, running_replicas
+from rashomon.harness.clusters.hosts.containers import Containers
 from rashomon.harness.clusters.hosts.docker.engine import Container, Engine
+from rashomon.harness.clusters.hosts.docker.layout import TOXIPROXY, running_replicas
 from rashomon.harness.clusters.networks.proxies_in_container import ProxiesInContainer
 from rashomon.harness.clusters.process_ids import identify
 from rashomon.harness.clusters.records import CONTROLLER, ClusterRecord, try_lock

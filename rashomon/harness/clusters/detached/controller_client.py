@@ -29,7 +29,7 @@ from rashomon.harness.clusters.process_ids import is_alive
 from rashomon.harness.clusters.records import ClusterRecord, records
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.errors import EXIT_BAD_INPUT, BadInput
-from rashomon.harness.systems.builtin_replicas import python_path
+from rashomon.harness.files import python_path
 
 SOCKET, STATE = "controller.sock", "faults.json"
 """The names of the controller's files in the cluster's directory."""
@@ -47,6 +47,8 @@ class FaultSummary(TypedDict):
     description: str
     effective: bool | None
     evidence: str
+    stops_targets: bool
+    """Whether the fault is in effect only while its targets are down or paused."""
 
 
 class FaultState(TypedDict):

@@ -12,19 +12,14 @@ from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import ClusterError, ReplicaState
 from rashomon.harness.clusters.cleanup import remove_cluster
-from rashomon.harness.clusters.detached.controlled import RUN
 from rashomon.harness.clusters.detached.controller_client import container_controller, start_controller
 from rashomon.harness.clusters.failed_starts import FailedStart
-from rashomon.harness.clusters.kinds import make_cluster
 from rashomon.harness.clusters.process_ids import is_alive, is_stopped
 from rashomon.harness.clusters.records import ClusterRecord, current_directory, records, waiting_lock
-from rashomon.harness.systems.builtin_replicas import BuiltinReplicas
-from rashomon.harness.systems.by_name import make_system
-from rashomon.harness.systems.system import Place
+from rashomon.harness.systems.control_port import read_status
+from rashomon.harness.systems.place import Place
 
 _CONTROLLER_START_SECONDS = 180.0
-_SYSTEM = BuiltinReplicas("multi-paxos")
-"""A `System` that is used only to read the status of built-in replicas, which works the same for every protocol."""
 
 
 class DetachedReplica(NamedTuple):
@@ -37,7 +32,7 @@ class DetachedReplica(NamedTuple):
 
     def status(self) -> dict[str, Any] | None:
         """Return the status that the replica reports, or None if it does not respond."""
-        return _SYSTEM.status(self.place) if self.state == "up" else None
+        return read_status(self.place) if self.state == "up" else None
 
 
 class DetachedKind(ABC):
@@ -152,6 +147,10 @@ class DetachedContainers(DetachedKind):
         )
 
     def start(self, replicas: int, name: str) -> None:
+        from rashomon.harness.clusters.detached.controlled import RUN
+        from rashomon.harness.clusters.kinds import make_cluster
+        from rashomon.harness.systems.by_name import make_system
+
         system = make_system(name)
         with make_cluster(self.name, replicas, system, detached=True) as cluster:
             cluster.begin_run(RUN, seed=0)
@@ -176,7 +175,7 @@ class DetachedContainers(DetachedKind):
             return controller
 
     def proxy_server(self, record: ClusterRecord | None) -> str | None:
-        from rashomon.harness.clusters.networks.proxies_in_container import describe_running_server
+        from rashomon.harness.clusters.hosts.docker.layout import describe_running_server
 
         return describe_running_server()
 
@@ -242,7 +241,7 @@ def replica_state(record: ClusterRecord, replica: str) -> ReplicaState:
 
 
 def _find_containers() -> list[DetachedReplica]:
-    from rashomon.harness.clusters.hosts.containers import running_replicas
+    from rashomon.harness.clusters.hosts.docker.layout import running_replicas
 
     return [
         DetachedReplica(place, f"http://127.0.0.1:{port}", container.state)

@@ -13,9 +13,7 @@ from rashomon.harness.clusters.leaders import current_leader
 from rashomon.harness.clusters.records import ClusterRecord
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.errors import BadInput
-from rashomon.harness.fault_catalog import recorded_fault_traits
-from rashomon.harness.systems.external_loader import load_external_system
-from rashomon.harness.systems.system import Place
+from rashomon.harness.systems.place import Place
 
 LEADER_SECONDS = 30.0
 """How long `rashomon status --address leader` waits for a leader."""
@@ -25,6 +23,8 @@ def describe_external(record: ClusterRecord) -> list[str]:
     """Return lines with the state and role of each replica of an external system, the faults, and suggested commands. For
     replicas that Rashomon did not start, the lines show the address instead of the state.
     """
+    from rashomon.harness.systems.external_loader import load_external_system  # slow to import
+
     system, state = load_external_system(record.facts["system"])(), read_state(record)
     system.status_socket_path = record.data / "harness.sock"
 
@@ -128,7 +128,7 @@ def _describe_faults(state: FaultState, replica_states: Mapping[str, str]) -> It
         yield f"{fault['number']:<4}{fault['name']} {fault['description']}"
         yield f"    {describe_evidence(fault)}"
         running = [replica for replica in fault["targets"] if replica_states.get(replica) == "up"]
-        if running and recorded_fault_traits(fault["name"]).target_state:
+        if running and fault.get("stops_targets"):
             yield f"    no longer in effect on {', '.join(running)}, which has been started or resumed since"
 
 

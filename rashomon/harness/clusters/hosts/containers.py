@@ -11,29 +11,31 @@ from __future__ import annotations
 
 import secrets
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import IO, Any
 
 from rashomon.faults.cluster import CLIENT, ClusterError, Link, ReplicaState
 from rashomon.faults.cluster_kinds import MAX_DOCKER_REPLICAS
-from rashomon.harness.clusters.children import HOST, READY_SECONDS
+from rashomon.harness.clusters.children import READY_SECONDS
 from rashomon.harness.clusters.detached.controller_client import stop_container_controller
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.engine import Container, Engine, save_log
+from rashomon.harness.clusters.hosts.docker.layout import (
+    TOXIPROXY,
+    listen_port,
+    places_of,
+    with_ports,
+)
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.standing_service import StandingService
 from rashomon.harness.clusters.machine_load import describe_load
 from rashomon.harness.clusters.records import ClusterRecord, try_lock
 from rashomon.harness.clusters.waiting import wait_until
 from rashomon.harness.systems.system import Place, System
-from rashomon.node.protocol import replica_number
 from rashomon.node.registry import UnknownName
 
-TOXIPROXY = "toxiproxy"
-"""The name of the compose service that runs the proxy server."""
-CONTROL_PORT, API_PORT = 8001, 28474
 _HEALTHY_SECONDS = 30.0
 _HEALTH_POLL_SECONDS = 0.2
 _STOP_SECONDS = 10.0
@@ -85,7 +87,7 @@ class Containers(Host):
 
     def _find_service(self, containers: Mapping[str, Container]) -> StandingService | None:
         """Return the service of the first replica in `containers`, which may still be starting."""
-        if not (places := _places(containers)):
+        if not (places := places_of(containers)):
             return None
         first, container = places[0], containers[places[0].replica]
         wait_until(
@@ -159,7 +161,7 @@ class Containers(Host):
 
     def all_replicas(self) -> list[str]:
         """Return the replicas that have a container. A run may use only the first of them."""
-        return [place.replica for place in _places(self.engine.containers())]
+        return [place.replica for place in places_of(self.engine.containers())]
 
     def inspect(self, part: str) -> Container:
         """Return the current state of a container."""
@@ -168,7 +170,7 @@ class Containers(Host):
     # Replicas
 
     def place(self, place: Place) -> Place:
-        return _with_ports(place, self._containers[place.replica])
+        return with_ports(place, self._containers[place.replica])
 
     def start(self, place: Place, system: System) -> None:
         self.engine.call("start", self._containers[place.replica])
@@ -246,7 +248,7 @@ class StartedParts:
             return ()
         try:
             with Engine() as engine:
-                self.service.restore(_places(engine.containers()))
+                self.service.restore(places_of(engine.containers()))
         except (ClusterError, UnknownName) as error:
             advice = "remove them with `rashomon down`, and start them again"
             return (f"the containers could not return to {self.service.protocol} after the run ({error}): {advice}",)
@@ -270,34 +272,6 @@ def explain_health(containers: Sequence[Container]) -> tuple[str, ...]:
         f"this machine is slow ({describe_load()}), so Docker's health checks of "
         f"{', '.join(container.part for container in containers)} did not finish in time; the containers are still running",
     )
-
-
-def running_replicas() -> Iterator[tuple[Place, Container, int]]:
-    """Yield a tuple for every replica that has a container: its `Place`, the container, and the local port at which
-    clients reach the replica. Yields nothing if the Toxiproxy container is missing.
-    """
-    with Engine() as engine:
-        containers = engine.containers()
-    if TOXIPROXY not in containers:
-        return
-    for place in _places(containers):
-        yield place, containers[place.replica], containers[TOXIPROXY].ports[listen_port(Link(CLIENT, place.replica))]
-
-
-def _places(containers: Mapping[str, Container]) -> list[Place]:
-    """Return the places of the replicas in `containers`, ordered by number. Each has all the others as its peers."""
-    replicas = sorted(containers.keys() - {TOXIPROXY}, key=replica_number)
-    places = []
-    for replica in replicas:
-        peers = {peer: f"{TOXIPROXY}:{listen_port(Link(replica, peer))}" for peer in replicas if peer != replica}
-        places.append(_with_ports(Place(replica, HOST, 0, 0, peers=peers), containers[replica]))
-    return places
-
-
-def _with_ports(place: Place, container: Container) -> Place:
-    """Return `place` with the container's token and published control port. The harness can reach no other port directly."""
-    port = container.ports[CONTROL_PORT]
-    return replace(place, host=HOST, port=port, control_port=port, token=container.token)
 
 
 def remove_containers() -> str:
@@ -324,9 +298,3 @@ def lock_containers() -> IO[str]:
     if lock is None:
         raise ClusterError("another rashomon command is using the docker cluster: wait for it, or use --cluster local")
     return lock
-
-
-def listen_port(link: Link) -> int:
-    """Return the port of a proxy inside the proxy container: 28001 for `client->n1`, 21012 for `n1->n2`."""
-    target = replica_number(link.target)
-    return 28000 + target if link.source == CLIENT else 21000 + 10 * replica_number(link.source) + target

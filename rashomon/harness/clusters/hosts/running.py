@@ -15,7 +15,7 @@ from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.executables.forward import has_port
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.hosts.processes import copy_logs
-from rashomon.harness.systems.builtin_replicas import root_cause_message
+from rashomon.harness.errors import root_cause_message
 from rashomon.harness.systems.system import Place, System
 
 _CONNECT_SECONDS = 5.0

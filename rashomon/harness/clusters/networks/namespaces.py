@@ -37,9 +37,9 @@ from rashomon.faults.cluster import (
 from rashomon.harness.clusters.children import Children
 from rashomon.harness.clusters.networks.network import ClusterNetwork
 from rashomon.harness.clusters.networks.wire_process import EXECUTABLES_DIRECTORY, WireNetwork, inside_command
-from rashomon.harness.systems.builtin_replicas import python_path
-from rashomon.harness.systems.client import Connect
+from rashomon.harness.files import python_path
 from rashomon.harness.systems.death import last_line
+from rashomon.harness.systems.place import Connect
 from rashomon.harness.systems.system import HARNESS, Place, Programs, System
 
 NETWORK, FORWARDER = "network", "forwarder"

@@ -33,8 +33,8 @@ from rashomon.faults.cluster import (
     PacketsHit,
     Ping,
 )
-from rashomon.harness.systems.builtin_replicas import root_cause_message
-from rashomon.harness.systems.client import Connect
+from rashomon.harness.errors import root_cause_message
+from rashomon.harness.systems.place import Connect
 from rashomon.harness.systems.system import Place, System
 
 

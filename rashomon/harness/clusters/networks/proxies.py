@@ -20,14 +20,15 @@ from typing import Any, Literal
 from rashomon.faults.cluster import CLEAR, CLIENT, ClusterError, Condition, Link, NetworkError, Ping, all_links
 from rashomon.faults.proxy.address import split_address
 from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork, wait_for_server
-from rashomon.harness.clusters.children import HOST, READY_SECONDS, Children
+from rashomon.harness.clusters.children import READY_SECONDS, Children
 from rashomon.harness.clusters.executables.forward import has_port
 from rashomon.harness.clusters.executables.inside import WEB_PROXY
 from rashomon.harness.clusters.machine_load import describe_load, is_overloaded
 from rashomon.harness.clusters.networks.network import ClusterNetwork
-from rashomon.harness.systems.builtin_replicas import python_path
+from rashomon.harness.files import python_path
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.external import ExternalSystem
+from rashomon.harness.systems.place import HOST
 from rashomon.harness.systems.system import HARNESS, Place, System
 
 PROXY = "proxy"

@@ -8,23 +8,22 @@ test keeps these files equal to `proxy_addresses`.
 from __future__ import annotations
 
 import contextlib
-import json
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from rashomon.faults.cluster import CLIENT, ClusterError, Link, NetworkError, Ping, all_links
-from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork, describe_server, wait_for_server
-from rashomon.harness.clusters.children import HOST, READY_SECONDS
-from rashomon.harness.clusters.hosts.containers import API_PORT, TOXIPROXY, Containers, listen_port
-from rashomon.harness.clusters.hosts.docker.engine import Engine
+from rashomon.faults.toxiproxy import ProxyAddress, ToxiproxyNetwork, wait_for_server
+from rashomon.harness.clusters.children import READY_SECONDS
+from rashomon.harness.clusters.hosts.containers import Containers
+from rashomon.harness.clusters.hosts.docker.layout import API_PORT, PROXY_CLI, TOXIPROXY, listen_port
 from rashomon.harness.clusters.machine_load import describe_load
 from rashomon.harness.clusters.networks.network import ping
 from rashomon.harness.clusters.networks.proxies import ProxiedLinks
 from rashomon.harness.systems.death import last_line
+from rashomon.harness.systems.place import HOST
 from rashomon.harness.systems.system import Place, System
 
-_CLI = "/toxiproxy-cli"
 _PUBLIC_PORT = 8000
 _API_PROXY = "api"
 """The proxy through which the harness reaches the API of the proxy server, which listens only inside its container."""
@@ -62,7 +61,7 @@ class ProxiesInContainer(ProxiedLinks):
         if self._is_open:
             self._is_open = False
             with contextlib.suppress(ClusterError):  # the container may already have been removed
-                self._host.engine.execute(self._host.container(TOXIPROXY), _CLI, "delete", _API_PROXY)
+                self._host.engine.execute(self._host.container(TOXIPROXY), PROXY_CLI, "delete", _API_PROXY)
 
     def open_api(self) -> int:
         """Make the proxy server's API reachable from this machine until `close_api` or `close` is called. Returns the
@@ -76,7 +75,7 @@ class ProxiesInContainer(ProxiedLinks):
         while True:
             # This fails while the server is starting, and if a killed command has left the proxy behind.
             with contextlib.suppress(ClusterError):
-                self._host.engine.execute(container, _CLI, *create)
+                self._host.engine.execute(container, PROXY_CLI, *create)
             try:
                 wait_for_server(HOST, port, timeout_seconds=0.5)
                 return port
@@ -139,17 +138,3 @@ def proxy_addresses(replicas: Sequence[str]) -> dict[Link, ProxyAddress]:
         link: ProxyAddress(f"[::]:{listen_port(link)}", f"{link.target}:{_PUBLIC_PORT}")
         for link in all_links(tuple(replicas))
     }
-
-
-def describe_running_server() -> str:
-    """Return the name and version of the server in the proxy container, without opening its API."""
-    with Engine() as engine:
-        container = engine.containers().get(TOXIPROXY)
-        if container is None or container.state != "up":
-            return "none, because the container toxiproxy is not running"
-        try:
-            output = engine.execute(container, _CLI, "--version").decode("utf-8", "replace").strip()
-        except ClusterError:
-            return "a server that does not report its version"
-    # The embedded server's client prints the response to `GET /version`, and Toxiproxy's `toxiproxy-cli version 2.12.0`.
-    return describe_server(json.loads(output) if output.startswith("{") else {"version": output.rpartition(" ")[2]})

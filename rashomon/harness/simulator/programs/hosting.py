@@ -12,12 +12,12 @@ from pathlib import Path
 from rashomon.harness.clusters.guard import start_guard
 from rashomon.harness.clusters.process_ids import allow_open_files
 from rashomon.harness.clusters.records import ClusterRecord
+from rashomon.harness.files import python_path
 from rashomon.harness.node_processes.process import Launch, NodeProcess, VirtualTimeUnavailable
 from rashomon.harness.node_processes.real_time import RealTimeProcess
 from rashomon.harness.simulator.event_loop import MILLISECOND, EventLoop
 from rashomon.harness.simulator.programs.paced_loop import PacedLoop
 from rashomon.harness.spec.run import RunSpec
-from rashomon.harness.systems.builtin_replicas import python_path
 from rashomon.harness.virtual_time.affinity import on_one_cpu
 from rashomon.harness.virtual_time.environment import repeatable_environment
 from rashomon.harness.virtual_time.process import VirtualProcess

@@ -20,7 +20,7 @@ from rashomon.faults.cluster import ClusterError, ReplicaState
 from rashomon.faults.parallel import in_parallel
 from rashomon.harness.clusters.hosts.docker import compose
 from rashomon.harness.clusters.hosts.docker.context import engine_address
-from rashomon.harness.systems.builtin_replicas import root_cause_message
+from rashomon.harness.errors import root_cause_message
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.redact import redact
 
