@@ -8,34 +8,23 @@ input is a pipe from the program, which closes when the program exits.
 from __future__ import annotations
 
 import os
-import subprocess
 import sys
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, closing
 from pathlib import Path
 
 _SETTLE_SECONDS = 1.0
 """The time for the Docker engine to finish requests of the dead program, such as the creation of a container."""
 
 
-@contextmanager
-def cleanup_guard() -> Iterator[None]:
+def cleanup_guard() -> AbstractContextManager[object]:
     """Within the block, keep a process that cleans up if this process dies."""
+    from rashomon.harness.clusters.guard import Guard  # not needed in the guard itself
+
     # PYTHONPATH would be simpler, but it would break docker-compose 1, which is a Python program with its own packages.
     import_path = [str(Path(path).absolute()) for path in sys.path]
     program = f"import sys; sys.path[:] = {import_path!r}; import {__name__} as guard; guard.main({os.getpid()})"
-    with subprocess.Popen(
-        [sys.executable, "-c", program],
-        stdin=subprocess.PIPE,
-        stdout=subprocess.DEVNULL,
-        stderr=subprocess.DEVNULL,
-        start_new_session=True,  # a signal from the terminal that stops the program must not stop the guard
-    ) as guard:
-        try:
-            yield
-        finally:
-            guard.kill()
+    return closing(Guard(["-c", program]))
 
 
 def main(pid: int) -> None:

@@ -19,12 +19,11 @@ from typing import Any
 
 from rashomon.faults.cluster import ClusterError, ReplicaState
 from rashomon.harness.clusters.executables.inside import WEB_PROXY
-from rashomon.harness.clusters.guard import start_guard
+from rashomon.harness.clusters.guard import Guard, start_guard
 from rashomon.harness.clusters.ports import PortLease
 from rashomon.harness.clusters.process_ids import is_stopped
 from rashomon.harness.clusters.records import ClusterRecord
 from rashomon.harness.clusters.waiting import wait_until
-from rashomon.harness.files import python_path
 from rashomon.harness.systems.death import last_line
 from rashomon.harness.systems.place import HOST, ProgramEnded
 from rashomon.harness.systems.redact import redact
@@ -56,7 +55,7 @@ class Children:
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
         self._supervised: set[str] = set()
         self._record: ClusterRecord | None = None
-        self._guard: subprocess.Popen[bytes] | None = None
+        self._guard: Guard | None = None
         self._leases: list[PortLease] = []
         self._spawning = threading.Lock()
         self._closed = True
@@ -69,7 +68,7 @@ class Children:
     def open(self) -> None:
         _bypass_web_proxy()
         self._record = ClusterRecord.begin("local", title=self._title)
-        self._guard = start_guard(self._record, {**os.environ, "PYTHONPATH": python_path()})
+        self._guard = start_guard(self._record)
         self._make_directory()
         self._closed = False
 
@@ -124,9 +123,7 @@ class Children:
 
     def _dismiss_guard(self) -> None:
         if self._guard:
-            self._guard.kill()
-            _reap(self._guard)
-            self._guard = None
+            self._guard.close()
 
     @property
     def record(self) -> ClusterRecord:

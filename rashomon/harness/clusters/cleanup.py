@@ -44,47 +44,38 @@ def remove_cluster(record: ClusterRecord) -> None:
 
 
 def _clean_up_run(record: ClusterRecord, pid: int) -> str:
-    """Clean up after the run of the killed process `pid`."""
+    """Clean up after the run or the controller of the killed process `pid`."""
+    owner = f"a run that was killed (process {pid})"
     if record.controller is not None:
-        return _clear_faults_by_hand(
-            record, f"a controller of `rashomon fault` that exited unexpectedly (process {pid})"
-        )
-    clean = _repair_containers if record.traits.needs_docker else _stop_processes
-    return clean(record, f"a run that was killed (process {pid})")
-
-
-def _stop_processes(record: ClusterRecord, run: str) -> str:
-    stopped = record.stop_children()  # usually none, because the guard process has already stopped them
+        owner = f"a controller of `rashomon fault` that exited unexpectedly (process {pid})"
+        clean, failure = _clear_faults_by_hand, "may have left faults that cannot be healed now"
+    elif record.traits.needs_docker:
+        clean, failure = _repair_containers, "left containers that cannot be repaired now"
+    else:
+        clean, failure = _stop_processes, "left containers"
     try:
+        done = clean(record)
         remove_cluster(record)
     except ClusterError as error:
-        return f"{run} left containers: {error}"
-    done = f"stopped {stopped} processes and removed their data" if stopped else "removed its data"
-    return f"cleaned up after {run}: {done}"
+        return f"{owner} {failure}: {error}"
+    return f"cleaned up after {owner}: {done}"
 
 
-def _repair_containers(record: ClusterRecord, run: str) -> str:
-    try:
-        from rashomon.harness.clusters.container_repair import clean_up_containers  # needs the docker SDK
-
-        done = clean_up_containers(record.facts)
-    except ClusterError as error:
-        return f"{run} left containers that cannot be repaired now: {error}"
-    record.remove()
-    return f"cleaned up after {run}: {done}"
+def _stop_processes(record: ClusterRecord) -> str:
+    stopped = record.stop_children()  # usually none, because the guard process has already stopped them
+    return f"stopped {stopped} processes and removed their data" if stopped else "removed its data"
 
 
-def _clear_faults_by_hand(record: ClusterRecord, controller: str) -> str:
-    from rashomon.harness.clusters.detached.controlled_containers import (
-        clear_faults,  # the Docker SDK is slow to import
-    )
+def _repair_containers(record: ClusterRecord) -> str:
+    from rashomon.harness.clusters.container_repair import clean_up_containers  # needs the docker SDK
 
-    try:
-        done = clear_faults(record.facts)
-    except ClusterError as error:
-        return f"{controller} may have left faults that cannot be healed now: {error}"
-    record.remove()
-    return f"cleaned up after {controller}: {done}"
+    return clean_up_containers(record.facts)
+
+
+def _clear_faults_by_hand(record: ClusterRecord) -> str:
+    from rashomon.harness.clusters.detached.controlled_containers import clear_faults  # needs the docker SDK
+
+    return clear_faults(record.facts)
 
 
 def _clean_up_detached(record: ClusterRecord) -> list[str]:

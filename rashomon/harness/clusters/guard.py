@@ -14,10 +14,12 @@ import shutil
 import subprocess
 import sys
 import time
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from rashomon.harness.clusters.process_ids import identify
 from rashomon.harness.clusters.records import ClusterRecord
+from rashomon.harness.files import python_path
 
 _START_SECONDS = 0.5
 """The delay between the guard's two searches for processes to stop. The second search finds a process that the harness
@@ -25,18 +27,28 @@ was still starting when it died.
 """
 
 
-def start_guard(record: ClusterRecord, environment: dict[str, str]) -> subprocess.Popen[bytes]:
-    """Start the guard process, which stops the cluster when this process exits and thereby closes the guard's standard
-    input. Kill the guard when it is no longer needed.
-    """
-    return subprocess.Popen(
-        [sys.executable, "-m", __name__, str(record.path)],
-        stdin=subprocess.PIPE,
-        stdout=subprocess.DEVNULL,
-        stderr=subprocess.DEVNULL,
-        env=environment,
-        start_new_session=True,  # a signal from the terminal that stops the harness must not stop the guard
-    )
+class Guard:
+    """A Python process whose standard input closes when this process exits. `arguments` are those of the interpreter."""
+
+    def __init__(self, arguments: Sequence[str], environment: Mapping[str, str] | None = None) -> None:
+        self._process = subprocess.Popen(
+            [sys.executable, *arguments],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.DEVNULL,
+            env=environment,
+            start_new_session=True,  # a signal from the terminal that stops the harness must not stop the guard
+        )
+
+    def close(self) -> None:
+        """Kill the guard, which is no longer needed. This may be called more than once."""
+        with self._process:  # closes the pipe, and waits for the process
+            self._process.kill()
+
+
+def start_guard(record: ClusterRecord) -> Guard:
+    """Start the guard that stops the recorded cluster if this process exits."""
+    return Guard(["-m", __name__, str(record.path)], {**os.environ, "PYTHONPATH": python_path()})
 
 
 def main() -> None:

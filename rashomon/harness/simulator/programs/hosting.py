@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import subprocess
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from contextlib import ExitStack
@@ -12,7 +11,6 @@ from pathlib import Path
 from rashomon.harness.clusters.guard import start_guard
 from rashomon.harness.clusters.process_ids import allow_open_files
 from rashomon.harness.clusters.records import ClusterRecord
-from rashomon.harness.files import python_path
 from rashomon.harness.node_processes.process import Launch, NodeProcess, VirtualTimeUnavailable
 from rashomon.harness.node_processes.real_time import RealTimeProcess
 from rashomon.harness.simulator.event_loop import MILLISECOND, EventLoop
@@ -61,7 +59,7 @@ class _RealTimeHosting(Hosting):
         cleanup.callback(self.loop.selector.close)
         self._record = ClusterRecord.begin(spec.cluster, title=str(spec.system))
         cleanup.callback(self._record.remove)
-        cleanup.callback(_dismiss, start_guard(self._record, {**os.environ, "PYTHONPATH": python_path()}))
+        cleanup.callback(start_guard(self._record).close)
         self.directory = self._record.data
         self.environment = {**os.environ, **self._record.mark}
 
@@ -104,8 +102,3 @@ def open_hosting(spec: RunSpec, cleanup: ExitStack) -> Hosting:
         return _VirtualTimeHosting(spec, cleanup)
     allow_open_files(_OTHER_FILES + _FILES_PER_NODE * spec.replicas)
     return _RealTimeHosting(spec, cleanup)
-
-
-def _dismiss(guard: subprocess.Popen[bytes]) -> None:
-    guard.kill()
-    guard.communicate()
