@@ -32,6 +32,7 @@ from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, EXIT_VIOLATI
 from rashomon.harness.history.formats import open_history, write_history
 from rashomon.harness.history.formats.directories import RUN_HISTORY, find_history, is_history_of_run
 from rashomon.harness.history.formats.reader import STANDARD_INPUT, HistoryReader
+from rashomon.harness.history.gc_pause import skip_collections_at_exit
 from rashomon.harness.history.values import parse_json, visible
 
 _MAX_PRINTED_OPERATIONS = 50
@@ -151,6 +152,8 @@ def check_command(
 
             results = check_run(file, limits, linearization, trust, verdict_only, consistency)
         else:
+            if ":" not in model:
+                skip_collections_at_exit()
             result = check(
                 source,
                 chosen_model,

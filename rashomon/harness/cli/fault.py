@@ -16,6 +16,7 @@ from rashomon.harness.cli.cluster import print_fault, print_notice, running_clus
 from rashomon.harness.clusters.detached import faults as detached_faults
 from rashomon.harness.errors import EXIT_UNKNOWN, BadInput
 from rashomon.harness.fault_catalog import fault_class, fault_traits
+from rashomon.harness.history.gc_pause import skip_collections_at_exit
 from rashomon.node.registry import UnknownName
 
 _METAVARS: dict[object, str] = {int: "N", float: "NUMBER", str: "TEXT"}
@@ -46,7 +47,9 @@ def fault_command(context: click.Context, cluster: str | None, name: str, option
     rashomon heal
     rashomon down
     """
-    if ":" in name and "" not in sys.path:  # a user's class is usually in the current directory
+    if ":" not in name:
+        skip_collections_at_exit()
+    elif "" not in sys.path:  # a user's class is usually in the current directory
         sys.path.append("")
         context.call_on_close(lambda: sys.path.remove(""))
     try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import gc
 import threading
 from collections.abc import Iterator
@@ -43,3 +44,11 @@ def garbage_collection_paused() -> Iterator[None]:
                     gc.freeze()
                     gc.unfreeze()
                 gc.enable()
+
+
+def skip_collections_at_exit() -> None:
+    """Let the process exit without collecting garbage, which takes a fifth of the CPU time of a short command.
+
+    Do not call this in a process that runs a user's code, whose open files might then never be flushed.
+    """
+    atexit.register(gc.freeze)
