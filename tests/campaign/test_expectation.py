@@ -12,7 +12,7 @@ import pytest
 import yaml
 from inline_snapshot import snapshot
 
-from rashomon.harness.campaign.expectation import anomalies_of, anomaly_name
+from rashomon.harness.campaign.expectation import Expectation, anomalies_of, anomaly_name
 from rashomon.harness.campaign.load import BUILTIN_CAMPAIGNS, load_campaign, parse_campaign
 from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.cli import case as run_case
@@ -24,6 +24,7 @@ from rashomon.harness.explore.real.search import RunOutcome, Search, SearchState
 from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.explore.simulate_and_check import ExploredRun, FindingKind, RunFinding, explore_run
 from rashomon.harness.explore.summary import exit_code
+from rashomon.harness.home.explorations import read_exploration
 from rashomon.harness.report import make_report, write_index
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.replay import read_spec
@@ -204,3 +205,6 @@ def test_explore_on_real_replicas_counts_the_anomalies_of_repetitions(
         assert trial is not None
         search.record(trial, RunOutcome("violation", "so", "folder", anomalies))
     assert explore_real._exit_code(search, False) == code
+    search.state.expectations = [Expectation("violation", (LOST,))]
+    (file := tmp_path / "explore-real.json").write_text(search.state.model_dump_json())
+    assert read_exploration(file, "search").as_expected == (code == 0)

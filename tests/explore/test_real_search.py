@@ -182,9 +182,9 @@ def test_each_system_needs_valid_runs(tmp_path):
     path = describe(tmp_path)
     search = search_of(path, systems=[path.name, {path.name: {"size": 2}}])
     play(search, lambda case: VALID if case.system.options["size"] == 1 else RunOutcome("unknown", "", ""), 3)
-    assert _exit_code(search, False, {}) == 2
+    assert _exit_code(search, False) == 2
     play(search, lambda case: VALID, 3)
-    assert _exit_code(search, False, {}) == 0
+    assert _exit_code(search, False) == 0
 
 
 def test_only_selects_workloads_and_faults_of_a_campaign_of_any_name(tmp_path):

@@ -18,7 +18,7 @@ from rich.markup import escape
 
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.campaign.requirements import check_requirements
-from rashomon.harness.checkers.result import Verdict, worst
+from rashomon.harness.checkers.result import worst
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.cli.case import RunProgress
 from rashomon.harness.cli.check_client import check_new_clients
@@ -329,7 +329,7 @@ def _print_summary(out: Console, search: Search, directory: Path, campaign: Path
         f"\n{found} in {counted(len(state.runs), 'run')} and {state.seconds / 60:.1f} min{': ' * bool(counts)}{counts}."
     )
     for number, plan in enumerate(search.plans):
-        if mismatch := Expectation.from_spec(plan.subject.cases[0]).mismatch(search.anomalies(number)):
+        if mismatch := Expectation.from_spec(plan.subject.cases[0]).mismatch(search.state.anomalies(number)):
             out.print(f"[bold red]Unexpected result[/] for {escape(plan.subject.name)}: {escape(mismatch)}.")
     for sentence in remarks:
         out.print(sentence, markup=False)
@@ -356,17 +356,11 @@ def _repeat_command(search: Search, number: int, directory: Path, campaign: Path
     return command
 
 
-def _verdict(search: Search, subject: int) -> Verdict:
-    if any(finding.subject == subject for finding in search.state.findings):
-        return "violation"
-    return "unknown" if search.state.is_undecided(subject) else "valid"
-
-
 def _json_fields(search: Search, directory: Path, notes: Sequence[str]) -> JsonFields:
     return {
         **search.state.model_dump(mode="json"),
         "campaign": search.plans[0].subject.cases[0].campaign,
-        "verdict": worst(_verdict(search, number) for number in range(len(search.plans))),
+        "verdict": worst(search.state.verdict(number) for number in range(len(search.plans))),
         "directory": str(directory),
         "resume_notes": list(notes),
     }
@@ -377,7 +371,7 @@ def _summarize(title: str, search: Search, directory: Path, campaign: Path) -> J
     state = search.state
     summary = JobSummary(title, ("System", "Verdict", "Runs", "Valid runs", "Anomalies"))
     for number, plan in enumerate(search.plans):
-        verdict, anomalies, expectation = _verdict(search, number), search.anomalies(number), state.expectations[number]
+        verdict, anomalies, expectation = state.verdict(number), state.anomalies(number), state.expectations[number]
         verdicts = [run.verdict for run in state.runs if run.subject == number]
         is_met = expectation.is_met(verdict, anomalies)
         figures = f"{len(verdicts):,}", f"{verdicts.count('valid'):,}"
@@ -404,11 +398,11 @@ def _exit_code(search: Search, is_interrupted: bool) -> int:
     expectations = dict(enumerate(Expectation.from_spec(plan.subject.cases[0]) for plan in search.plans))
     expected = {number for number, expectation in expectations.items() if expectation.verdict == "violation"}
     found = {finding.subject for finding in search.state.findings}
-    if found - expected or any(expectations[number].unexpected(search.anomalies(number)) for number in found):
+    if found - expected or any(expectations[number].unexpected(search.state.anomalies(number)) for number in found):
         return EXIT_VIOLATION
     if is_interrupted:
         return EXIT_INTERRUPTED
     if _undecided(search):
         return EXIT_UNKNOWN
-    met = {number for number in found if expectations[number].is_met("violation", search.anomalies(number))}
+    met = {number for number in found if expectations[number].is_met("violation", search.state.anomalies(number))}
     return EXIT_VIOLATION if expected - met else EXIT_AS_EXPECTED

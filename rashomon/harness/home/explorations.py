@@ -96,8 +96,8 @@ def _read_real(file: Path, path: str) -> ResultEntry:
 def _real_case(state: SearchState, subject: int) -> ExploredCase:
     runs = [run for run in state.runs if run.subject == subject]
     findings = [finding for finding in state.findings if finding.subject == subject]
-    anomalies = tuple(dict.fromkeys(plain_text(name) for finding in findings for name in finding.anomalies))
-    verdict: Verdict = "violation" if findings else "unknown" if state.is_undecided(subject) else "valid"
+    anomalies = tuple(map(plain_text, state.anomalies(subject)))
+    verdict = state.verdict(subject)
     has_failed = verdict == "unknown" and runs[-1].verdict == "failed"
     expectation = dict(enumerate(state.expectations)).get(subject, Expectation())
     valid = f"{sum(run.verdict == 'valid' for run in runs)} of {len(runs)} runs were valid"

@@ -180,6 +180,22 @@ class SearchState(BaseModel):
     expectations: list[Expectation] = []
     """The expected outcome for each system, for readers of the file. Earlier versions did not store it."""
 
+    def anomalies(self, subject: int) -> list[str]:
+        """Return the anomalies found in one system.
+
+        Runs that only test whether the client supports a workload are excluded, since their anomalies may come from
+        misusing the client.
+        """
+        names = [name for finding in self.findings if finding.subject == subject for name in finding.anomalies]
+        runs = [run for run in self.runs if run.subject == subject and run.purpose != "first try"]
+        return list(dict.fromkeys([*names, *(name for run in runs for name in run.anomalies)]))
+
+    def verdict(self, subject: int) -> Verdict:
+        """Return the verdict of the search for one system."""
+        if any(finding.subject == subject for finding in self.findings):
+            return "violation"
+        return "unknown" if self.is_undecided(subject) else "valid"
+
     def is_undecided(self, subject: int) -> bool:
         """Return whether a system has no finding, but at most half of its runs, or none of its runs with limits, were valid."""
         runs = [run for run in self.runs if run.subject == subject and run.purpose in ("shape", "moment")]
@@ -255,17 +271,6 @@ class Search:
             state.moments[trial.number].next_reaction = trial.reaction + 1
             self._skip_events_that_need_peers(trial, outcome)
         return self._add_finding(trial, outcome) if outcome.verdict == "violation" else None
-
-    def anomalies(self, subject: int) -> list[str]:
-        """Return the anomalies found in one system.
-
-        Runs that only test whether the client supports a workload are excluded, since their anomalies may come from
-        misusing the client.
-        """
-        state = self.state
-        names = [name for finding in state.findings if finding.subject == subject for name in finding.anomalies]
-        runs = [run for run in state.runs if run.subject == subject and run.purpose != "first try"]
-        return list(dict.fromkeys([*names, *(name for run in runs for name in run.anomalies)]))
 
     def workloads(self) -> list[tuple[int, str]]:
         """Return a pair of system index and workload name for each workload, unless its first run without faults did
