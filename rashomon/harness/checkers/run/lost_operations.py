@@ -25,7 +25,7 @@ MIN_FINAL_READS = 2
 _MAX_KEYS_IN_SENTENCE = 3
 
 
-class KeyHistory(NamedTuple):
+class FinishedKey(NamedTuple):
     """The operations on one key, from which a model's rule decides what is missing at the end."""
 
     key: str
@@ -80,7 +80,7 @@ def find_lost_operations(
     if len(last_reads) < MIN_FINAL_READS or not is_settled:
         return None
     rule: LossRule = load_part(path)
-    count, candidates = rule(KeyHistory(key, operations, changes, last_reads), model)
+    count, candidates = rule(FinishedKey(key, operations, changes, last_reads), model)
     return LostOperations(key, count, candidates) if count else None
 
 
@@ -111,7 +111,7 @@ def lost_operation_statistics(losses: Sequence[LostOperations]) -> dict[str, Any
 
 LossCount = tuple[int, list[HistoryOperation]]
 """The number of lost operations, and the operations that may be among them."""
-LossRule = Callable[[KeyHistory, Model], LossCount]
+LossRule = Callable[[FinishedKey, Model], LossCount]
 """A model's function for counting lost operations."""
 
 

@@ -14,7 +14,7 @@ from rashomon.harness.checkers.isolation.durability import find_missing_writes a
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.traits import load_part, traits_of
 from rashomon.harness.checkers.run.final_reads import final_reads_begin
-from rashomon.harness.checkers.run.lost_operations import KeyHistory, LossRule
+from rashomon.harness.checkers.run.lost_operations import FinishedKey, LossRule
 from rashomon.harness.checkers.written_values import NO_VALUE, written_value
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import HistoryOperation, pair_events, precedes
@@ -65,7 +65,7 @@ def in_collections(history: Sequence[Event], model: Model) -> Iterator[MissingUp
     """Apply the model's rule for lost operations to each replica by itself."""
     count_lost: LossRule = load_part(str(traits_of(model).lost_operations_rule))
     for key, operations, changes, reads in _by_key(history, model):
-        losses = {read: count_lost(KeyHistory(key, operations, changes, [read]), model) for read in reads}
+        losses = {read: count_lost(FinishedKey(key, operations, changes, [read]), model) for read in reads}
         lacking = {read: candidates for read, (count, candidates) in losses.items() if count}
         for read, candidates in lacking.items():
             holder = next((other for other in reads if candidates[-1] not in lacking.get(other, ())), None)
@@ -83,7 +83,7 @@ def in_message_logs(history: Sequence[Event], model: Model) -> Iterator[MissingU
             yield from (MissingUpdate(key, send, read, holder) for read in lacking)
 
 
-def _by_key(history: Sequence[Event], model: Model) -> Iterator[KeyHistory]:
+def _by_key(history: Sequence[Event], model: Model) -> Iterator[FinishedKey]:
     """Yield the operations of each key that has a successful final read, with the latest such read on each replica."""
     if final_reads_begin(history) is None:
         return
@@ -94,4 +94,4 @@ def _by_key(history: Sequence[Event], model: Model) -> Iterator[KeyHistory]:
         changes = [change for change in operations if model.is_change(change) and not model.pure(change)]
         latest = {read.replica: read for read in operations if read.is_final and read.type == "ok"}
         if latest:
-            yield KeyHistory(key, operations, changes, list(latest.values()))
+            yield FinishedKey(key, operations, changes, list(latest.values()))

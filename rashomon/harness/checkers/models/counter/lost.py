@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.run.lost_operations import KeyHistory, LossCount
+from rashomon.harness.checkers.run.lost_operations import FinishedKey, LossCount
 
 
-def count_lost(history: KeyHistory, model: Model) -> LossCount:
+def count_lost(history: FinishedKey, model: Model) -> LossCount:
     """Return a lower bound on the number of lost adds, and a list of the adds that may have been lost.
 
     The count is the smallest number of adds whose amounts cover the shortfall in the final sum. The list has every

@@ -8,7 +8,7 @@ from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.run.lost_operations import (
     MIN_FINAL_READS,
     READ_FUNCTIONS,
-    KeyHistory,
+    FinishedKey,
     LossCount,
     count_missing,
 )
@@ -16,7 +16,7 @@ from rashomon.harness.history.operations import end_of
 from rashomon.harness.history.values import canonical
 
 
-def count_lost(history: KeyHistory, model: Model) -> LossCount:
+def count_lost(history: FinishedKey, model: Model) -> LossCount:
     """Count the values that were never removed, although the container was empty in the end.
 
     Each indeterminate dequeue or pop may have removed one such value, and so reduces the count by one.

@@ -6,12 +6,12 @@ from collections.abc import Hashable
 from typing import Any
 
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.run.lost_operations import READ_FUNCTIONS, KeyHistory, LossCount
+from rashomon.harness.checkers.run.lost_operations import READ_FUNCTIONS, FinishedKey, LossCount
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
 
-def count_lost(history: KeyHistory, model: Model) -> LossCount:
+def count_lost(history: FinishedKey, model: Model) -> LossCount:
     """Count the acknowledged writes that began after the value returned by the final reads had been written.
 
     Reports no loss if the writer of that value is unknown, or if the key has appends.

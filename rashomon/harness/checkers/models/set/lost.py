@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Hashable
 
 from rashomon.harness.checkers.models.model import Model
-from rashomon.harness.checkers.run.lost_operations import KeyHistory, LossCount
+from rashomon.harness.checkers.run.lost_operations import FinishedKey, LossCount
 from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
 
-def count_lost(history: KeyHistory, model: Model) -> LossCount:
+def count_lost(history: FinishedKey, model: Model) -> LossCount:
     """Count the adds whose element is in no final read, and the removes whose element is in every final read.
 
     An operation does not count if a later or concurrent operation on the same element may have undone it.
