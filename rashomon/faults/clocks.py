@@ -99,7 +99,7 @@ class Clock(Fault):
         return target_problem(self.options.target, run)
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
-        chosen = choose_targets(self.options.target, context.cluster, random)
+        chosen = choose_targets(self.options.target, context.cluster, random, context.avoided_states)
         skew = Skew(self.options.offset_seconds, self.options.rate)
         context.clocks.claim(number, dict.fromkeys(chosen.replicas, skew))
         if self.options.monotonic and (program_clocks := program_clocks_of(context.cluster)):

@@ -35,6 +35,7 @@ from rashomon.faults.program_clocks import program_clocks_of
 
 Target = TypeVar("Target", bound=Hashable)
 State = TypeVar("State")
+STOPPED_STATES = ("down", "paused")
 
 
 @dataclass
@@ -69,9 +70,13 @@ class FaultContext:
     """Held during a rolling restart, so that overlapping rolling restarts take turns."""
     last_steps: list[Callable[[], None]] = field(default_factory=list)
     """Functions that `close` calls once links, disks and replicas are healed. They may be called more than once."""
+    avoided_states: tuple[str, ...] = STOPPED_STATES
+    """The states of the replicas that a random choice of targets passes over. Pass them to `choose_targets`."""
 
     @classmethod
-    def for_cluster(cls, cluster: Cluster, lock_holders: LockHolders | None = None) -> Self:
+    def for_cluster(
+        cls, cluster: Cluster, lock_holders: LockHolders | None = None, avoided_states: tuple[str, ...] = STOPPED_STATES
+    ) -> Self:
         """Create a context for the cluster, in which no fault is active yet."""
         clock_setter = ClockSetter(cluster)
         clocks = Claims(combine_skews, clock_setter.apply)
@@ -99,6 +104,7 @@ class FaultContext:
             clock_setter=clock_setter,
             membership=Reservations(),
             lock_holders=lock_holders,
+            avoided_states=avoided_states,
         )
 
     def close(self) -> list[str]:

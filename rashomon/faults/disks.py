@@ -60,7 +60,7 @@ class DiskFault(Fault):
         return None
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
-        chosen = choose_targets(self.options.target, context.cluster, random)
+        chosen = choose_targets(self.options.target, context.cluster, random, context.avoided_states)
         details: dict[str, Any]
         if disks := real_disks_of(context.cluster):
             details = {"calls_before": {name: getattr(disks.calls(name), self.counter) for name in chosen.replicas}}

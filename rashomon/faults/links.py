@@ -64,7 +64,7 @@ class LinkFault(Fault):
         return links_problem(self.name, self.options, run) or target_problem(self.options.target, run)
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
-        chosen = choose_targets(self.options.target, context.cluster, random)
+        chosen = choose_targets(self.options.target, context.cluster, random, context.avoided_states)
         links = links_of(chosen.replicas, context.cluster.replicas, self.options.links)
         conditions = {link: self._condition(random) for link in links}
         context.links.claim(number, conditions)

@@ -77,7 +77,7 @@ class MessageFault(Fault):
         return links_problem(self.name, self.options, run) or target_problem(self.options.target, run)
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
-        chosen = choose_targets(self.options.target, context.cluster, random)
+        chosen = choose_targets(self.options.target, context.cluster, random, context.avoided_states)
         links = links_of(chosen.replicas, context.cluster.replicas, self.options.links)
         context.packets.claim(number, dict.fromkeys(links, self._packet_faults()))
         description = (

@@ -298,7 +298,7 @@ class Partition(Fault):
         members = context.cluster.members()
         order = [replica for replica in rng.sample(replicas, len(replicas)) if replica in members]
         if shape in SHAPES_WITH_TARGET:
-            chosen = choose_targets(self.options.target, context.cluster, rng)
+            chosen = choose_targets(self.options.target, context.cluster, rng, context.avoided_states)
             if shape == "clients":
                 cut = {Link(CLIENT, replica) for replica in chosen.replicas}
                 return Cut(cut, chosen.replicas, f"cut off from {' '.join(chosen.replicas)}", chosen.note)

@@ -39,7 +39,9 @@ class ProcessFault(Fault):
         return target_problem(self.options.target, run)
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
-        chosen = choose_targets(self.options.target, context.cluster, random)
+        kills = self.claim == ReplicaClaim.DOWN  # a paused replica can still be killed
+        avoided = [state for state in context.avoided_states if state == "down" or not kills]
+        chosen = choose_targets(self.options.target, context.cluster, random, avoided)
         states = dict(zip(chosen.replicas, in_parallel(context.cluster.state, chosen.replicas), strict=True))
         context.replicas.claim(number, dict.fromkeys(chosen.replicas, self.claim))
         return Injection(

@@ -115,7 +115,7 @@ class Restart(ProcessFault):
         return f"{self.name}: {replicas} can't be stopped with a signal: use `kill`{advice}"
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
-        chosen = choose_targets(self.options.target, context.cluster, random)
+        chosen = choose_targets(self.options.target, context.cluster, random, context.avoided_states)
         if self.options.rolling:
             chosen = replace(chosen, replicas=tuple(random.sample(chosen.replicas, len(chosen.replicas))))
         description = self._describe(chosen.description) + ", rolling" * self.options.rolling

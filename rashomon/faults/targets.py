@@ -9,15 +9,16 @@
 
 For roles such as `leader`, the replicas are asked for their status when the fault is injected. If the membership can
 change, they are also asked for the members, because every keyword except `all` selects only members. All other choices
-depend only on the seed, so a replay affects the same replicas.
+depend only on the seed, except that a random choice passes over replicas that the fault cannot affect.
 """
 
 from __future__ import annotations
 
+import copy
 import difflib
 import random
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -28,7 +29,7 @@ from rashomon.faults.fault import FaultOptions, RunContext
 from rashomon.faults.parallel import in_parallel
 
 TARGETS = {
-    "one": "one replica, chosen at random",
+    "one": "one replica, chosen at random among those that the fault can affect",
     "minority": "the largest minority of the replicas, such as 2 of 5; if the campaign divides `replicas` into named "
     "groups, a minority of each group",
     "majority": "the smallest majority of the replicas, such as 3 of 5; if the campaign divides `replicas` into named "
@@ -47,6 +48,7 @@ TARGET_DESCRIPTION = (
 )
 
 _KEYWORDS_WITHOUT_ROLE = ("one", "minority", "majority", "all")
+_INSTEAD = "instead of"
 
 Status = dict[str, Any]
 
@@ -152,32 +154,58 @@ def _by_part(replicas: Iterable[str], parts: Mapping[str, str]) -> dict[str, lis
     return groups
 
 
-def choose_targets(target: str, cluster: Cluster, rng: random.Random) -> ChosenTargets:
+def choose_targets(target: str, cluster: Cluster, rng: random.Random, avoided: Collection[str] = ()) -> ChosenTargets:
     """Resolve a target to the replicas that it currently refers to.
 
-    If no replica has the requested role, a random replica is chosen instead, and the result's `note` says so.
+    If no replica has the requested role, a random replica is chosen instead, and the result's `note` says so. A random
+    choice passes over replicas whose state is in `avoided`, such as `down`, unless too few others are left.
     """
     if target in cluster.replicas:
         return with_roles(cluster, [target])
     parts = {replica: cluster.part(replica) for replica in cluster.replicas}
     if target in parts.values():
-        return with_roles(cluster, rng.sample([replica for replica in parts if parts[replica] == target], 1))
+        return _sample(cluster, [([replica for replica in parts if parts[replica] == target], 1)], rng, avoided)
     word, part = _split(target)
     members = cluster.replicas if word == "all" else cluster.members()
     if part is not None:
         of_part = [replica for replica in cluster.replicas if parts[replica] == part]
         members = tuple(replica for replica in of_part if replica in members) or tuple(of_part)
     if word not in _KEYWORDS_WITHOUT_ROLE:
-        return _choose_by_role(word, cluster, members, rng)
+        return _choose_by_role(word, cluster, members, rng, avoided)
     if word in ("one", "all"):
-        return with_roles(cluster, rng.sample(members, 1 if word == "one" else len(members)))
-    chosen = []
-    for group in _by_part(members, parts).values():
-        chosen += rng.sample(group, (len(group) - 1) // 2 if word == "minority" else len(group) // 2 + 1)
-    targets = with_roles(cluster, chosen)
-    return (
-        targets if chosen else replace(targets, note=f"the members {' '.join(members)} are too few to have a minority")
-    )
+        return _sample(cluster, [(members, 1 if word == "one" else len(members))], rng, avoided)
+    groups = [
+        (group, (len(group) - 1) // 2 if word == "minority" else len(group) // 2 + 1)
+        for group in _by_part(members, parts).values()
+    ]
+    chosen = _sample(cluster, groups, rng, avoided)
+    if not chosen.replicas:
+        return replace(chosen, note=f"the members {' '.join(members)} are too few to have a minority")
+    return chosen
+
+
+def _sample(
+    cluster: Cluster, groups: Iterable[tuple[Sequence[str], int]], rng: random.Random, avoided: Collection[str]
+) -> ChosenTargets:
+    """Choose the given number of replicas from each group, and replace those whose state is in `avoided`."""
+    chosen, replaced = [], []
+    for group, count in groups:
+        sample = rng.sample(group, count)
+        others = [replica for replica in group if replica not in sample]
+        for replica in sample:
+            if avoided and others and (state := cluster.state(replica)) in avoided:
+                others = [other for other in others if cluster.state(other) not in avoided]
+                if others:
+                    replaced.append(f"{replica}, which was {state}")
+                    # A copy of the generator keeps the fault's later random choices independent of the replicas' states.
+                    replica = others.pop(copy.copy(rng).randrange(len(others)))
+            chosen.append(replica)
+    return replace(with_roles(cluster, chosen), note=f"{_INSTEAD} {', and '.join(replaced)}" if replaced else "")
+
+
+def has_replaced_target(description: str) -> bool:
+    """Return whether the description of an injection says that a random target was replaced because of its state."""
+    return f"({_INSTEAD} " in description
 
 
 def candidates_of(target: str, cluster: Cluster, replicas: Sequence[str]) -> list[str]:
@@ -236,12 +264,16 @@ def _statuses(cluster: Cluster, replicas: Sequence[str]) -> dict[str, Status]:
     return {replica: response for replica, response in responses if response is not None}
 
 
-def _choose_by_role(target: str, cluster: Cluster, members: Sequence[str], rng: random.Random) -> ChosenTargets:
+def _choose_by_role(
+    target: str, cluster: Cluster, members: Sequence[str], rng: random.Random, avoided: Collection[str]
+) -> ChosenTargets:
     statuses = _statuses(cluster, cluster.replicas)
     roles = _roles(statuses)
     # Always shuffle exactly once, so that later random choices do not depend on the replicas' responses.
     order = [replica for replica in rng.sample(cluster.replicas, len(cluster.replicas)) if replica in members]
     order = [replica for replica in order if AUXILIARY not in statuses.get(replica, ())] or order
+    if avoided:
+        order.sort(key=lambda replica: replica not in statuses and cluster.state(replica) in avoided)
     others = [replica for replica in order if roles.get(replica) != cluster.leader_role]
     candidates = [replica for replica in order if _has_role(roles.get(replica), target, cluster)]
     if not candidates and target == "follower" and others:

@@ -3,14 +3,28 @@
 from __future__ import annotations
 
 import random
+import threading
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 from inline_snapshot import snapshot
 
 from rashomon.faults.cluster import term_sort_key
+from rashomon.faults.context import STOPPED_STATES
 from rashomon.faults.fault import RunContext
-from rashomon.faults.targets import TARGETS, candidates_of, choose_targets, names_role, target_problem
+from rashomon.faults.targets import (
+    TARGETS,
+    candidates_of,
+    choose_targets,
+    has_replaced_target,
+    names_role,
+    target_problem,
+)
+from rashomon.harness.campaign.load import parse_campaign
+from rashomon.harness.history.faults import RecordedInjection
+from rashomon.harness.run_result import RunResult
+from rashomon.harness.runs.run import run_quietly
 from tests.support.fake_cluster import FakeCluster
 from tests.support.snapshots import wording
 
@@ -221,3 +235,62 @@ def test_targeting_a_minority_of_each_part_and_the_leader_of_a_part() -> None:
         assert target_problem(target, run) is None
     assert snapshot("did you mean 'group 2'?") in wording(str(target_problem("grup 2", run)))
     assert snapshot("unknown target 'leader of group 3'") in wording(str(target_problem("leader of group 3", run)))
+
+
+@pytest.mark.parametrize("target", ["one", "minority", "majority", "leader"])
+def test_a_random_choice_changes_only_if_it_hits_a_stopped_replica(target: str) -> None:
+    cluster = FakeCluster(5)
+    cluster.roles = dict.fromkeys(
+        cluster.replicas, "follower"
+    )  # without a leader, `leader` falls back to a random replica
+    cluster.kill("n1")
+    cluster.pause("n2")
+    replaced = 0
+    for seed in range(30):
+        plain_rng, rng = random.Random(seed), random.Random(seed)
+        plain, chosen = choose_targets(target, cluster, plain_rng), choose_targets(target, cluster, rng, STOPPED_STATES)
+        assert set(plain.replicas) - {"n1", "n2"} <= set(chosen.replicas) <= {"n3", "n4", "n5"}
+        assert len(chosen.replicas) == len(plain.replicas) and rng.random() == plain_rng.random()
+        assert has_replaced_target(chosen.description) == (chosen.replicas != plain.replicas and target != "leader")
+        replaced += chosen.replicas != plain.replicas
+    assert replaced
+
+
+def test_a_stopped_replica_is_chosen_if_it_is_named_or_no_other_is_left() -> None:
+    cluster = FakeCluster(2)
+    cluster.kill("n1")
+    assert choose_targets("n1", cluster, random.Random(0), STOPPED_STATES).description == "n1"
+    assert choose_targets("all", cluster, random.Random(0), STOPPED_STATES).description == "n1 n2"
+    assert choose_targets("one", cluster, random.Random(1), STOPPED_STATES).description == snapshot(
+        "n2 (instead of n1, which was down)"
+    )
+    cluster.kill("n2")
+    assert choose_targets("one", cluster, random.Random(1), STOPPED_STATES).description == "n1"
+
+
+def second_fault(tmp_path: Path, first: str, second: str, seed: int, **changes: bool) -> RecordedInjection:
+    """Simulate a fault with a random target while another fault keeps n1 and n2 stopped."""
+    faults = [{first: {"target": replica, "at_seconds": [0.1], "for_seconds": 0.8}} for replica in ("n1", "n2")]
+    faults.append({second: {"target": "one", "at_seconds": [0.3], "for_seconds": 0.4}})
+    campaign = {"cluster": "simulated", "systems": "raft", "replicas": 3, "duration_seconds": 1, "seeds": [seed]}
+    (spec,) = parse_campaign(
+        {**campaign, "clients": {"rate_per_second": 5}, "faults": {"all": faults}}, tmp_path / "campaign.yaml"
+    )
+    result, _ = run_quietly(spec.model_copy(update=changes), tmp_path, threading.Event())
+    assert isinstance(result, RunResult)
+    return result.injections[2]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", ["kill", "pause", "latency", "clock", "disk-slow", "message-loss"])
+def test_a_fault_passes_over_dead_replicas_except_in_an_older_run(tmp_path: Path, fault: str) -> None:
+    older = (second_fault(tmp_path, "kill", fault, seed, avoids_stopped_replicas=False) for seed in range(10))
+    seed = next(seed for seed, injection in enumerate(older) if injection.targets != ["n3"])
+    injection = second_fault(tmp_path, "kill", fault, seed)
+    assert injection.targets == ["n3"] and has_replaced_target(injection.description)
+
+
+@pytest.mark.slow
+def test_a_paused_replica_can_still_be_killed(tmp_path: Path) -> None:
+    assert second_fault(tmp_path, "pause", "kill", 1).targets != ["n3"]
+    assert second_fault(tmp_path, "pause", "pause", 1).targets == ["n3"]

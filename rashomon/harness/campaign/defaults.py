@@ -48,6 +48,7 @@ def complete_case(case: RunSpec, system: System) -> RunSpec:
             "checks": _complete_checks(case, system),
             "patient_final_reads": case.scenario is None,  # a scenario lists all of its reads itself
             "verifies_recovery": case.scenario is None,
+            "avoids_stopped_replicas": True,
         }
     )
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from rashomon.faults.cluster import Cluster, ClusterError, Link, NetworkError, PacketsHit
-from rashomon.faults.context import FaultContext
+from rashomon.faults.context import STOPPED_STATES, FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection
 from rashomon.faults.lock_holders import LockHolders
 from rashomon.faults.schedule import PlannedInjection
@@ -83,11 +83,14 @@ class Injector:
         history: History,
         listener: InjectionListener | None = None,
         lock_holders: LockHolders | None = None,
+        avoids_stopped_replicas: bool = True,
     ) -> None:
         self._cluster = cluster
         self._history = history
         self._listener = listener or InjectionListener()
-        self._faults = FaultContext.for_cluster(cluster, lock_holders)
+        self._faults = FaultContext.for_cluster(
+            cluster, lock_holders, STOPPED_STATES if avoids_stopped_replicas else ()
+        )
         self._healed: set[int] = set()
         """The numbers of the injections whose healing is in the history, whether it succeeded or not."""
 
@@ -180,7 +183,7 @@ class Injector:
     def reset(self) -> list[str]:
         """Restore the cluster as `close` does, but allow later injections. No other call may be in progress."""
         problems = self.close()
-        self._faults = FaultContext.for_cluster(self._cluster, self._faults.lock_holders)
+        self._faults = FaultContext.for_cluster(self._cluster, self._faults.lock_holders, self._faults.avoided_states)
         return problems
 
     def now(self) -> float:

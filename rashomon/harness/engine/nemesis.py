@@ -51,6 +51,7 @@ class Nemesis(InjectionListener):
         tasks: Tasks,
         order: StepOrder | None = None,
         lock_holders: LockHolders | None = None,
+        avoids_stopped_replicas: bool = True,
     ) -> None:
         """Prepare the nemesis. If `order` is given, injections follow that order of events instead of their scheduled
         times.
@@ -62,7 +63,7 @@ class Nemesis(InjectionListener):
         self._tasks = tasks
         self._order = order
         self._max_active = MAX_ACTIVE_FAULTS if spec.streams else MAX_ACTIVE_IN_SCENARIO
-        self._injector = Injector(cluster, history, self, lock_holders)
+        self._injector = Injector(cluster, history, self, lock_holders, avoids_stopped_replicas)
         self._cleared = False
         self._lock = threading.Lock()
         """Guards the fields below."""

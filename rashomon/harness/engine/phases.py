@@ -162,6 +162,7 @@ class Phases:
             runtime.tasks(),
             order,
             self.clients.lock_holders,
+            spec.avoids_stopped_replicas,
         )
         if problems := self.nemesis.check():
             raise BadInput("; ".join(problems))

@@ -19,7 +19,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from rashomon.faults.schedule import PlannedInjection
-from rashomon.faults.targets import names_role
+from rashomon.faults.targets import has_replaced_target, names_role
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.campaign.validate import check_case
 from rashomon.harness.engine.scenario import planned_injections
@@ -314,8 +314,8 @@ def _end_of_work(events: list[Event]) -> int:
 
 
 def _targets_and_links(injection: dict[str, Any]) -> tuple[list[str], list[str]] | None:
-    """Return the targets and links of an injection; None if it was not completed."""
-    if "targets" not in injection:
+    """Return the targets and links of an injection. None if it was not completed, or if the seed did not determine them."""
+    if "targets" not in injection or has_replaced_target(str(injection.get("description"))):
         return None
     return injection["targets"], injection.get("links", [])
 

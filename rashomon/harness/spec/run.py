@@ -762,6 +762,7 @@ class RunSpec(ExtensibleSpec):
         "parts",
         "patient_final_reads",
         "verifies_recovery",
+        "avoids_stopped_replicas",
         "expected_anomalies",
         "tolerated_anomalies",
         "require",
@@ -832,6 +833,11 @@ class RunSpec(ExtensibleSpec):
         default=False,
         description="Whether the run tests after healing that the system works again, that all keys can be read, and that "
         "the replicas catch up. Like `patient_final_reads`, it is true except in scenarios and in older runs.",
+    )
+    avoids_stopped_replicas: bool = Field(
+        default=False,
+        description="Whether a fault's random target is chosen among the replicas that the fault can affect. It is true "
+        "except in the randomized runs of a simulated search and in older runs.",
     )
     minimum_operations: int = Field(
         default=50,

@@ -108,6 +108,8 @@ def generate_run(case: RunSpec, seed: int) -> RunSpec:
     name = f"{without_seed(case.case)}, seed {seed}"
     if case.require and seed % 2:
         return case.model_copy(update={"case": name, "seed": seed, "cluster": "simulated", "explore": None})
+    # A replica that restarts into a partition, or with a skewed clock, is worth exploring.
+    case = case.model_copy(update={"avoids_stopped_replicas": False})
     allowed = case.explore or ExploreSpec()
     replicas = _choose_replicas(case, allowed, run_rng(seed, "replicas"))
     if case.cluster_kind.runs_programs:
