@@ -119,10 +119,8 @@ class ScriptFault(Fault):
         return target_problem(self.options.target, run)
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
-        chosen, failures = (
-            choose_targets(self.options.target, context.cluster, random, context.avoided_states),
-            _scripts(context).failures,
-        )
+        chosen = choose_targets(self.options.target, context.cluster, random, context.avoided_states)
+        failures = _scripts(context).failures
         for replica in chosen.replicas:
             if (state := context.cluster.state(replica)) != "up":
                 raise ClusterError(f"the script was not run, because {replica} is {state}")

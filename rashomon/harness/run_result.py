@@ -150,7 +150,10 @@ class RunResult:
     It is a lower bound if no such write succeeded, and None if no write was sent after a fault.
     """
     failover: str | None = None
-    """The longest failover time with its fault, such as `1.140 s after kill #1 of n2 (leader)`."""
+    """The longest failover time with its fault, such as `1.140 s after kill #1 of n2 (leader)`.
+
+    None if the system has no leader or only one replica, unless the case limits the failover time.
+    """
     reason: str = ""
     """The reason for the verdict. For a violation this is the text of the first finding, which can have several lines."""
     rests_on: str | None = None

@@ -171,7 +171,7 @@ def test_a_broken_limit_fails_the_build(tmp_path, monkeypatch):
   - {{require: {{failover_seconds: 0.05}}, expect: {{violation: slow failover}}, seeds: 2}}
   - {{require: {{failover_seconds: 0.05}}, checks: {{checkers: [linearizable]}}, seeds: 3}}""",
     )
-    outcome = CliRunner().invoke(main, ["run", "limits.yaml"])
+    outcome = CliRunner().invoke(main, ["run", "limits.yaml", "-v"])
     assert outcome.exit_code == 1, outcome.output
     directories = sorted(tmp_path.glob("results/limits/*-seed-?"), key=lambda path: path.name[-1])
     results = [json.loads((directory / "results.json").read_text()) for directory in directories]

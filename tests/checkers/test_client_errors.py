@@ -657,7 +657,7 @@ DOUBT = {
 @pytest.mark.parametrize(
     ("result", "code", "names", "output"),
     [
-        (checked(), 0, [], snapshot("valid, as expected")),
+        (checked(), 0, [], snapshot("The client of mine passed its check")),
         (
             checked("KeyError (client.py:9): 'balanse'", True),
             3,
@@ -724,11 +724,7 @@ def test_a_client_that_cannot_run_an_operation_starts_no_run_and_is_blamed_only_
 ) -> None:
     parsed = result if isinstance(result, RunResult) else parse_results(tmp_path, result)
 
-    def run_case(out: Console, title: str, case: Any, results: Path, interrupt: threading.Event, show: Any) -> Any:
-        show(out, parsed)
-        return parsed, results
-
-    monkeypatch.setattr(check_client, "run_case", run_case)
+    monkeypatch.setattr(check_client, "run_with_progress", lambda *_, **more: (parsed, tmp_path))
     monkeypatch.setattr(checked_clients, "state_directory", lambda: tmp_path)
     (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
     (tmp_path / "campaign.yaml").write_text("systems: mine.yaml\n")
@@ -747,7 +743,7 @@ def test_a_bug_found_by_the_client_check_is_reported_immediately_until_the_files
     results = [checked(checks=[DOUBT])]
     calls: list[str] = []
 
-    def run_case(out: Console, title: str, case: Any, directory: Path, interrupt: threading.Event, show: Any) -> Any:
+    def run_case(out: Console, case: Any, directory: Path, interrupt: threading.Event, title: str) -> Any:
         calls.append(title)
         return parse_results(directory, results[-1]), directory
 
@@ -759,7 +755,7 @@ def test_a_bug_found_by_the_client_check_is_reported_immediately_until_the_files
         _, failed = check_client.check_new_clients(console(), cases, tmp_path, threading.Event())
         return len(calls), [Path(system).stem for system in failed]
 
-    monkeypatch.setattr(check_client, "run_case", run_case)
+    monkeypatch.setattr(check_client, "run_with_progress", run_case)
     monkeypatch.setattr(checked_clients, "state_directory", lambda: tmp_path)
     mine = tmp_path / "mine.yaml"
     mine.write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
@@ -797,20 +793,13 @@ def test_the_client_check_says_that_it_uses_a_single_replica(
     is_reported: bool,
 ) -> None:
     outcome = result if isinstance(result, RunFailed) else parse_results(tmp_path, result)
-    monkeypatch.setattr(check_client, "run_case", lambda *_, **more: (outcome, tmp_path))
+    monkeypatch.setattr(check_client, "run_with_progress", lambda *_, **more: (outcome, tmp_path))
     monkeypatch.setattr(checked_clients, "state_directory", lambda: tmp_path)
     (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
     check_client.check_client(console(), str(tmp_path / "mine.yaml"), tmp_path, threading.Event())
     output = " ".join(capsys.readouterr().out.split())
     assert ("starts a single replica, with $COUNT = 1" in output) == is_reported
     assert ("Keys contain dots" in output) == ("status 400" in str(result))
-
-
-def test_the_client_check_prints_no_failover_time(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    check_client._print_result(console(), parse_results(tmp_path, checked(failover="0.6 s after partition #5 of n1")))
-    output = capsys.readouterr().out
-    assert "valid" in output
-    assert "partition #5" not in output
 
 
 @pytest.mark.parametrize(
@@ -858,13 +847,11 @@ def test_a_check_without_a_single_success_stops_the_run(
 ) -> None:
     tried = []
 
-    def run_case(out: Console, title: str, case: Any, results: Path, interrupt: threading.Event, show: Any) -> Any:
+    def run_case(out: Console, case: Any, results: Path, interrupt: threading.Event, title: str) -> Any:
         tried.append(case.clients.timeout_seconds)
-        parsed = parse_results(results, result)
-        show(out, parsed)
-        return parsed, results
+        return parse_results(results, result), results
 
-    monkeypatch.setattr(check_client, "run_case", run_case)
+    monkeypatch.setattr(check_client, "run_with_progress", run_case)
     monkeypatch.setattr(checked_clients, "state_directory", lambda: tmp_path)
     (tmp_path / "mine.yaml").write_text(f"run: ls\nhttp: {{port: 80, operations: {{{OPERATIONS}}}}}\n")
     (tmp_path / "campaign.yaml").write_text("systems: mine.yaml\n")
@@ -909,7 +896,9 @@ def test_the_summary_has_the_text_of_errors(capsys: pytest.CaptureFixture[str], 
     texts = ["OperationalError (client.py:7): gone away", *["OperationalError (client.py:7): deadlock"] * 2]
     texts.append("cannot connect: TimeoutError: timed out")
     errors = count_errors({"type": "info", "process": 0, "f": "write", "error": text} for text in texts)
-    print_verdict(console(), parse_results(tmp_path, checked(client_errors=[error.as_json() for error in errors])))
+    print_verdict(
+        console(), parse_results(tmp_path, checked(client_errors=[error.as_json() for error in errors])), verbose=True
+    )
     output = " ".join(capsys.readouterr().out.split())
     assert snapshot("3 OperationalError (client.py:7): deadlock; 1 cannot connect: TimeoutError: timed out") in wording(
         output
@@ -936,5 +925,5 @@ def test_the_summary_of_a_violation_says_which_level_was_demanded(
 ) -> None:
     result = found("isolation", "write skew")
     result["checks"][0]["statistics"]["demand"] = "required: serializable, because the campaign says so"
-    print_verdict(console(), parse_results(tmp_path, result))
+    print_verdict(console(), parse_results(tmp_path, result), verbose=True)
     assert snapshot("required: serializable, because the campaign says so") in wording(capsys.readouterr().out)

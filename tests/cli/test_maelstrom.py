@@ -218,7 +218,7 @@ rashomon: unknown subcommand 'tset': did you mean 'test'?
 @pytest.mark.slow
 def test_the_terminal_the_report_and_json_have_the_same_figures() -> None:
     line = "test -w broadcast --node-count 3 --topology line --time-limit 0.5 --quiet-seconds 0.5 --rate 40 --seed 1"
-    result = maelstrom(f"{line} --json --log-net-send --log-net-recv --bin", *program("go/flood"))
+    result = maelstrom(f"{line} -v --json --log-net-send --log-net-recv --bin", *program("go/flood"))
     document = json.loads(result.stdout)
     (run,) = document["runs"]
     figures, operations = run["figures"], run["operations"]

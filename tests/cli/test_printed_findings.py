@@ -22,7 +22,13 @@ def test_a_crash_is_not_hidden_by_the_findings_of_another_checker(
     checks = [
         CheckResult(findings[0].checker, "violation", "a summary", findings) for findings in (stale_reads, crashes)
     ]
-    print_verdict(console(), RunRecord(spec_of(), tmp_path, datetime.now(UTC), checks=checks).results())
+    result = RunRecord(spec_of(), tmp_path, datetime.now(UTC), checks=checks).results()
+    print_verdict(console(), result)
+    assert capsys.readouterr().out.splitlines()[1:] == [
+        "    stale read: Read 0 was stale.",
+        "    also found: replica crashed",
+    ]
+    print_verdict(console(), result, verbose=True)
     assert capsys.readouterr().out.splitlines()[1:6] == [
         *(f"    stale read: Read {index} was stale." for index in range(3)),
         "    replica crashed: n1 crashed.",
@@ -35,5 +41,5 @@ def test_a_finding_that_two_checkers_report_is_printed_once(tmp_path: Path, caps
         CheckResult(checker, "violation", "a summary", [Finding(checker, "lost mail", "Message 7 was missing.")])
         for checker in ("linearizable", "mailbox")
     ]
-    print_verdict(console(), RunRecord(spec_of(), tmp_path, datetime.now(UTC), checks=checks).results())
+    print_verdict(console(), RunRecord(spec_of(), tmp_path, datetime.now(UTC), checks=checks).results(), verbose=True)
     assert capsys.readouterr().out.count("lost mail: Message 7 was missing.") == 1

@@ -257,7 +257,7 @@ CONNECTING = """
 @pytest.mark.parametrize(
     ("client", "code", "words"),
     [
-        (f"ATTEMPTS = 1\n{CLIENT}", 0, snapshot("valid, as expected")),
+        (f"ATTEMPTS = 1\n{CLIENT}", 0, snapshot("The client of mine passed its check")),
         (f"ATTEMPTS = 5\n{CLIENT}", 1, snapshot("check the client first")),
         (
             f"ATTEMPTS = 1\n{CLIENT}{HASTY.format(not_done='()')}",

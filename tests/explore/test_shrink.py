@@ -577,7 +577,7 @@ def test_a_run_with_a_finding_prints_the_commands_that_repeat_and_shrink_it(
         "cluster": cluster,
     }
     out = Console(file=io.StringIO(), width=100)
-    print_verdict(out, parse_results(Path("results/a b"), result))
+    print_verdict(out, parse_results(Path("results/a b"), result), verbose=True)
     assert isinstance(out.file, io.StringIO)
     commands = {"repeat": "rashomon replay 'results/a b'", "shrink": "rashomon shrink 'results/a b'"}
     entries = [name for name, command in commands.items() if f"{name}: {command}\n" in out.file.getvalue()]

@@ -174,7 +174,7 @@ def test_a_bug_in_the_client_is_named_with_its_operations(capsys: pytest.Capture
         "count": 1,
         "without_fault": 1,
     }
-    print_verdict(console(), results)
+    print_verdict(console(), results, verbose=True)
     output = " ".join(capsys.readouterr().out.split())
     assert snapshot("1 read operation ended with IndexError (client.py:14): list index out of range") in wording(output)
     assert snapshot("ended with errors: 1 [red]\\u001b[31mTimeoutError[/]") in wording(output)
@@ -185,6 +185,10 @@ def test_the_verdict_shows_the_evidence_of_triggered_faults(capsys: pytest.Captu
         {**injection("ok", 1), "evidence": {"effective": True, "detail": "scheduled"}},
         {**injection("ok", 2), "evidence": {"effective": True, "detail": "triggered"}, "after_ms": 0},
     ]
-    print_verdict(console(), account(events=events, checks=[FaultsChecker().check(events, CheckOptions())]).results())
+    print_verdict(
+        console(),
+        account(events=events, checks=[FaultsChecker().check(events, CheckOptions())]).results(),
+        verbose=True,
+    )
     output = capsys.readouterr().out
     assert "triggered" in output and "scheduled" not in output

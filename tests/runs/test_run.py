@@ -594,6 +594,9 @@ def test_a_run_with_other_operations_or_targets_differs(tmp_path: Path) -> None:
     comparison = compare_runs(tmp_path / "one", tmp_path / "two")
     assert not comparison.same
     assert snapshot("in the first run and") in wording("\n".join(comparison.sentences))
+    event["description"] = "n9 (instead of n1, which was down)"  # depends on timing, not on the seed
+    path.write_text("\n".join([*lines[:place], json.dumps(event), *lines[place + 1 :]]))
+    assert compare_runs(tmp_path / "one", tmp_path / "two").same
 
 
 @pytest.mark.slow

@@ -19,6 +19,14 @@ def without_seed(name: str) -> str:
     return re.sub(r", seed \d+", "", name)
 
 
+def without_shared_parts(names: Sequence[str]) -> list[str]:
+    """Remove the parts that all names have, such as the workload and the seed, as long as something is left of each."""
+    parts_by_name = [re.split(r", (?![^()]*\))", name) for name in names]
+    shared = {part for parts in parts_by_name for part in parts if all(part in other for other in parts_by_name)}
+    shorter = [", ".join(part for part in parts if part not in shared) for parts in parts_by_name]
+    return shorter if all(shorter) else [*names]
+
+
 def matching_cases(cases: Sequence[RunSpec], text: str | None, option: str) -> list[RunSpec]:
     """Return the cases whose name contains `text`, or all cases if `text` is None. A database URL matches its cases
     although their names omit its password and parameters.

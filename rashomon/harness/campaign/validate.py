@@ -348,6 +348,8 @@ def _check_clients(case: RunSpec, *key_path: str | int) -> None:
 def _check_machine(case: RunSpec, system: System, *key_path: str | int) -> None:
     """Reject a system that does not support the workload's state machine, or a function that the clients call."""
     if not case.machine:
+        if system.client_interface is not None and case.workload.options.get("function") == "broadcast":
+            raise validation_error("a client has no operation `broadcast`: remove the option `function`", *key_path)
         if system.needs_state_machine:
             methods = [f"`{function}`" for function in WORKLOADS[case.workload.name].client_functions]
             programs = ", or a program that speaks Maelstrom's protocol" * (case.workload.name in CLIENTS)
@@ -419,7 +421,7 @@ def _check_operation(case: RunSpec, system: System, operation: ScenarioOperation
     functions = MACHINES[case.machine].functions if case.machine else functions_of(case.workload.name)
     if operation.replica not in case.replica_names:
         raise validation_error(unknown_name("replica", operation.replica, case.replica_names), *key_path, "replica")
-    if operation.f not in functions:
+    if operation.f not in (*functions, case.workload.options.get("function")):
         kind = f"function of machine {case.machine!r}:" if case.machine else f"function of {case.workload.name}:"
         raise validation_error(unknown_name(kind, operation.f, functions), *key_path, "f")
     if case.machine and (reason := system.unsupported_reason(MACHINES[case.machine], [operation.f])):

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from rich.console import Console
 from rich.markup import escape
+from rich.text import Text
 
+from rashomon.harness.campaign.case_names import without_shared_parts
 from rashomon.harness.cli.case import exit_code, print_network, run_case
 from rashomon.harness.cli.check_client import check_new_clients
 from rashomon.harness.cli.ci_output import (
@@ -20,20 +23,25 @@ from rashomon.harness.cli.ci_output import (
     summarize_runs,
 )
 from rashomon.harness.cli.json_output import JsonFields
+from rashomon.harness.cli.options import is_verbose
 from rashomon.harness.cli.story import has_few_scenarios
-from rashomon.harness.cli.terminal import console, counted, plain_table
+from rashomon.harness.cli.terminal import abbreviate_case, console, counted, plain_table
 from rashomon.harness.errors import (
     RashomonError,
 )
 from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.explore.simulate_ahead import SimulateAhead
-from rashomon.harness.run_result import FaultCounts, RunResult
+from rashomon.harness.report.maelstrom_figures import maelstrom_figures
+from rashomon.harness.report.summary import failover_time
+from rashomon.harness.run_result import FaultCounts, RunResult, describe_disqualification
 from rashomon.harness.runs.campaign import CampaignRunner
 from rashomon.harness.runs.campaign_junit import record_without_run
 from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.runs.simulated import Simulate, simulate_here
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import RunSpec
+
+_MIN_NAME_WIDTH = 20
 
 
 def run_campaign(
@@ -81,6 +89,8 @@ def run_campaign(
     _print_table(out, runs)
     if stories is None and not whole_stories:
         out.print("To see every step of a scenario, select it with --only, or add --story.", style="dim")
+    if not is_verbose() and any(run.findings and not run.as_expected for run in runs):
+        out.print("To see more findings, errors, and the commands that replay and shrink a run, add -v.", style="dim")
     code = max((error.exit_code for error in runner.errors), default=0) or exit_code(runs, interrupt.is_set())
     if failed_clients:
         advice = f" of {', '.join(failed_clients)} first: it failed `rashomon check-client`."
@@ -149,20 +159,45 @@ def _proof_seconds(result: RunResult) -> float:
 
 
 def _print_table(out: Console, results: Sequence[RunResult]) -> None:
-    """Print the summary table, which has one row for each case."""
+    """Print the summary table, which has one line for each case. Measurements get a column if the names leave room."""
+    columns = {
+        "verdict": [_verdict_cell(result) for result in results],
+        "ops ok": [f"{result.operations.ok:,}" for result in results],
+        "faults verified": [_format_verified_faults(result.faults) for result in results],
+    }
+    numbers = [f"{number:>{len(str(len(results)))}}  " * (len(results) > 1) for number in range(1, len(results) + 1)]
+    names = [result.case for result in results]
+
+    def room(columns: dict[str, list[str]]) -> int:
+        widths = (max(Text.from_markup(cell).cell_len for cell in (head, *cells)) for head, cells in columns.items())
+        return out.width - sum(width + 2 for width in widths) - max(map(len, numbers), default=0)
+
+    longest = max(map(len, names), default=0)
+    measurements = {"failover": [*map(failover_time, results)], "msgs-per-op": [*map(_messages_per_operation, results)]}
+    for heading, cells in measurements.items():
+        if any(cells) and room({**columns, heading: cells}) >= longest:
+            columns[heading] = cells
+    if longest > (width := max(room(columns), _MIN_NAME_WIDTH)):
+        names = [abbreviate_case(name, width) for name in without_shared_parts(names)]
     table = plain_table()
-    for column in ("case", "verdict", "operations", "faults verified"):
-        table.add_column(column, no_wrap=column == "verdict")
-    for result in results:
-        counts = result.operations
-        table.add_row(
-            escape(result.case),
-            run_cell(result),
-            f"{counts.ok:,} ok, {counts.fail:,} fail, {counts.info:,} info",
-            _format_verified_faults(result.faults),
-        )
+    for heading in ("case", *columns):
+        table.add_column(heading, no_wrap=True)
+    for number, name, *row in zip(numbers, names, *columns.values(), strict=True):
+        table.add_row(number + escape(name), *row)
     out.print()
     out.print(table)
+
+
+def _verdict_cell(result: RunResult) -> str:
+    """Return the verdict of a run. The expected anomalies are left out, because they can fill a whole line."""
+    if result.mismatch and not describe_disqualification(result):
+        return "[bold red]violation (other anomalies)[/]"
+    return run_cell(replace(result, expected_anomalies=[], tolerated_anomalies=[]))
+
+
+def _messages_per_operation(result: RunResult) -> str:
+    figures = maelstrom_figures(result)
+    return f"{figures.per_operation.servers:,.2f}" if figures and figures.messages.servers else ""
 
 
 def _format_verified_faults(faults: FaultCounts | None) -> str:
@@ -174,8 +209,7 @@ def _format_verified_faults(faults: FaultCounts | None) -> str:
     if not faults.verified:
         warning = "NO EFFECT" if faults.ineffective == faults.injected else "NOT VERIFIED"
         return f"[bold yellow]{warning} (0 of {faults.injected})[/]"
-    ineffective = f", [yellow]{faults.ineffective} ineffective[/]" if faults.ineffective else ""
-    return f"{faults.verified} of {faults.injected}{ineffective}"
+    return f"[{'yellow' if faults.ineffective else 'none'}]{faults.verified} of {faults.injected}[/]"
 
 
 def _write_overview(out: Console, runner: CampaignRunner) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Self
 
@@ -15,7 +15,8 @@ from rich.table import Table
 from rich.text import Text
 
 from rashomon.harness.campaign.expectation import Expectation
-from rashomon.harness.cli.terminal import LiveDisplay, counted
+from rashomon.harness.cli.options import is_verbose
+from rashomon.harness.cli.terminal import LiveDisplay, abbreviate_case, counted, wraps_lines
 from rashomon.harness.cli.verdict import print_verdict
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
@@ -46,7 +47,7 @@ _PROGRESS_LINE_SECONDS = 60.0
 
 
 def print_network(out: Console, cases: Sequence[RunSpec]) -> None:
-    """Print whether local replicas get separate network namespaces. If not, name the faults that are unavailable."""
+    """Print which faults are unavailable if local replicas cannot get separate network namespaces."""
     names = {case.system.name for case in cases if case.cluster_kind.runs_on_this_machine}
     if not any(make_system(name).network_namespaces == "optional" for name in names):
         return
@@ -59,7 +60,7 @@ def print_network(out: Console, cases: Sequence[RunSpec]) -> None:
         unavailable = f"so the faults {', '.join(others)} and {last} are unavailable"
         advice = f"{escape(reason)}: see `rashomon doctor`"
         out.print(f"Replicas are connected by proxies, {unavailable} ({advice}).", style="dim")
-    else:
+    elif is_verbose():
         out.print("Each replica has its own network namespace, so faults can affect single packets.", style="dim")
 
 
@@ -70,37 +71,60 @@ def run_case(
     results: Path,
     interrupt: threading.Event,
     simulate: Simulate = simulate_here,
-    show: Callable[[Console, RunResult], None] | None = None,
     whole_story: bool = False,
     client_bug: str | None = None,
 ) -> tuple[RunResult | RashomonError, Path]:
     """Run one case and print its verdict. Return its result, or the error that ended it, together with the run
     directory.
 
-    If `show` is given, it prints the result instead of `print_verdict`. `whole_story` prints all events of a scenario.
+    `whole_story` prints all events of a scenario.
     """
+    print_title(out, title, case)
+    outcome, directory = run_with_progress(out, case, results, interrupt, simulate, client_bug)
+    if isinstance(outcome, RashomonError):
+        print_failure(out, outcome, directory)
+    else:
+        has_story = case.scenario is not None and outcome.report.exists() and (whole_story or case.scenario.point)
+        story = read_story(read_run_directory(directory)) if has_story else None
+        print_verdict(out, outcome, story, whole_story, is_verbose())
+    return outcome, directory
+
+
+def run_with_progress(
+    out: Console,
+    case: RunSpec,
+    results: Path,
+    interrupt: threading.Event,
+    simulate: Simulate = simulate_here,
+    client_bug: str | None = None,
+    title: str = "",
+) -> tuple[RunResult | RashomonError, Path]:
+    """Like `run_case`, but show only the progress, which begins with `title`."""
     directory = make_run_directory(results, case)
+    try:
+        with RunProgress(out, case.duration_seconds, interrupt, title) as progress:
+            return run(case, directory, progress, interrupt, simulate=simulate, client_bug=client_bug), directory
+    except RashomonError as error:
+        return error, directory
+
+
+def print_title(out: Console, title: str, case: RunSpec) -> None:
+    """Print the name of a case, and as many of its settings as fit on the line. A scenario's name is never abbreviated."""
     in_order = case.scenario is not None and case.scenario.order
     length = "steps in order" if in_order else f"{case.duration_seconds:g} s"
-    out.print(
-        f"[bold]{escape(title)}[/]  {escape(case.case)}  "
-        f"[dim]({counted(case.replicas, 'replica')}, {_setting(case)}, {length}, "
-        f"expect {escape(str(Expectation.from_spec(case)))})[/]"
-    )
-    try:
-        with RunProgress(out, case.duration_seconds, interrupt) as progress:
-            outcome = run(case, directory, progress, interrupt, simulate=simulate, client_bug=client_bug)
-    except RashomonError as error:
-        out.print(f"  [bold red]failed[/]: {escape(str(error))}")
-        out.print(f"    recorded files: {directory}", markup=False, soft_wrap=True)
-        return error, directory
-    if show is not None:
-        show(out, outcome)
-    elif case.scenario is not None and outcome.report.exists() and (whole_story or case.scenario.point):
-        print_verdict(out, outcome, read_story(read_run_directory(directory)), whole_story)
-    else:
-        print_verdict(out, outcome)
-    return outcome, directory
+    settings = [counted(case.replicas, "replica"), _setting(case), length, f"expect {Expectation.from_spec(case)}"]
+    name, room = case.case, out.width - len(title) - 2
+    if wraps_lines(out) and not is_verbose() and case.scenario is None:
+        name = abbreviate_case(name, max(room, out.width // 2))
+        while settings and len(f"{name}  ({', '.join(settings)})") > room:
+            settings.pop()
+    described = f"  [dim]({escape(', '.join(settings))})[/]" if settings else ""
+    out.print(f"[bold]{escape(title)}[/]  {escape(name)}{described}")
+
+
+def print_failure(out: Console, error: RashomonError, directory: Path) -> None:
+    out.print(f"  [bold red]failed[/]: {escape(str(error))}")
+    out.print(f"    recorded files: {directory}", markup=False, soft_wrap=True)
 
 
 def _setting(case: RunSpec) -> str:
@@ -132,8 +156,11 @@ class RunProgress:
     A terminal shows a live progress bar. Other output, such as a CI log, gets only one line a minute.
     """
 
-    def __init__(self, out: Console, work_seconds: float, interrupt: threading.Event | None = None) -> None:
+    def __init__(
+        self, out: Console, work_seconds: float, interrupt: threading.Event | None = None, title: str = ""
+    ) -> None:
         self._out = out
+        self._title = [Text(title, style="bold")] if title else []
         self._interrupt = interrupt or threading.Event()
         self._work_seconds = self._seconds_left = work_seconds
         self._phase = "starting"
@@ -187,4 +214,4 @@ class RunProgress:
             Text(self._figures() if self._outcomes else ""),
         )
         faults = [Text(f"    {fault}", style="red", overflow="ellipsis", no_wrap=True) for fault in self._faults]
-        return Group(Padding(bar, (0, 0, 0, 2)), *faults)
+        return Group(*self._title, Padding(bar, (0, 0, 0, 2)), *faults)

@@ -16,10 +16,10 @@ from rich.markup import escape
 from rashomon.harness.campaign.load import locate_system
 from rashomon.harness.checkers.run.liveness import NO_PROGRESS
 from rashomon.harness.checkers.text.finding_lines import split_finding
-from rashomon.harness.cli.case import run_case
-from rashomon.harness.cli.options import interruptible, results_option
-from rashomon.harness.cli.terminal import console, print_finding, print_indented
-from rashomon.harness.cli.verdict import print_verdict
+from rashomon.harness.cli.case import print_failure, print_title, run_with_progress
+from rashomon.harness.cli.options import interruptible, is_verbose, results_option, verbose_option
+from rashomon.harness.cli.terminal import console, counted, print_finding, print_indented
+from rashomon.harness.cli.verdict import print_advice, print_verdict
 from rashomon.harness.database_url import is_database_url
 from rashomon.harness.errors import (
     BadInput,
@@ -40,6 +40,7 @@ from rashomon.harness.spec.run import RunSpec
 @click.command("check-client")
 @click.argument("system")
 @results_option
+@verbose_option
 def check_client_command(system: str, results: Path) -> None:
     """Look for bugs in the client of an external system.
 
@@ -76,7 +77,21 @@ class PrintedClientCheck(ClientCheck):
         self._out = out
 
     def run_case(self, title: str, case: RunSpec) -> tuple[RunResult | RashomonError, Path]:
-        return run_case(self._out, title, case, self.results, self.interrupt, show=_print_result)
+        out = self._out
+        outcome, directory = run_with_progress(out, case, self.results, self.interrupt, title=title)
+        if isinstance(outcome, RashomonError):
+            print_title(out, title, case)
+            print_failure(out, outcome, directory)
+            return outcome, directory
+        problem = None if outcome.interrupted else describe_unusable_operation(outcome) or describe_client_bug(outcome)
+        if problem is None and outcome.verdict == "valid" and not is_verbose():
+            name, operations = escape(short_name(case.system.name)), counted(outcome.operations.ok, "ok operation")
+            out.print(f"The client of {name} [green]passed its check[/] ({operations}).")
+            print_advice(out, outcome, verbose=False)
+        else:
+            print_title(out, title, case)
+            _print_result(out, outcome, problem)
+        return outcome, directory
 
     def show_hint(self, hint: str) -> None:
         print_indented(self._out, f"    {escape(hint)}", "      ")
@@ -113,17 +128,16 @@ def check_new_clients(
     return checked.blocking.exit_code if checked.blocking else 0, checked.bug_by_system
 
 
-def _print_result(out: Console, result: RunResult) -> None:
-    sentence = None if result.interrupted else describe_unusable_operation(result) or describe_client_bug(result)
+def _print_result(out: Console, result: RunResult, sentence: str | None) -> None:
     if sentence is None:
-        # Omit warnings about outages, which this check causes on purpose. A single replica cannot fail over.
-        print_verdict(out, replace(result, caveats=[], failover=None))
+        # Omit warnings about outages, which this check causes on purpose.
+        print_verdict(out, replace(result, caveats=[]), verbose=is_verbose())
         return
     print_indented(out, f"  [bold red]the client failed its check[/]: {escape(sentence)}", "    ")
     findings = result.findings
     if not result.operations.ok:  # the message above already reports the lack of progress
         findings = [finding for finding in findings if finding.anomaly != NO_PROGRESS]
-    for finding in findings[:2]:
+    for finding in findings[: 2 if is_verbose() else 1]:
         lines = split_finding(finding.checker, finding.anomaly, finding.sentence)
         print_finding(out, f"[red]{escape(lines.label)}[/]", lines, "    ", after=sentence)
     out.print(f"    report: {result.report}", markup=False, soft_wrap=True)

@@ -28,8 +28,8 @@ from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.report.summary import (
     describe_unexpected,
+    failover_time,
     for_display,
-    is_failover_unfinished,
     outcome_line,
     verified_faults,
 )
@@ -102,8 +102,7 @@ def summarize_runs(
     summary = JobSummary(title, ("Case", "Verdict", "Faults verified", "Failover", "What happened"))
     for run in runs:
         verdict, passes = Text.from_markup(run_cell(run)).plain, run.as_expected
-        failover = "" if run.failover_seconds is None else f"{run.failover_seconds:.3f} s"
-        failover = f"at least {failover}" if failover and is_failover_unfinished(run) else failover
+        failover = failover_time(run, "at least", digits=3)
         cells = run.case, verdict, verified_faults(run) or "none injected", failover, outcome_line(for_display(run))
         summary.rows.append(SummaryRow(cells, passes))
         if run.verdict != "valid" or not passes:

@@ -10,14 +10,22 @@ import click
 from rashomon.harness.campaign.load import Overrides, find_campaign, load_campaign
 from rashomon.harness.cli.campaign import run_campaign
 from rashomon.harness.cli.compare import compare_systems
-from rashomon.harness.cli.options import interruptible, results_option
-from rashomon.harness.cli.terminal import console
-from rashomon.harness.errors import EXIT_INTERRUPTED
+from rashomon.harness.cli.options import interruptible, results_option, verbose_option
+from rashomon.harness.cli.terminal import console, print_indented
+from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED
 from rashomon.harness.runs.campaign_junit import record_without_run
+
+_LESSON = (
+    "[bold]The lesson: a write is safe only once a majority of the replicas has stored it.[/]\n"
+    "Primary-backup lost writes that a primary had acknowledged on its own: first because it did not wait for its backups, "
+    "and then because it was cut off from them. Multi-Paxos waits for a majority, and any two majorities share a replica, "
+    "so every new leader finds every acknowledged write."
+)
 
 
 @click.command("demo")
 @results_option
+@verbose_option
 def demo_command(results: Path) -> None:
     """Show how asynchronous replication loses a write, and why Paxos keeps it.
 
@@ -38,4 +46,8 @@ def demo_command(results: Path) -> None:
         out.print("\n[bold]The same protocols on real processes, with hundreds of operations[/]\n")
         cases = load_campaign(find_campaign(Path("quickstart")), Overrides(cluster="local"))
         record_without_run(cases, results)
-        sys.exit(run_campaign(cases, results, interrupt))
+        code = run_campaign(cases, results, interrupt)
+    if code == EXIT_AS_EXPECTED:
+        out.print()
+        print_indented(out, _LESSON, "")
+    sys.exit(code)

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from rashomon.harness.spec.run import RunSpec
 
 RESULTS = Path("results")
+_VERBOSE = "rashomon.verbose"
 
 _Command = TypeVar("_Command", bound=Callable[..., Any])
 
@@ -87,6 +88,16 @@ def _keep_data(context: click.Context, parameter: click.Parameter, is_set: bool)
         context.with_resource(keeping_data())
 
 
+def _remember_verbose(context: click.Context, parameter: click.Parameter, is_set: bool) -> None:
+    context.meta[_VERBOSE] = is_set
+
+
+def is_verbose() -> bool:
+    """Return whether the current command has the option `--verbose`."""
+    context = click.get_current_context(silent=True)
+    return context is not None and context.meta.get(_VERBOSE, False)
+
+
 campaign_argument = click.argument("campaign", type=_Campaign())
 campaign_or_system_argument = click.argument("campaign", type=_Campaign(or_system=True))
 run_argument = click.argument("run_directory", metavar="RUN", type=_RunDirectory(path_type=Path))
@@ -102,6 +113,14 @@ keep_data_option = click.option(
     expose_value=False,
     callback=_keep_data,
     help="If a run on local processes is not valid, keep the replicas' directories under data/ in its directory.",
+)
+verbose_option = click.option(
+    "-v",
+    "--verbose",
+    is_flag=True,
+    expose_value=False,
+    callback=_remember_verbose,
+    help="Also print further findings, errors, log summaries and measurements, which the report always has.",
 )
 trust_option = click.option(
     "--trust",

@@ -28,6 +28,7 @@ from rashomon.harness.cli.options import (
     results_option,
     run_argument,
     trust_option,
+    verbose_option,
 )
 from rashomon.harness.cli.terminal import console
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, EXIT_RUN_FAILED, EXIT_UNKNOWN, RashomonError
@@ -54,6 +55,7 @@ _LABEL_STYLE = {"same": "green", "differs": "red", "note": "yellow"}
 @trust_option
 @results_option
 @keep_data_option
+@verbose_option
 @json_option
 def replay_command(
     run_directory: Path, cluster: Any, times: int | None, trust: bool, results: Path, print_json: bool

@@ -27,6 +27,7 @@ from rashomon.harness.cli.options import (
     only_option,
     results_option,
     select_cases,
+    verbose_option,
 )
 from rashomon.harness.cli.terminal import console, counted
 from rashomon.harness.errors import (
@@ -57,6 +58,7 @@ from rashomon.harness.systems.by_name import make_system
 @keep_data_option
 @click.option("--story/--no-story", default=None,
               help="Print every step of each scenario. Default: only if at most two scenarios run.")  # fmt: skip
+@verbose_option
 @json_option
 @click.option("--dry-run", is_flag=True, help="Print the cases with all defaults filled in, without running anything.")
 def run_command(

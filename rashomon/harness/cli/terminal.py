@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import sys
 import time
 from collections.abc import Callable, Iterable
@@ -25,6 +26,9 @@ if TYPE_CHECKING:
 
 VERDICT_STYLE = {"valid": "bold green", "violation": "bold red", "unknown": "bold yellow"}
 _LINE_EVERY_SECONDS = 5.0
+_LONG_OPTION = 24
+_ASIDE = re.compile(r" \([^()]*\)")
+_OPTION = re.compile(r"[\w-]+=(?:[^,(){}\[\]]|\{[^{}]*\}|\[[^\[\]]*\])+")
 
 
 class _TolerantConsole(Console):
@@ -148,6 +152,36 @@ def counted(number: int, singular: str, plural: str | None = None) -> str:
     return f"{number:,} {singular if number == 1 else plural or f'{singular}s'}"
 
 
+def without_asides(sentence: str, width: int) -> str:
+    """Leave out remarks in parentheses, starting with the last, if that makes the sentence fit into `width` columns."""
+    shorter = sentence
+    for aside in reversed([*_ASIDE.finditer(sentence)]):
+        if len(shorter) > width:
+            shorter = shorter[: aside.start()] + shorter[aside.end() :]
+    return shorter if len(shorter) <= width else sentence
+
+
+def abbreviate_case(name: str, width: int) -> str:
+    """Fit the name of a case into `width` columns. Long options are left out first, then the last ones, and then words.
+
+    The first word and the last words are kept, because they name the system, and the scenario or the seed.
+    """
+    name = visible(name)
+    while len(name) > width and (options := [*_OPTION.finditer(name)]):
+        option = max(options, key=lambda option: (len(option[0]) > _LONG_OPTION, option.start()))
+        name = f"{name[: option.start()]}…{name[option.end() :]}".replace("…, …", "…")
+    first, *words = name.split(" ")
+    while len(name) > width and len(words) > 1:
+        words.pop(0)
+        name = " ".join([first, "…", *words])
+    return name if len(name) <= width else f"…{name[1 - width :]}"
+
+
+def wraps_lines(out: Console) -> bool:
+    """Return whether long lines are wrapped. In a file or a pipe, they usually are not."""
+    return not isinstance(out, _TolerantConsole) or out.wraps_lines
+
+
 def print_finding(out: Console, label: str, finding: FindingLines, indent: str = "", after: str = "") -> None:
     """Print `label` (Rich markup) and the headline of a finding, followed by one indented line for each detail.
 
@@ -163,12 +197,11 @@ def print_finding(out: Console, label: str, finding: FindingLines, indent: str =
 
 def print_indented(out: Console, markup: str, indent: str) -> None:
     """Print Rich markup with a hanging indent: every line except the first starts with `indent`."""
-    is_wrapped = not isinstance(out, _TolerantConsole) or out.wraps_lines
     width = max(1, out.width - len(indent))
     for index, paragraph in enumerate(Text.from_markup(visible(markup), emoji=False).split("\n")):
         lines = [paragraph]
-        if is_wrapped:
-            first, *rest = paragraph.wrap(out, width)
+        if wraps_lines(out):
+            first, *rest = paragraph.wrap(out, width if index else out.width)
             for line in rest:
                 line.rstrip()
             lines = [first, *(Text(" ").join(rest).wrap(out, width) if rest else ())]

@@ -1,114 +1,193 @@
-"""Prints the verdict of a run, with its reason and its first findings."""
+"""Prints the verdict of a run.
+
+By default, the output has the verdict, its evidence or the first finding, everything that weakens the verdict or needs the
+user's action, and the path of the report. `--verbose` adds details that the report has too.
+"""
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections import Counter
 
 from rich.console import Console
 from rich.markup import escape
 
+from rashomon.harness.checkers.linearizable.checker import without_other_outcomes
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.cli.story import print_explanation, print_point, print_story
-from rashomon.harness.cli.terminal import VERDICT_STYLE, counted, print_finding, print_indented
+from rashomon.harness.cli.terminal import VERDICT_STYLE, counted, print_finding, print_indented, without_asides
+from rashomon.harness.history.faults import Proof, RecordedInjection
 from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
+from rashomon.harness.report.narration.point import CheckedPoint
 from rashomon.harness.report.narration.story import Story
-from rashomon.harness.report.page import notes_on_client
-from rashomon.harness.report.summary import describe_unexpected, limits_sentence, silent_sentence
+from rashomon.harness.report.page import is_advice_optional, notes_on_client
+from rashomon.harness.report.summary import describe_unexpected, limits_sentence, shrink_command, silent_sentence
 from rashomon.harness.run_result import RunResult
+from rashomon.harness.runs.evidence_summary import join_outages
+from rashomon.harness.runs.simulated import is_timing_note
+from rashomon.harness.text import list_first
 
 _MAX_FIRST_FINDINGS = 3
+_MAX_FAULT_NUMBERS = 3
+_INDENT = "    "
+_MISS_BY_PROOF: dict[Proof, str] = {
+    "ineffective": "had no effect",
+    "unverified": "may have had no effect",
+    "failed": "failed",
+}
 
 
-def print_verdict(out: Console, result: RunResult, story: Story | None = None, whole_story: bool = False) -> None:
-    """Print the verdict of a run with its reason, the first findings, and the commands that replay and shrink it.
+def print_verdict(
+    out: Console, result: RunResult, story: Story | None = None, whole_story: bool = False, verbose: bool = False
+) -> None:
+    """Print the verdict of a run with its reason, its first finding and the path of its report.
 
     `story` is the story of the run's scenario. Unless `whole_story` is set, only the events of its point are printed.
     """
-    verdict = result.verdict
-    findings = result.findings
-    expected = ", as expected" if result.as_expected else f" ({escape(describe_unexpected(result))})"
-    reason, lost = result.reason, result.gone
-    if findings and verdict == "violation":  # the reason is the first finding, which is printed below
-        count = counted(result.findings_total, "finding")
-        reason = f"{result.headline} ({count})" if result.headline else count
-        if lost and result.headline and lost.lower().startswith(result.headline.lower()):
-            reason, lost = f"{lost}; {count}", None  # the headline is the beginning of this sentence
     point = story.point if story else None
-    is_headline = point is not None and point.statement == result.headline
-    opening = f"[bold]{escape(result.headline)}[/]" if is_headline else escape(reason)
-    print_indented(out, f"  [{VERDICT_STYLE[verdict]}]{verdict}[/]{expected}: {opening}", "    ")
-    if point and not findings:
+    _print_reason(out, result, point, whole_story, verbose)
+    if result.kept and (verbose or story):
+        _print_line(out, result.kept.sentence)
+    _print_findings(out, result, verbose, with_messages=verbose and not (story and whole_story))
+    if point and result.findings:  # a violation always comes first
         print_point(out, point, result.headline, with_steps=not whole_story)
-    if is_headline:
-        print_indented(out, f"    {escape(reason)}", "      ")
-    if result.mismatch:
-        is_shown = not set(result.anomalies).isdisjoint(result.expected_anomalies)
-        hint = (
-            "; if the same bug causes the unexpected anomalies, list them in `expect` under `tolerate`"
-            if is_shown
-            else ""
-        )
-        print_indented(out, f"    [bold red]{escape(result.mismatch)}[/]{hint}", "      ")
-    if lost:
-        print_indented(out, f"    [red]{escape(lost)}[/]", "      ")
-    if result.rests_on:
-        print_indented(out, f"    based on {escape(result.rests_on)}", "      ")
-    if silent := silent_sentence(result):
-        print_indented(out, f"    [yellow]{escape(silent)}[/]", "      ")
-    if allowed := dict.fromkeys(finding.anomaly for finding in result.allowed):
-        print_indented(out, f"    anomalies that this isolation level allows: {escape(', '.join(allowed))}", "      ")
-    for caveat in result.caveats:
-        print_indented(out, f"    [yellow]{escape(caveat)}[/]", "      ")
-    if result.kept:
-        print_indented(out, f"    {escape(result.kept.sentence)}", "      ")
-    is_program = bool(result.system.command)
-    shown = _findings_to_print(_first_of_each_anomaly(findings) if is_program else findings)
-    for index, finding in enumerate(shown):
-        lines = split_finding(finding.checker, finding.anomaly, finding.sentence)
-        print_finding(out, f"[red]{escape(lines.label)}[/]", lines, "    ", after="" if index else result.headline)
-        print_explanation(out, finding, with_messages=not index and not (story and whole_story))
-    if (more := result.findings_total - len(shown)) > 0:
-        out.print(f"    and {more} more in the report")
-    if point and findings:  # a violation always comes first
-        print_point(out, point, result.headline, with_steps=not whole_story)
-    if (demand := result.statistics("isolation").get("demand")) and demand not in reason:
-        print_indented(out, f"    [dim]{escape(demand)}[/]", "      ")
-    if result.failover and not is_program:  # the protocol does not say which node leads, if any
-        print_indented(out, f"    failover: {escape(result.failover)}", "      ")
-    if limits := limits_sentence(result):
-        print_indented(out, f"    {escape(limits)}", "      ")
-    if figures := maelstrom_figures(result):
-        for figure in figures.texts():
-            print_indented(out, f"    {figure.name}: [bold]{figure.value}[/] {figure.details}", "      ")
-    _print_faults(out, result)
-    _print_errors(out, result)
-    for sentence in warning_sentences(result.log_warnings)[:3]:
-        print_indented(out, f"    [dim]{escape(sentence)}[/]", "      ")
-    if question := result.question:
-        print_indented(out, f"    [yellow]{escape(question)}[/]", "      ")
-    for note in notes_on_client(result):
-        print_indented(out, f"    note: {escape(note)}", "      ")
-    for note in [note for note in result.notes if note not in reason][:5]:
-        out.print(f"    note: {escape(note)}")
+    limits = limits_sentence(result)
+    if verbose or limits:
+        _print_measurements(out, result)
+    _print_line(out, limits)
+    if verbose:
+        _print_details(out, result)
+    _print_missed_faults(out, result)
+    print_advice(out, result, verbose)
+    _print_notes(out, result, verbose)
     if story and whole_story:
         print_story(out, story)
-    if result.proxy:
-        out.print(f"    proxy: {result.proxy}", markup=False)
     if result.report.exists():  # if there is no report, a note explains why
         out.print(f"    report: {result.report}", markup=False, soft_wrap=True)
     if result.divergence:
-        print_indented(out, f"    [yellow]not replayable[/]: {escape(result.divergence)}", "      ")
-    elif findings:
+        _print_line(out, f"not replayable: {result.divergence}", "yellow")
+    elif result.findings and verbose:
         if result.replayable:
             out.print("    replayable: a second run printed the same bytes at the same virtual times")
-        path = shlex.quote(str(result.directory))
-        out.print(f"    repeat: rashomon replay {path}", markup=False, soft_wrap=True)
-        if result.system.cluster_kind(result.cluster).is_deterministic and not result.case.endswith(" shrunk"):
-            out.print(f"    shrink: rashomon shrink {path}", markup=False, soft_wrap=True)
+        out.print(f"    repeat: rashomon replay {shlex.quote(str(result.directory))}", markup=False, soft_wrap=True)
+        if command := shrink_command(result):
+            out.print(f"    shrink: {command}", markup=False, soft_wrap=True)
+
+
+def _print_line(out: Console, text: str | None, style: str = "none", brief: bool = False) -> None:
+    """Print a line below the verdict, unless it is empty. `brief` leaves out asides that would need a second line."""
+    if text:
+        text = without_asides(text, out.width - len(_INDENT)) if brief else text
+        print_indented(out, f"{_INDENT}[{style}]{escape(text)}[/]", f"{_INDENT}  ")
+
+
+def _print_reason(
+    out: Console, result: RunResult, point: CheckedPoint | None, whole_story: bool, verbose: bool
+) -> None:
+    """Print the verdict and its reason, followed by what supports or weakens it."""
+    verdict, reason, lost = result.verdict, result.reason, result.gone
+    expected = ", as expected" if result.as_expected else f" ({describe_unexpected(result)})"
+    room = out.width - len(f"  {verdict}{expected}: ")
+    if result.findings and verdict == "violation":  # the reason is the first finding, which is printed later
+        count = counted(result.findings_total, "finding")
+        reason = f"{result.headline} ({count})" if result.headline else count
+        if lost and result.headline and lost.lower().startswith(result.headline.lower()):
+            reason = f"{lost}; {count}"  # the headline is the beginning of this sentence
+            reason, lost = reason if verbose else without_asides(reason, room), None
+    elif verdict == "valid" and not verbose:
+        reason = without_asides(without_other_outcomes(reason), room)
+    is_headline = point is not None and point.statement == result.headline
+    opening = f"[bold]{escape(result.headline)}[/]" if is_headline else escape(reason)
+    print_indented(out, f"  [{VERDICT_STYLE[verdict]}]{verdict}[/]{escape(expected)}: {opening}", _INDENT)
+    if point and not result.findings:
+        print_point(out, point, result.headline, with_steps=not whole_story)
+    if is_headline:
+        _print_line(out, reason)
+    if result.mismatch:
+        is_shown = not set(result.anomalies).isdisjoint(result.expected_anomalies)
+        hint = "; if the same bug causes the unexpected anomalies, list them in `expect` under `tolerate`"
+        _print_line(out, result.mismatch + hint * is_shown, "bold red")
+    _print_line(out, lost, "red", brief=not verbose)
+    _print_line(out, result.rests_on and f"based on {result.rests_on}", brief=not verbose)
+    _print_line(out, silent_sentence(result), "yellow")
+    if allowed := dict.fromkeys(finding.anomaly for finding in result.allowed):
+        _print_line(out, f"anomalies that this isolation level allows: {', '.join(allowed)}")
+    for caveat in result.caveats if verbose else join_outages(result.caveats):
+        _print_line(out, caveat, "yellow", brief=not verbose)
+
+
+def _print_findings(out: Console, result: RunResult, verbose: bool, with_messages: bool) -> None:
+    """Print the first finding, and name the other kinds. With `verbose`, print several findings."""
+    findings = result.findings
+    shown = _findings_to_print(_first_of_each_anomaly(findings) if result.system.command else findings)
+    shown = shown if verbose else shown[:1]
+    for index, finding in enumerate(shown):
+        lines = split_finding(finding.checker, finding.anomaly, finding.sentence)
+        print_finding(out, f"[red]{escape(lines.label)}[/]", lines, _INDENT, after="" if index else result.headline)
+        print_explanation(out, finding, with_messages=with_messages and not index)
+    labels = dict.fromkeys(split_finding(finding.checker, finding.anomaly, "").label for finding in findings)
+    if verbose and (more := result.findings_total - len(shown)) > 0:
+        _print_line(out, f"and {more} more in the report")
+    elif not verbose and len(labels) > 1:
+        _print_line(out, f"also found: {', '.join([*labels][1:])}")
+
+
+def _print_measurements(out: Console, result: RunResult) -> None:
+    if result.failover:
+        _print_line(out, f"failover: {result.failover}")
+    if figures := maelstrom_figures(result):
+        for figure in figures.texts():
+            print_indented(out, f"    {figure.name}: [bold]{figure.value}[/] {figure.details}", "      ")
+
+
+def _print_details(out: Console, result: RunResult) -> None:
+    if (demand := result.statistics("isolation").get("demand")) and demand not in result.reason:
+        _print_line(out, demand, "dim")
+    _print_fault_figures(out, result)
+    _print_errors(out, result)
+    for sentence in warning_sentences(result.log_warnings)[:3]:
+        _print_line(out, sentence, "dim")
+    _print_line(out, result.proxy and f"proxy: {result.proxy}")
+
+
+def _print_missed_faults(out: Console, result: RunResult) -> None:
+    """Name the faults whose effect was not confirmed. Similar ones share a line, which gives the reason of the first."""
+    faults_by_kind: dict[tuple[str, Proof], list[RecordedInjection]] = {}
+    for fault in result.injections:
+        if fault.proof in _MISS_BY_PROOF:
+            faults_by_kind.setdefault((fault.fault, fault.proof), []).append(fault)
+    for (name, proof), faults in faults_by_kind.items():
+        numbers = list_first([f"#{fault.number}" for fault in faults], _MAX_FAULT_NUMBERS)
+        first = faults[0]
+        reason = first.packets_sentence if proof == "ineffective" and first.packets == {} else first.detail
+        if not (reason and reason in result.reason):
+            _print_line(out, f"{name} {numbers} {_MISS_BY_PROOF[proof]}{reason and ': '}{reason}", "yellow")
+
+
+def print_advice(out: Console, result: RunResult, verbose: bool) -> None:
+    """Print the first exceptions from the client's own code, and what else users should change or check in their client."""
+    bugs = [error for error in result.client_errors if error.is_mistake and error.place not in result.reason]
+    for error in bugs[:3]:
+        operations = counted(error.count, f"{error.f} operation")
+        _print_line(out, f"bug in the client: {operations} ended with {error.text}", "yellow")
+    if verbose or not is_advice_optional(result.question):
+        _print_line(out, result.question, "yellow")
+    for note in notes_on_client(result):
+        _print_line(out, f"note: {note}")
+
+
+def _print_notes(out: Console, result: RunResult, verbose: bool) -> None:
+    """Print the notes. Those that differ only in numbers, such as the crashes of several replicas, share a line."""
+    notes_by_kind: dict[str, list[str]] = {}
+    for note in result.notes:
+        if note not in result.reason and (verbose or not is_timing_note(note)):
+            notes_by_kind.setdefault(re.sub(r"\d+", "", note), []).append(note)
+    for first, *others in notes_by_kind.values():
+        _print_line(out, f"note: {first}" + f" (and {counted(len(others), 'similar note')})" * bool(others))
 
 
 def _first_of_each_anomaly(findings: list[Finding]) -> list[Finding]:
@@ -142,32 +221,25 @@ def _findings_to_print(findings: list[Finding]) -> list[Finding]:
 
 
 def _print_errors(out: Console, result: RunResult) -> None:
-    """Print the first exceptions from the client's own code, and the most frequent other errors of operations."""
+    """Print the most frequent errors of operations, except exceptions from the client's own code."""
     kinds: Counter[tuple[str, str, bool]] = Counter()
     texts: dict[tuple[str, str, bool], str] = {}
-    client_bugs = []
     for error in result.client_errors:
         if not error.is_mistake:
             kind = error.error, error.place, error.while_connecting
             kinds[kind] += error.count
             texts.setdefault(kind, error.text)
-        elif error.place not in result.reason:
-            operations = counted(error.count, f"{error.f} operation")
-            client_bugs.append(f"{operations} ended with {error.text}")
-    for bug in client_bugs[:3]:
-        print_indented(out, f"    [yellow]bug in the client[/]: {escape(bug)}", "      ")
     if kinds:
         named = "; ".join(f"{count:,} {texts[kind]}" for kind, count in kinds.most_common(4))
         more = f"; and {counted(len(kinds) - 4, 'more kind')}" if len(kinds) > 4 else ""
-        print_indented(out, f"    [dim]operations ended with errors: {escape(named)}{more}[/]", "      ")
+        _print_line(out, f"operations ended with errors: {named}{more}", "dim")
 
 
-def _print_faults(out: Console, result: RunResult) -> None:
+def _print_fault_figures(out: Console, result: RunResult) -> None:
     """Print the first faults with notable evidence: packet counts, the delay after a trigger event, or lost data."""
     if not result.statistics(FaultsChecker.name):
         return
-    with_packets = [fault for fault in result.injections if fault.packets is not None]
-    with_packets.sort(key=lambda fault: fault.proof != "ineffective")  # faults that hit no packet come first
+    with_packets = [fault for fault in result.injections if fault.packets]
     with_figures = [
         fault
         for fault in result.injections
@@ -179,4 +251,4 @@ def _print_faults(out: Console, result: RunResult) -> None:
     lines = [(fault, fault.packets_sentence) for fault in with_packets[:3]]
     lines += [(fault, fault.detail) for fault in with_figures[:3]]
     for fault, evidence in lines:
-        print_indented(out, f"    {escape(fault.fault)} {escape(fault.description)}: {escape(evidence)}", "      ")
+        _print_line(out, f"{fault.fault} {fault.description}: {evidence}")

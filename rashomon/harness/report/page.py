@@ -37,7 +37,13 @@ from rashomon.harness.report.page_tables import availability_statistics, check_r
 from rashomon.harness.report.render import policy, render, scripts, style
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.sequence_diagram import lay_out
-from rashomon.harness.report.summary import describe_unexpected, for_display, status_of, success_fraction
+from rashomon.harness.report.summary import (
+    describe_unexpected,
+    for_display,
+    shrink_command,
+    status_of,
+    success_fraction,
+)
 from rashomon.harness.report.text import (
     as_integer,
     as_sentences,
@@ -50,6 +56,7 @@ from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.external_loader import BadDescription, load_external_system
 
 _MAX_FINDINGS_IN_LOG = 5
+_PASSED_CHECK = "The client passed its check. If you still suspect it:"
 
 MAX_OPERATIONS = 200_000
 """The maximum number of operations in a report. More would slow the browser down, so a longer run is shown only in part."""
@@ -97,6 +104,7 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         success_fraction=success_fraction(result),
         lead=lead_lines(result, findings, why),
         lost=loss_line(result),
+        shrink=shrink_command(result) if run.is_run else "",
         checked=run.checked,
         is_run=run.is_run,
         has_times=run.has_times,
@@ -186,8 +194,13 @@ def client_advice(result: RunResult, followers: Sequence[str] = ()) -> str:
     if not question:
         return ""
     if result.client_checked:
-        return f"The client passed its check. If you still suspect it: {question}"
+        return f"{_PASSED_CHECK} {question}"
     return f"If the client is untested, check it first: {question}"
+
+
+def is_advice_optional(advice: str) -> bool:
+    """Return whether the result of `client_advice` is about a client that nothing speaks against."""
+    return advice.startswith(_PASSED_CHECK)
 
 
 def is_http(system: str) -> bool:

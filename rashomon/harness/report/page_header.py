@@ -11,7 +11,7 @@ from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.page_tables import error_rows
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.summary import (
-    is_failover_unfinished,
+    failover_time,
     longest_outage,
     reason_lines,
     seed_text,
@@ -87,9 +87,7 @@ def key_figures(run: RunResult) -> list[KeyFigure]:
     work = run.seconds.work
     faults = "–" if run.faults is None else verified_faults(run) or "none"
     gap = longest_outage(run)
-    failover = (
-        "–" if run.failover_seconds is None else f"{'≥ ' * is_failover_unfinished(run)}{run.failover_seconds:.2f} s"
-    )
+    failover = failover_time(run) or "–"
     failover_hint = "the longest time from a fault to the next successful write"
     return [
         KeyFigure("Failover", failover, f"{failover_hint}: {run.failover}" if run.failover else failover_hint),

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import shlex
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Literal
 
+from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.finding_lines import is_same_sentence
 from rashomon.harness.checkers.text.finding_text import first_line
@@ -118,6 +120,13 @@ def longest_outage(result: RunResult) -> float | None:
     return as_number(result.statistics("availability").get("longest_unavailable_seconds"))
 
 
+def failover_time(result: RunResult, at_least: str = "≥", digits: int = 2) -> str:
+    """Return the longest failover time, such as `1.14 s`. Empty if there was none, or if nothing can fail over."""
+    if result.failover is None or result.failover_seconds is None:
+        return ""
+    return f"{at_least} " * is_failover_unfinished(result) + f"{result.failover_seconds:.{digits}f} s"
+
+
 def is_failover_unfinished(result: RunResult) -> bool:
     """Return whether `failover_seconds` is a lower bound, because no write succeeded after the fault."""
     failovers = as_dictionaries(result.statistics("availability").get("failovers"))
@@ -128,6 +137,19 @@ def limits_sentence(result: RunResult) -> str:
     """Return the summary of the `requirements` checker, unless a finding or the verdict's reason already gives it."""
     checks = (check for check in result.checks if check.checker == REQUIREMENTS and not check.findings)
     return next((check.sentence for check in checks if check.sentence != result.reason), "")
+
+
+def shrink_command(result: RunResult) -> str:
+    """Return the command that shrinks a run. Empty if the run has no finding, does not repeat, or is already shrunk."""
+    if (
+        not result.findings
+        or result.divergence
+        or result.case.endswith(" shrunk")
+        or result.cluster not in CLUSTER_KINDS
+    ):
+        return ""
+    is_deterministic = result.system.cluster_kind(result.cluster).is_deterministic
+    return shlex.join(["rashomon", "shrink", str(result.directory)]) if is_deterministic else ""
 
 
 def silent_sentence(result: RunResult) -> str:

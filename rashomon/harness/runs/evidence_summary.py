@@ -11,6 +11,7 @@ verdict:
 
 from __future__ import annotations
 
+import re
 from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
@@ -26,6 +27,7 @@ _SHORT_FAULT_SECONDS = 1.0
 """A fault shorter than this is not reported as an outage, because no operation may have had time to succeed."""
 _LONG_OUTAGE_SECONDS = 5.0
 _MAX_LISTED = 3
+_OUTAGE = re.compile(r"no operation succeeded (during \d+ of \d+ faults?|for [\d.]+ s)")
 NETWORK, CRASH, LEADER = "network faults", "crashes", "leader faults"
 
 
@@ -75,6 +77,14 @@ def caveats(history: Sequence[Event]) -> list[str]:
             begin, end = measured["longest_unavailable_window"]
             warnings.append(f"no operation succeeded for {end - begin:.1f} s ({begin:.1f} to {end:.1f} s)")
     return [*warnings, *filter(None, [describe_failed_healings(injections)])]
+
+
+def join_outages(warnings: Sequence[str]) -> list[str]:
+    """Return the result of `caveats`, with its two warnings about outages joined into one short sentence."""
+    during, longest = (_OUTAGE.match(warning) for warning in [*warnings, "", ""][:2])
+    if during is None or longest is None:
+        return [*warnings]
+    return [f"{during[0]}, and once {longest[1]}", *warnings[2:]]
 
 
 def _windows(injections: Sequence[RecordedInjection]) -> list[tuple[int, int]]:

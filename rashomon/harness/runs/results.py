@@ -80,6 +80,8 @@ class RunRecord:
     replayable: bool | None = None
     divergence: str | None = None
     proxy: str | None = None
+    can_fail_over: bool = True
+    """Whether another replica can become the leader, or else the case sets a limit on the failover time."""
     last_operation: float | None = None
     """When the last operation returned, in seconds since the start of the run."""
     began: float = field(default_factory=time.monotonic)
@@ -116,7 +118,11 @@ class RunRecord:
                 non_client_events.append(event)
             elif event.get("type") == "ok":
                 successes.append(event["time"])
-        self.evidence_summary = self._summarize_evidence(successes, non_client_events)
+        spec = self.spec
+        leader_role = make_system(spec.system.name, spec.system.options, spec.machine).leader_role
+        has_limit = any(key == "failover_seconds" for key, _, _ in spec.require.numeric_limits())
+        self.can_fail_over = has_limit or (spec.replicas > 1 and leader_role is not None)
+        self.evidence_summary = self._summarize_evidence(successes, non_client_events, leader_role)
         self.caveats = caveats(history)
         self.messages = message_counts(non_client_events)
         self.injections = find_injections(non_client_events)
@@ -157,7 +163,7 @@ class RunRecord:
             mismatch=expectation.mismatch(anomalies),
             silent_replicas=list(liveness.get("silent_replicas", ())),
             failover_seconds=availability.get("failover_seconds"),
-            failover=availability.get("failover"),
+            failover=availability.get("failover") if self.can_fail_over else None,
             reason=reason,
             rests_on=self.evidence_summary if verdict == "valid" else None,
             caveats=self.caveats if verdict != "violation" else [],
@@ -191,9 +197,10 @@ class RunRecord:
             unmet=unmet,
         )
 
-    def _summarize_evidence(self, successes: Sequence[int], non_client_events: Sequence[Event]) -> str:
+    def _summarize_evidence(
+        self, successes: Sequence[int], non_client_events: Sequence[Event], leader_role: str | None
+    ) -> str:
         spec = self.spec
-        leader_role = make_system(spec.system.name, spec.system.options, spec.machine).leader_role
         network, tried = spec.simulation, set()
         if network.lost or network.duplicated or network.late or network.overtaking or spec.scenario:
             tried.add(NETWORK)

@@ -18,6 +18,13 @@ _TRACE_AFTER_NS = 1_000_000_000  # how long the trace continues after the last e
 
 Simulate = Callable[[RunSpec, ProgressDisplay, threading.Event], SimulationResult]
 
+_TOOK = " s of virtual time took "
+
+
+def is_timing_note(note: str) -> bool:
+    """Return whether a note of a run only says how long the simulation took."""
+    return _TOOK in note
+
 
 def simulate_here(spec: RunSpec, progress: ProgressDisplay, interrupt: threading.Event) -> SimulationResult:
     return simulate(spec, progress=progress, interrupt=interrupt)
@@ -43,9 +50,7 @@ class SimulatedRun:
 
     def _record_durations(self, simulated: SimulationResult) -> None:
         self._record.seconds.update(simulated.seconds)
-        self._record.notes.append(
-            f"{simulated.virtual_seconds:.1f} s of virtual time took {self._record.elapsed():.1f} s"
-        )
+        self._record.notes.append(f"{simulated.virtual_seconds:.1f}{_TOOK}{self._record.elapsed():.1f} s")
 
     def after_checks(self) -> None:
         """If the run has a finding or is a short scenario, simulate it again with tracing enabled, and save the trace.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections import Counter
 from collections.abc import Sequence
@@ -209,6 +210,11 @@ def _valid_sentence(statistics: dict[str, Any]) -> str:
     if count == 1:
         return f"the only operation{keys} is linearizable{failed}"
     return f"all {count:,} operations{keys} are linearizable{unknown}{failed}"
+
+
+def without_other_outcomes(sentence: str) -> str:
+    """Remove the counts of failed operations and unknown outcomes from the sentence of a valid check."""
+    return re.sub(r", including [\d,]+ with an unknown outcome|; [\d,]+ more failed", "", sentence)
 
 
 def _violation_sentence(keys: Sequence[str], undecided: str) -> str:

@@ -34,7 +34,7 @@ _FILE_HEADER = "# The next `rashomon maelstrom` command of this kind replaces th
 
 @dataclass(frozen=True)
 class Execution:
-    """The values of `flags.execution_options`, except `--json`."""
+    """The values of `flags.execution_options`, except `--json` and `--verbose`."""
 
     shrink_seconds: float
     log_stderr: bool

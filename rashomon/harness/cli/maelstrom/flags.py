@@ -15,7 +15,7 @@ import click
 from rashomon.harness.cli.json_output import json_option
 from rashomon.harness.cli.maelstrom.nemesis import VARIANTS_BY_FAULT
 from rashomon.harness.cli.maelstrom.settings import ClientCount, MaelstromSettings
-from rashomon.harness.cli.options import results_option
+from rashomon.harness.cli.options import results_option, verbose_option
 from rashomon.harness.errors import BadInput
 from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS
 from rashomon.harness.systems.maelstrom.clients import CLIENTS
@@ -249,6 +249,7 @@ def execution_options(command: _Command) -> _Command:
         click.option("--log-net-send", is_flag=True, help="Print each message when it is sent."),
         click.option("--log-net-recv", is_flag=True, help="Print each message when it is delivered."),
         results_option,
+        verbose_option,
         json_option,
         click.option("--dry-run", is_flag=True, help="Print the campaign as YAML, without running it."),
     ]  # fmt: skip

@@ -115,7 +115,7 @@ class Maelstrom(System):
         return f"Maelstrom's protocol has no workload {workload!r}: use one of {', '.join(CLIENTS.paths)}"
 
     def with_defaults(self, case: RunSpec) -> RunSpec:
-        """Name the nodes from `n0`, give each node a client, and use Maelstrom's timeout."""
+        """Name the nodes from `n0`, give each node a client, and use Maelstrom's timeout and names of operations."""
         defaults = {
             "concurrency": case.replicas * (2 if case.replicas <= 5 else 1),
             "rate_per_second": _RATE_PER_SECOND,
@@ -123,7 +123,9 @@ class Maelstrom(System):
             "attempts": 1,
         }
         unstated = {key: value for key, value in defaults.items() if key not in case.clients.model_fields_set}
+        options = {**CLIENTS[case.workload.name].workload_options, **case.workload.options}
         changes = {
+            "workload": case.workload.model_copy(update={"options": options}),
             "clients": case.clients.model_copy(update=unstated),
             "names": case.names or tuple(f"n{number}" for number in range(case.replicas)),
         }

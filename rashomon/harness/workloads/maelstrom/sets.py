@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from typing import Literal
+
+from pydantic import Field
+
 from rashomon.faults.randomness import random_share_for
-from rashomon.harness.workloads.eventual import EventualWorkload
+from rashomon.harness.workloads.eventual import EventualOptions, EventualWorkload
 from rashomon.node.machine import Operation
 
 
@@ -28,12 +32,26 @@ class GrowOnlySet(EventualWorkload):
         return {"f": "add", "key": self.key, "value": self.unique_number(process, number)}
 
 
+class BroadcastOptions(EventualOptions):
+    function: Literal["add", "broadcast"] = Field(
+        default="add",
+        description="The name of a broadcast in the history. It is `broadcast` for a Maelstrom program, and must be `add` "
+        "for other systems.",
+    )
+
+
 class Broadcast(GrowOnlySet):
     """Clients broadcast unique integers, and read the integers that their replica has received.
 
-    The operations and the checks are those of `g-set`, and a broadcast appears in the history as `add`. The difference is in
-    the messages to a Maelstrom node, which also gets a suggested topology.
+    The operations and the checks are those of `g-set`. The difference is in the messages to a Maelstrom node, which also
+    gets a suggested topology.
     """
 
     name = "broadcast"
     summary = "Clients broadcast integers, which must eventually reach all replicas."
+    Options = BroadcastOptions
+    options: BroadcastOptions
+
+    def plan(self, process: int, number: int) -> Operation:
+        operation = super().plan(process, number)
+        return {**operation, "f": self.options.function} if operation["f"] == "add" else operation

@@ -8,8 +8,8 @@ caller resumes the generator with `TIMEOUT`.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Generator, Sequence
-from typing import Any, Final
+from collections.abc import Generator, Mapping, Sequence
+from typing import Any, ClassVar, Final
 
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
@@ -30,6 +30,9 @@ class MalformedResponse(Exception):
 
 class MaelstromClient(ABC):
     """One client, such as `c3`. It is bound to one node, and has at most one pending request."""
+
+    workload_options: ClassVar[Mapping[str, str]] = {}
+    """The defaults of the workload's options that differ for programs."""
 
     def __init__(self, node: str, nodes: Sequence[str], topology: str) -> None:
         self.node = node

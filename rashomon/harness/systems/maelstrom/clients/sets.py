@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator
+from collections.abc import Generator, Mapping
+from typing import ClassVar
 
 from rashomon.harness.systems.maelstrom.clients.client import Body, MaelstromClient
 from rashomon.harness.systems.maelstrom.clients.responses import as_list, call
@@ -14,11 +15,13 @@ from rashomon.node.protocol import Outcome
 class BroadcastClient(MaelstromClient):
     """Sends `topology {topology}` once, and then `broadcast {message}` and `read`, which returns `messages`."""
 
+    workload_options: ClassVar[Mapping[str, str]] = {"function": "broadcast"}
+
     def setup_requests(self) -> list[Body]:
         return [{"type": "topology", "topology": neighbors(self.topology, self.nodes)}]
 
     def execute(self, operation: Operation) -> Generator[Body, Body, Outcome]:
-        if operation["f"] == "add":
+        if operation["f"] in ("broadcast", "add"):
             return call({"type": "broadcast", "message": operation["value"]})
         return call({"type": "read"}, "messages", as_list)
 
