@@ -175,17 +175,17 @@ recovery_seconds: 5
 clients: {rate_per_second: 100}
 workloads: {register: {odd_values: 0}}
 cases:
-  - faults: {pause: {at_seconds: [1], for_seconds: 0.5}}
+  - faults: [none]
   - faults: {kill: {at_seconds: [2], for_seconds: 0.5}}
 """)
     valid, violation = cases_in(output)
     assert output.partition(valid)[0].count("\n") == 1 and "failover" not in output and "suspect" not in output
     assert re.sub(r"\d[\d,]*", "N", output.partition(violation)[0]) == snapshot("""\
 The client of store passed its check (N ok operations).
-mine N/N  store, register, pause, seed N  (N replica, local, N s, expect valid)
+mine N/N  store, register, none, seed N  (N replica, local, N s, expect valid)
   valid, as expected: all N operations on N keys are linearizable
-    based on N ok operations; N fault took effect; not tested: network faults, crashes
-    report: results/mine/NTN-store-register-pause-seed-N/report.html
+    based on N ok operations; no fault was injected
+    report: results/mine/NTN-store-register-none-seed-N/report.html
 """)
     # The anomaly and its proof depend on the timing.
     assert re.fullmatch(r"mine 2/2 .*\n  violation \(expected: valid\): .*\n(    .*\n)+", violation)
