@@ -32,7 +32,7 @@ CASES = {
     "long fork": ("+x1 | +y1 | x=1 y= | x= y=1", "parallel-snapshot-isolation", "long fork"),
     "write skew": ("x= +y1 | y= +x1", "snapshot-isolation", "write skew"),
     "unknown, seen": ("? +x1 +y1 | x=1 y=", "read-committed", "read skew"),
-    "unknown, unseen": ("? +x1 +y1 | x= y=", "serializable", None),
+    "unknown, unseen": ("? +x1 +y1 | x= y= +z1", "serializable", None),
     "register, nobody": ("x:1 | x~2", "none", "value from nowhere"),
     "register, aborted": ("! x:1 | x~1", "read-uncommitted", "aborted read"),
     "register, intermediate": ("x:1 x:2 | x~1", "read-uncommitted", "intermediate read"),

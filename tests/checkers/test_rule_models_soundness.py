@@ -13,6 +13,7 @@ from rashomon.harness.checkers.models.eventual_counter.sums import SubsetSums
 from rashomon.harness.checkers.models.eventual_set import Stability
 from tests.support.rule_references import NEVER, RULE_REFERENCES, Call, eventual_history, successes
 from tests.support.soundness import history_count, report
+from tests.support.verdicts import verdict_of_checker
 
 
 @pytest.mark.slow
@@ -25,7 +26,7 @@ def test_a_rule_model_agrees_with_brute_force(name: str) -> None:
         expected = reference.verdict(calls) if any(call.type == "ok" for call in calls) else "unknown"
         result = check([call.as_row() for call in calls], name)
         where = f"seed {seed}: {result.sentence}\n" + "\n".join(map(str, calls))
-        assert result.verdict == expected, where
+        assert (verdict_of_checker(result) if result.statistics["ok"] else result.verdict) == expected, where
         assert "traceback" not in result.statistics, where
         assert bool(result.findings) == (expected == "violation"), where
         assert all(finding.anomaly in KNOWN_ANOMALIES and finding.operations for finding in result.findings), where

@@ -64,7 +64,8 @@ def test_triggers_that_never_fire_list_the_observed_events(tmp_path: Path) -> No
         replicas=2,
         clients={"concurrency": 4, "rate_per_second": 150, "mode": "n1", "timeout_seconds": 10},
     )
-    assert results["verdict"] == "unknown"
+    (check,) = [check for check in results["checks"] if check["checker"] == "faults"]
+    assert results["verdict"] == check["verdict"] == "unknown"
     for sentence in (
         snapshot(
             'kill was never triggered while waiting for the log line "snapshot saved"; the most similar events were: "WARNING snapshot written with '
@@ -73,5 +74,5 @@ def test_triggers_that_never_fire_list_the_observed_events(tmp_path: Path) -> No
         snapshot('"starting": the line was logged only while the trigger was inactive'),
         snapshot("or not on the leader"),
     ):
-        assert sentence in wording(results["reason"])
-    assert "correct horse" not in results["reason"]
+        assert sentence in wording(check["sentence"])
+    assert "correct horse" not in check["sentence"]

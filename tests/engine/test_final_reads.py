@@ -219,7 +219,8 @@ def test_the_wait_ends_when_all_replicas_report_the_same_state(tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize("workload", TRANSACTION_WORKLOADS)
 def test_transactions_that_appear_late_are_stale_reads_which_are_listed_as_allowed(tmp_path, workload):
-    run = Run(spec_for(tmp_path, LoadsItsDataLate, workload))
+    # Without a minimum of operations, the final reads begin although no write works yet.
+    run = Run(spec_for(tmp_path, LoadsItsDataLate, workload, more="minimum_operations: 0"))
     result = run.results["isolation"]
     assert (result.verdict, result.findings, result.gone) == ("valid", [], "")
     assert {finding.anomaly for finding in result.allowed} == {"stale read"}
@@ -310,8 +311,12 @@ def test_waiting_for_one_replica_is_no_outage(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("workload", ["register", "list-append"])
-def test_a_run_in_which_no_final_read_succeeds_is_unknown(tmp_path, workload):
-    result = Run(spec_for(tmp_path, RejectsReadsAfterRestart, workload, options="{seconds: 1000}")).results["liveness"]
+@pytest.mark.parametrize("is_new", [True, False])
+def test_a_run_in_which_no_final_read_succeeds_is_unknown(tmp_path, workload, is_new):
+    spec = spec_for(
+        tmp_path, RejectsReadsAfterRestart, workload, options="{seconds: 1000}", more="minimum_operations: 0"
+    )
+    result = Run(spec.model_copy(update={"verifies_recovery": is_new})).results["conditions" if is_new else "liveness"]
     assert result.verdict == "unknown"
     assert snapshot("no final read succeeded within 30 s") in wording(result.sentence)
     assert "cannot read" in result.sentence

@@ -341,7 +341,7 @@ def empty(case: Case) -> None:
     for result in (without_operations, case.check_file()):
         assert not result
         assert result.verdict != "violation"
-        assert snapshot("there is nothing to check") in wording(result.statistics["warning"])
+        assert snapshot("there is nothing to check") in wording(result.sentence)
 
 
 DEFECTS = (

@@ -169,8 +169,6 @@ def test_a_scenario_of_format_1_is_checked_and_repeated(tmp_path: Path) -> None:
         },
         {"time": 300, "type": "invoke", "process": 1, "f": "read", "key": "k", "value": None, "replica": "n1"},
         {"time": 400, "type": "ok", "process": 1, "f": "read", "key": "k", "value": None, "replica": "n1", "result": 1},
-        {"time": 450, "type": "invoke", "process": "nemesis", "f": "inject", "number": 1, "fault": "kill"},
-        {"time": 460, "type": "ok", "process": "nemesis", "f": "inject", "number": 1, "evidence": {"effective": True}},
         {"time": 500, "type": "info", "process": "harness", "f": "witness", "value": "no law was broken"},
     ]
     lines = [json.dumps({"index": index, **event}) for index, event in enumerate(history)]

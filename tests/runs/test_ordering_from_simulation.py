@@ -123,7 +123,7 @@ def test_runs_that_show_the_bug_are_counted(
     outcomes = [outcome("stale read"), outcome(), outcome("lost write", "stale read")]
     played: list[RunSpec] = []
 
-    def run(spec: RunSpec, *_: Any) -> RunResult:
+    def run(spec: RunSpec, *_: Any, **__: Any) -> RunResult:
         played.append(spec)
         return outcomes[len(played) - 1]
 
@@ -142,9 +142,14 @@ def test_runs_that_show_the_bug_are_counted(
 def test_the_command_says_what_real_replicas_cannot_repeat(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(command, "run", lambda *_: outcome())
+    monkeypatch.setattr(command, "run", lambda *_, **__: outcome())
     directory = saved(spec(scenario={**SCRIPT, "messages": {"n1->n2 accept @0.9": "lost"}}), tmp_path / "run")
-    inside = {"checks": [{"checker": "invariants", "findings": [{}]}, {"checker": "linearizable", "findings": []}]}
+    inside = {
+        "checks": [
+            {"checker": "invariants", "findings": [{"anomaly": "one vote"}]},
+            {"checker": "linearizable", "findings": []},
+        ]
+    }
     (directory / "results.json").write_text(json.dumps(inside), "utf-8")
     command.replay_several_times(directory, "local", 1, tmp_path, threading.Event())
     said = " ".join(capsys.readouterr().out.split())

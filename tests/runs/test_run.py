@@ -479,7 +479,7 @@ def test_an_interruption_while_checking_ends_the_checks(tmp_path: Path) -> None:
         interrupt,
     )
     helper.join()
-    assert results["reason"] == "cancelled"
+    assert results["checks"][0]["sentence"] == "cancelled"
 
 
 @pytest.mark.parametrize("presses", [1, 2])
@@ -512,7 +512,7 @@ def test_control_c_in_the_main_thread(tmp_path: Path, presses: int) -> None:
         with pytest.raises(KeyboardInterrupt):
             execute(tmp_path / "run", spec, cluster, Keyboard())
         helper.join()
-        assert saved(tmp_path / "run")["reason"] == "cancelled"
+        assert saved(tmp_path / "run")["checks"][0]["sentence"] == "cancelled"
     assert saved(tmp_path / "run")["interrupted"]
     assert cluster.actions[-1].startswith("restart")
 

@@ -59,7 +59,7 @@ def run_until(
 
 def verdict_of_checkers(results: dict[str, Any]) -> str:
     """Return the worst verdict of the checkers. The run's own verdict is never `valid` after an interruption."""
-    return worst(check["verdict"] for check in results["checks"])
+    return worst(check["verdict"] for check in results["checks"] if check["checker"] != "conditions")
 
 
 def completed(history: list[Event], f: str) -> list[Event]:

@@ -86,16 +86,14 @@ class Store:
         self.first_change_by_key = {}
         self.functions_sent = {}
         self.generated_ids = []
-        self.now = 0.0
         self.has_misbehaved = False
         self.harm = None
         self.is_assessed = False
 
     def respond(self, replica, operation, now):
         """Return the outcome of a request, or None if the store hangs."""
-        if now >= DURATION and not self.is_assessed:
-            self.is_assessed, self.harm = True, self.harm or self._find_harm()
-        self.now = now
+        if now >= DURATION:
+            self.assess()
         if now >= self.defect.end:
             for lagging, change in self.backlog:
                 self.machines[lagging].apply(change)
@@ -160,6 +158,10 @@ class Store:
         return any(is_chosen(key)[self.defect.keys] for key in keys_of(operation))
 
     # ---- what the store knows about its clients
+
+    def assess(self):
+        if not self.is_assessed:
+            self.is_assessed, self.harm = True, self.harm or self._find_harm()
 
     def _check_stateless(self, operation, result):
         if operation["f"] == "echo" and result != operation["value"]:
@@ -247,12 +249,9 @@ class GeneratedStore(Protocol):
     def recover(self, records):
         if self.io.id == "n1":  # a run with a finding is simulated twice
             GeneratedStore.store = Store(self.defect, self.workload, type(self.machine), self.io.replicas)
-            GeneratedStore.began = None
 
     def on_request(self, request):
-        if GeneratedStore.began is None:
-            GeneratedStore.began = self.io.now()
-        outcome = self.store.respond(self.io.id, request.operation, self.io.now() - GeneratedStore.began)
+        outcome = self.store.respond(self.io.id, request.operation, self.io.now())
         if outcome is not None:
             self.io.reply(request, outcome)
 
@@ -294,4 +293,5 @@ def run_generated_store(seed, directory):
     (spec,) = load_campaign(directory / "campaign.yaml")
     GeneratedStore.defect, GeneratedStore.workload = defect, make_workload(spec)
     result, _ = run_quietly(spec, directory / "results", threading.Event())
+    GeneratedStore.store.assess()
     return result, GeneratedStore.store

@@ -47,7 +47,7 @@ def test_a_campaign_lists_what_all_of_its_cases_lack_before_anything_starts(bare
     assert result.output.removeprefix("rashomon: ").strip() == snapshot(
         "not installed: the program etcd (for etcd), the program postgres (for postgresql-plain), the Python package psycopg (for postgresql-plain and postgresql://db/shop), the virtual environment /opt/rashomon/pysyncobj-0.3.14 (for pysyncobj), the Python package PyMySQL (for mysql://db/shop), the program strace (for `power: true`). To install on Debian or Ubuntu: sudo apt-get install etcd-server postgresql strace && '/my env/python' -m pip install 'psycopg[binary]' 'PyMySQL[rsa]' && sudo /usr/bin/python3 -m venv /opt/rashomon/pysyncobj-0.3.14 && sudo /opt/rashomon/pysyncobj-0.3.14/bin/pip install pysyncobj==0.3.14 flask waitress"
     )
-    assert list(tmp_path.iterdir()) == [tmp_path / "c.yaml"]
+    assert {path.name for path in tmp_path.rglob("*") if path.is_file()} == {"c.yaml", "junit.xml"}
 
 
 def test_doctor_gives_the_same_advice_for_drivers_without_requiring_them(bare_machine):

@@ -21,7 +21,7 @@ from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, condition_event
 from rashomon.harness.checkers.run.final_reads import final_reads_begin
 from rashomon.harness.checkers.run.liveness import destroys_data
-from rashomon.harness.checkers.run.missing_updates import MissingUpdate, find_missing_updates
+from rashomon.harness.checkers.run.missing_updates import ReplicaGap, find_missing_updates
 from rashomon.harness.checkers.run.recovery_findings import (
     describe_keys,
     missing_update_finding,
@@ -59,7 +59,7 @@ class VerifiedFinalReads(PatientFinalReads):
         """The replicas that have served a final read, and have not become a standby or a follower since."""
         self._awaited: Collection[str] | None = None
         """The keys that are being read again, once that has begun. Only their writes are among the examined events."""
-        self._missing: list[MissingUpdate] = []
+        self._missing: list[ReplicaGap] = []
         self._round_began = 0
         """The history index at which the latest round of reads began."""
 

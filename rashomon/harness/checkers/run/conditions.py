@@ -45,7 +45,6 @@ UNDECLARED_MODEL: Final = (
     "`observations`"
 )
 _CONDITION = "condition"
-_LAST_EVENTS = 1000
 
 
 # ---- the deciding operations
@@ -127,7 +126,7 @@ class Conditions(Checker):
         return unmet[0] if unmet else CheckResult(self.name, "valid", "all conditions are met")
 
     def _unmet_after_healing(self, history: Sequence[Event], options: CheckOptions) -> Iterator[CheckResult]:
-        recorded = {event["condition"]: event for event in history[-_LAST_EVENTS:] if _is_condition(event)}
+        recorded = {event["condition"]: event for event in history if _is_condition(event)}
         is_probed = options.minimum_operations and options.scenario is None
         for condition in (WORKS_AGAIN, DATA_SEEN_AGAIN, CAUGHT_UP) if is_probed else (DATA_SEEN_AGAIN, CAUGHT_UP):
             event = recorded.get(condition)

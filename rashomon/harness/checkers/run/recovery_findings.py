@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.conditions import LOST_WRITE, REPLICA_BEHIND, UNREADABLE_KEY, Conditions
-from rashomon.harness.checkers.run.missing_updates import MissingUpdate
+from rashomon.harness.checkers.run.missing_updates import ReplicaGap
 from rashomon.harness.checkers.text.describe import called, returned, seen, via, what, who
 from rashomon.harness.history.operations import TRANSACTION, HistoryOperation
 from rashomon.harness.history.values import single_line
@@ -39,7 +39,7 @@ def unreadable_key_finding(
     return _finding(UNREADABLE_KEY, lines, write.key, [write, *failures, working])
 
 
-def missing_update_finding(updates: Sequence[MissingUpdate], recovery_seconds: float) -> Finding:
+def missing_update_finding(updates: Sequence[ReplicaGap], recovery_seconds: float) -> Finding:
     """Return the finding for writes that were still missing in the last round of final reads."""
     key, write, read, holder = next((update for update in updates if update.holder is None), updates[0])
     keys = sorted({update.key for update in updates if update.read.replica == read.replica})

@@ -74,8 +74,8 @@ class Processes(Host):
         programs = system.programs_at(place)
         if not (directory := self._children.directory / place.replica).exists():
             directory.mkdir()
-        is_new = not any(directory.iterdir()) and not Path(PREPARED_ELSEWHERE.format(directory)).exists()
-        if self._enter and programs.prepare and is_new:
+        is_prepared = Path(PREPARED_ELSEWHERE.format(directory)).exists()
+        if self._enter and programs.prepare and not (is_prepared or any(directory.iterdir())):
             Path(PREPARING.format(directory)).touch()
         if self._server is None:
             self._start_call_server(system)
@@ -113,7 +113,7 @@ class Processes(Host):
         return self._children.state(replica)
 
     def is_preparing(self, replica: str) -> bool:
-        return Path(PREPARING.format(self._children.directory / replica)).exists()
+        return bool(self._enter) and Path(PREPARING.format(self._children.directory / replica)).exists()
 
     def request_shutdown(self, replica: str, number: signal.Signals) -> bool:
         if (child := self._running(replica)) is None:
