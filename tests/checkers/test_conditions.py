@@ -99,6 +99,12 @@ def test_a_transaction_that_later_reads_miss_may_be_lost(write, nothing, kept):
     assert check(transactions(*missed), "serializable").verdict == "valid"
 
 
+def test_a_register_that_was_seen_and_then_stays_empty_may_be_lost():
+    seen = [["w", "x", 1], ["r", "x", 1]]
+    assert check(transactions(*seen, *[["r", "x", None]] * 2)).verdict == "valid"
+    assert check(transactions(*seen, *[["r", "x", None]] * 3)).verdict == "unknown"
+
+
 def test_a_database_that_keeps_nothing_does_not_pass_as_serializable():
     steps = [step for number in range(20) for step in (["append", f"x{number}", 1], ["r", f"x{number}", []])]
     assert check(transactions(*steps), "serializable").verdict == "unknown"

@@ -67,6 +67,27 @@ class LosesCas(Restarted):
         return operation["f"] == "cas"
 
 
+class AcceptsOneChangePerKey(Restarted):
+    def refuses(self, operation):
+        return operation["f"] != "read" and self.machine.execute({**operation, "f": "read"}).result is not None
+
+
+class SecondRefusesOldKeys(Correct):
+    """All replicas share one state, but n2 refuses the keys that it had before its restart."""
+
+    def recover(self, records):
+        self.old_keys = {record["key"] for record in records}
+        if self.io.id == "n1":
+            SecondRefusesOldKeys.shared = type(self.machine)()
+
+    def on_request(self, request):
+        if request.operation["key"] in self.old_keys:
+            self.io.reply(request, Outcome.fail("status 500"))
+        else:
+            self.io.append({"key": request.operation["key"]})
+            self.io.reply(request, Outcome.ok(self.shared.apply(request.operation)))
+
+
 class ForgetsTheFirstKey(Restarted):
     def recover(self, records):
         super().recover([record for record in records if record["key"] != records[0]["key"]])
@@ -135,6 +156,18 @@ def test_refusing_after_a_wipe_is_no_violation(tmp_path):
 def test_a_function_that_never_works_again_is_unknown(tmp_path, store):
     result = run(tmp_path, store)
     assert (result.verdict, result.unmet) == ("unknown", WORKS_AGAIN)
+
+
+def test_a_store_that_accepts_only_one_change_per_key_does_not_work_again(tmp_path):
+    assert (
+        run(tmp_path, AcceptsOneChangePerKey, workloads={"register": {"cas": 0, "odd_values": 0}}).unmet == WORKS_AGAIN
+    )
+
+
+def test_a_replica_that_refuses_only_its_old_keys_has_not_caught_up(tmp_path):
+    faults = {"kill": {"target": "n2", "at_seconds": [2], "for_seconds": 0.2}}
+    result = run(tmp_path, SecondRefusesOldKeys, replicas=3, faults=faults)
+    assert (result.verdict, result.unmet) == ("unknown", CAUGHT_UP)
 
 
 def test_runs_can_switch_conditions_off(tmp_path):

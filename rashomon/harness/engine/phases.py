@@ -355,7 +355,7 @@ class Phases:
             return
         seconds, problem = self._spec.recovery_seconds, None
         if errors := self.clients.probe(seconds):
-            kind, error = min(errors.items())
+            kind, error = min(errors.items(), key=lambda item: (len(item[0].f), item))
             problem = (
                 f"no {kind.f} succeeded again within {seconds:g} s after everything was healed ({error}), which can be "
                 "correct after a disk error: restart the replicas after such a fault, or raise `recovery_seconds`"

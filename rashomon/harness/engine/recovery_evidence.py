@@ -5,6 +5,7 @@
   - Keys with an acknowledged change that the workload's final operations leave out are read too, and so are the
     replicas that they leave out. This may take up to half of `recovery_seconds`.
   - A key that could not be read is tried again until `recovery_seconds` end.
+  - So is a key that a replica has served before and now refuses, although it serves other reads.
   - The reads of a key are also repeated while only some replicas lack an acknowledged write.
 """
 
@@ -49,7 +50,12 @@ class VerifiedFinalReads(PatientFinalReads):
         super().__init__(*args)
         self._unhealed = unhealed
         self._changed = self._clients.changed_keys()
+        self._served_before = self._clients.served()
         self._operations: list[FinalOperation] = []
+        self._diverted: list[FinalOperation] = []
+        """The operations to which their own replica gave no healthy response."""
+        self._refused: list[FinalOperation] = []
+        self._seen_on: set[tuple[str, str]] = set()
         self._tried: set[str] = set()
         self._seen: set[str] = set()
         self._exhausted: set[str] = set()
@@ -72,6 +78,7 @@ class VerifiedFinalReads(PatientFinalReads):
             failed = self._retry_unread(failed)
         data_seen = self._check_unread_keys()
         if self._seen:
+            self._retry_refused()
             self._repeat_while_writes_are_missing([final.operation for final in self._operations])
         if self._tick(0.0):
             self._note_keys_left_out([key for key in keys if key in self._changed], self._tried)
@@ -86,6 +93,7 @@ class VerifiedFinalReads(PatientFinalReads):
         events = reads.events
         self._round_began = events[0]["index"] if events else self._round_began
         self._serving -= reads.responsive
+        self._diverted += [] if only_once else reads.diverted
         for event in events:
             operation = _operation_of(event)
             self._tried.update(keys_of(operation))
@@ -98,6 +106,7 @@ class VerifiedFinalReads(PatientFinalReads):
     def _add_success(self, final: FinalOperation) -> None:
         self._tried.update(keys_of(final.operation))
         self._seen.update(keys_of(final.operation))
+        self._seen_on.update((key, final.replica) for key in keys_of(final.operation))
         self._serving.add(final.replica)
         self._last_success = final.operation
 
@@ -146,6 +155,22 @@ class VerifiedFinalReads(PatientFinalReads):
         while self._unread() and self._pause(RETRY_PAUSE_SECONDS) and self._seconds_left:
             failed = self._send(self._unread(), self._seconds_left).failed_count
         return failed
+
+    def _retry_refused(self) -> None:
+        """Ask again for the changed keys that a serving replica has stopped serving. Those that remain stay in `_refused`."""
+        refused = self._diverted
+        while (refused := list(filter(self._is_refused, refused))) and self._stale_seconds < math.inf:
+            if not (self._pause(RETRY_PAUSE_SECONDS) and self._seconds_left):
+                self._refused = refused
+                return
+            reads = self._send(refused, self._seconds_left, only_once=True)
+            refused = [*reads.diverted, *reads.queue]
+
+    def _is_refused(self, final: FinalOperation) -> bool:
+        if final.replica not in self._serving or not self._workload.is_read(final.operation):
+            return False
+        pairs = ((key, final.replica) for key in keys_of(final.operation) if key in self._changed and key in self._seen)
+        return any(pair in self._served_before and pair not in self._seen_on for pair in pairs)
 
     # ---- the data was seen again
 
@@ -242,6 +267,10 @@ class VerifiedFinalReads(PatientFinalReads):
         return make_system(system.name, system.options, self._spec.machine).stale_seconds(system.options)
 
     def _check_missing_updates(self) -> Event:
+        if not self._missing and self._refused:
+            operation, replica = self._refused[0]
+            problem = f"{replica} serves reads, but no longer those of {describe_keys(keys_of(operation))}"
+            return condition_event(CAUGHT_UP, f"{problem}, so it may have lost data: read its log, or {_LONGER_WAIT}")
         if not self._missing:
             return condition_event(CAUGHT_UP, None)
         seconds = self._spec.recovery_seconds

@@ -374,6 +374,9 @@ class OperationKind(NamedTuple):
     is_read: bool
 
 
+_UPDATE = OperationKind("second change of a key", False)
+
+
 class ClientProcess(ABC):
     """A client that has at most one pending operation at a time. `run` may be called only once."""
 
@@ -387,6 +390,8 @@ class ClientProcess(ABC):
         self.successful_kinds: set[OperationKind] = set()
         self.changed_keys: set[str] = set()
         """The keys on which the client has made an acknowledged change."""
+        self.served: set[tuple[str, str]] = set()
+        """Each key and replica with which an operation has succeeded."""
         self._number = 0
         """The number of operations that the client has sent, across all its process numbers."""
         self._lag = 0
@@ -442,15 +447,18 @@ class ClientProcess(ABC):
         context.outcomes.add(outcome, called, completed["time"])
         if outcome.type == "ok":
             context.workload.observe(operation, outcome.result, self._memory)
-            self.successful_kinds.add(kind := self.kind_of(operation))
-            if not kind.is_read and outcome.result is not False:
+            self.successful_kinds.update(kinds := self.kinds_of(operation))
+            self.served.update((key, result.replica) for key in keys_of(operation))
+            if not kinds[0].is_read and outcome.result is not False:
                 self.changed_keys.update(written_keys(operation))
         elif outcome.type == "info":
             self.continue_as(next_process(self.process, context.spec.concurrency))
         return outcome
 
-    def kind_of(self, operation: Operation) -> OperationKind:
-        return OperationKind(operation["f"], self.context.workload.is_read(operation))
+    def kinds_of(self, operation: Operation) -> tuple[OperationKind, ...]:
+        """Return the kind of an operation, and a second kind if it changes a key that this client has changed before."""
+        kind = OperationKind(operation["f"], self.context.workload.is_read(operation))
+        return (kind,) if kind.is_read or self.changed_keys.isdisjoint(written_keys(operation)) else (kind, _UPDATE)
 
     def record_attempt(self, replica: str, outcome: Outcome, called: int) -> None:
         """Record a replica's response to one attempt of an operation. `called` is the operation's invocation time."""

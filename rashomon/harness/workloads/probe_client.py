@@ -50,14 +50,15 @@ class ProbeClient(ClientProcess):
             if (sent and self.context.now() > self._until) or (yield Wait(pause_seconds)):
                 break
             operation = self.next_operation()
+            kinds = self._untested.intersection(self.kinds_of(operation))
             if (outcome := (yield from self.perform(operation))) is None:
                 return
-            sent, kind = sent + 1, self.kind_of(operation)
+            sent += 1
             if outcome.type == "ok":
-                self._untested.discard(kind)
-                self.errors.pop(kind, None)
-            elif kind in self._untested:
-                self.errors[kind] = outcome.error or "no reason given"
+                self._untested -= kinds
+                self.errors = {kind: error for kind, error in self.errors.items() if kind not in kinds}
+            elif kinds:
+                self.errors |= dict.fromkeys(kinds, outcome.error or "no reason given")
                 # A system that has only half recovered may serve wrong data, and the final reads would come too late for that.
                 if (read := next(self._old_reads, None)) is not None:
                     yield from self.perform(read)

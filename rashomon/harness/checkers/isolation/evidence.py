@@ -19,6 +19,9 @@ from rashomon.harness.checkers.isolation.transactions import (
 from rashomon.harness.checkers.run.operation_evidence import Attempts, OperationEvidence
 from rashomon.harness.history.values import show
 
+_MIN_LAST_READS = 3
+"""A register that was seen counts as gone if this many of its last reads return nothing. Fewer may only be stale."""
+
 
 def transaction_evidence(lists: Lists, requires_durability: bool) -> OperationEvidence:
     """Return the evidence of a history. With `requires_durability`, a write that may be lost is a doubt."""
@@ -49,14 +52,20 @@ def _unconfirmed_write(lists: Lists, is_ok: Flags, is_write: Flags) -> str | Non
     is_missed = (history.step_kind == APPEND) & (lists.element_of == NOWHERE)
     is_missed &= last_call(is_ok & ~is_write) > returned
     if (is_register_write := history.step_kind == WRITE).any():
-        is_gone = last_call(is_ok & (history.step_kind == READ_NULL)) > returned
-        is_missed |= is_register_write & is_gone & (last_call(is_ok & (history.step_kind == READ_VALUE)) < returned)
+        is_null, last_seen = (
+            is_ok & (history.step_kind == READ_NULL),
+            last_call(is_ok & (history.step_kind == READ_VALUE)),
+        )
+        is_last = is_null & (history.called[history.step_transaction] > last_seen)
+        stays_gone = np.bincount(history.step_key[is_last], minlength=len(history.key_names)) >= _MIN_LAST_READS
+        is_unconfirmed = (last_seen < returned) | stays_gone[history.step_key]
+        is_missed |= is_register_write & (last_call(is_null) > returned) & is_unconfirmed
     missed = np.flatnonzero(is_missed & is_ok)
     if not len(missed):
         return None
     _, key, value = history.as_written(int(missed[0]))
     location = history.location(int(history.step_transaction[missed[0]]))
     return (
-        f"the acknowledged write of {show(value)} to {show(key)} ({location}) may be lost, because later reads miss it and "
-        "none returns it: end the test with reads of an up-to-date replica, or require only an isolation level with --model"
+        f"the acknowledged write of {show(value)} to {show(key)} ({location}) may be lost, because the last reads of that "
+        "key miss it: end the test with reads of an up-to-date replica, or require only an isolation level with --model"
     )

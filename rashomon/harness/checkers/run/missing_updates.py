@@ -21,7 +21,7 @@ from rashomon.harness.history.operations import HistoryOperation, pair_events, p
 from rashomon.harness.history.values import canonical
 
 
-class MissingUpdate(NamedTuple):
+class ReplicaGap(NamedTuple):
     key: str
     write: HistoryOperation
     read: HistoryOperation
@@ -30,19 +30,19 @@ class MissingUpdate(NamedTuple):
     """A final read that shows the write on another replica, or None if no replica has it."""
 
 
-def find_missing_updates(history: Sequence[Event], model: Model) -> list[MissingUpdate]:
+def find_missing_updates(history: Sequence[Event], model: Model) -> list[ReplicaGap]:
     """Return the missing writes. The list is empty if the model has no rule."""
     rule = traits_of(model).missing_updates_rule
     return [] if rule is None else list(load_part(rule)(history, model))
 
 
-def in_transactions(history: Sequence[Event], model: Model) -> Iterator[MissingUpdate]:
+def in_transactions(history: Sequence[Event], model: Model) -> Iterator[ReplicaGap]:
     for write in find_missing_transaction_writes(history):
         holder = next((read.transaction for read in write.reads if read not in write.missed_by), None)
-        yield from (MissingUpdate(write.key, write.transaction, read.transaction, holder) for read in write.missed_by)
+        yield from (ReplicaGap(write.key, write.transaction, read.transaction, holder) for read in write.missed_by)
 
 
-def in_registers(history: Sequence[Event], model: Model) -> Iterator[MissingUpdate]:
+def in_registers(history: Sequence[Event], model: Model) -> Iterator[ReplicaGap]:
     """Compare the replicas with each other, because weak consistency lets either of two writes win, even the earlier."""
     for key, operations, changes, reads in _by_key(history, model):
         writers = {canonical(value): write for write in changes if (value := written_value(write)) is not NO_VALUE}
@@ -53,15 +53,15 @@ def in_registers(history: Sequence[Event], model: Model) -> Iterator[MissingUpda
                 if write is None or write is kept or write.type != "ok":
                     continue
                 if kept is None or (kept.type == "ok" and not precedes(write, kept)):
-                    yield MissingUpdate(key, write, read, holder)
+                    yield ReplicaGap(key, write, read, holder)
                     break
         begin = min(read.began for read in reads) - 1
         latest = [operation for operation in operations if not operation.is_final or operation in reads]
         for lost in find_missing_causal_writes(latest, begin):
-            yield from (MissingUpdate(key, lost.write, read, None) for read in lost.reads)
+            yield from (ReplicaGap(key, lost.write, read, None) for read in lost.reads)
 
 
-def in_collections(history: Sequence[Event], model: Model) -> Iterator[MissingUpdate]:
+def in_collections(history: Sequence[Event], model: Model) -> Iterator[ReplicaGap]:
     """Apply the model's rule for lost operations to each replica by itself."""
     count_lost: LossRule = load_part(str(traits_of(model).lost_operations_rule))
     for key, operations, changes, reads in _by_key(history, model):
@@ -69,10 +69,10 @@ def in_collections(history: Sequence[Event], model: Model) -> Iterator[MissingUp
         lacking = {read: candidates for read, (count, candidates) in losses.items() if count}
         for read, candidates in lacking.items():
             holder = next((other for other in reads if candidates[-1] not in lacking.get(other, ())), None)
-            yield MissingUpdate(key, candidates[-1], read, holder)
+            yield ReplicaGap(key, candidates[-1], read, holder)
 
 
-def in_message_logs(history: Sequence[Event], model: Model) -> Iterator[MissingUpdate]:
+def in_message_logs(history: Sequence[Event], model: Model) -> Iterator[ReplicaGap]:
     """Compare the acknowledged sends with the `[offset, message]` pairs of the final polls that read a whole log."""
     for key, _, changes, reads in _by_key(history, model):
         whole = (read for read in reads if read.value is None or len(read.result or ()) < read.value)
@@ -80,7 +80,7 @@ def in_message_logs(history: Sequence[Event], model: Model) -> Iterator[MissingU
         for send in changes:
             lacking = [read for read in messages if send.type == "ok" and canonical(send.value) not in messages[read]]
             holder = next((read for read in messages if read not in lacking), None)
-            yield from (MissingUpdate(key, send, read, holder) for read in lacking)
+            yield from (ReplicaGap(key, send, read, holder) for read in lacking)
 
 
 def _by_key(history: Sequence[Event], model: Model) -> Iterator[FinishedKey]:
