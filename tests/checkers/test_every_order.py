@@ -1,6 +1,7 @@
 """Compares `check` with a brute-force checker written from the manual, on small random histories of every model.
 
-The verdict must be correct and never `unknown`. The operations of each finding must contradict each other regardless of
+The verdict must be correct, and only too few working operations may make it `unknown`.
+The operations of each finding must contradict each other regardless of
 the rest of the history. That is, they have no linearization even if every other operation may either have happened as
 recorded or not at all.
 """
@@ -20,6 +21,7 @@ from rashomon.harness.history.formats.python import record_from
 from tests.support.every_order import JsonOperation, has_order, service
 from tests.support.small_histories import FUNCTIONS, random_history
 from tests.support.soundness import history_count, report
+from tests.support.verdicts import verdict_of_checker
 
 SEED = 1
 Row = tuple[str, object, object, int, int | None]
@@ -137,7 +139,7 @@ def test_verdicts_and_findings_are_right(model: str) -> None:
     for number in range(wanted):
         history, initial = random_history(rng, model)
         result = check(history, model, initial=initial, linearization=number % 4 == 0)
-        verdicts[result.verdict] += 1
+        verdicts[verdict_of_checker(result)] += 1
         error = _find_error(model, history, initial, result)
         assert error is None, f"{error}\n{_describe(model, history, initial, number)}"
     assert min(verdicts["valid"], verdicts["violation"]) > wanted / 10, verdicts
@@ -170,7 +172,7 @@ def _describe(model: str, history: list[JsonOperation], initial: Any, number: in
 def _find_error(model: str, history: list[JsonOperation], initial: Any, result: CheckResult) -> str | None:
     """Say what is wrong with the result of `check`."""
     truth = "valid" if has_order(service(model, initial), history) else "violation"
-    if result.verdict != truth:
+    if verdict_of_checker(result) != truth:
         return f"{result.verdict} instead of {truth}: {result.sentence}"
     if truth == "violation" and not result.findings:
         return "a violation without a finding"

@@ -10,6 +10,7 @@ import pytest
 from rashomon import check
 from tests.support.kafka_logs import as_events, brute_force_verdict, random_calls
 from tests.support.soundness import history_count, report
+from tests.support.verdicts import verdict_of_checker
 
 
 @pytest.mark.long
@@ -25,9 +26,10 @@ def test_small_histories_agree_with_brute_force(notation: str) -> None:
             continue
         result = check(as_events(calls, is_jepsen), "kafka")
         assert "traceback" not in result.statistics, f"seed {seed}"
-        assert result.verdict == brute_force_verdict(calls, is_jepsen), f"seed {seed}: {result.sentence}"
+        verdict = verdict_of_checker(result) if result.statistics["ok"] else result.verdict
+        assert verdict == brute_force_verdict(calls, is_jepsen), f"seed {seed}: {result.sentence}"
         assert all(1 <= len(finding.operations) <= 3 for finding in result.findings), f"seed {seed}"
-        verdicts[result.verdict] += 1
+        verdicts[verdict] += 1
         anomalies.update(result.statistics["anomalies"].keys())
     print(verdicts, anomalies)
     assert min(verdicts["valid"], verdicts["violation"]) > count / 5

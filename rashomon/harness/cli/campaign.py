@@ -25,7 +25,7 @@ from rashomon.harness.cli.ci_output import (
 from rashomon.harness.cli.json_output import JsonFields
 from rashomon.harness.cli.options import is_verbose
 from rashomon.harness.cli.story import has_few_scenarios
-from rashomon.harness.cli.terminal import abbreviate_case, console, counted, plain_table
+from rashomon.harness.cli.terminal import abbreviate_case, console, plain_table
 from rashomon.harness.errors import (
     RashomonError,
 )
@@ -40,6 +40,7 @@ from rashomon.harness.runs.directories import campaign_directory
 from rashomon.harness.runs.simulated import Simulate, simulate_here
 from rashomon.harness.sources import short_name
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.text import counted
 
 _MIN_NAME_WIDTH = 20
 

@@ -16,7 +16,7 @@ from rich.text import Text
 
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.cli.options import is_verbose
-from rashomon.harness.cli.terminal import LiveDisplay, abbreviate_case, counted, wraps_lines
+from rashomon.harness.cli.terminal import LiveDisplay, abbreviate_case, wraps_lines
 from rashomon.harness.cli.verdict import print_verdict
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
@@ -34,6 +34,7 @@ from rashomon.harness.runs.run import run
 from rashomon.harness.runs.simulated import Simulate, simulate_here
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.text import counted
 
 _AWAITED = {
     "setting up": "the cluster has started and can be stopped",

@@ -18,7 +18,7 @@ from rashomon.harness.checkers.run.liveness import NO_PROGRESS
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.cli.case import print_failure, print_title, run_with_progress
 from rashomon.harness.cli.options import interruptible, is_verbose, results_option, verbose_option
-from rashomon.harness.cli.terminal import console, counted, print_finding, print_indented
+from rashomon.harness.cli.terminal import console, print_finding, print_indented
 from rashomon.harness.cli.verdict import print_advice, print_verdict
 from rashomon.harness.database_url import is_database_url
 from rashomon.harness.errors import (
@@ -35,6 +35,7 @@ from rashomon.harness.runs.client_check import (
 )
 from rashomon.harness.sources import is_description_path, short_name
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.text import counted
 
 
 @click.command("check-client")

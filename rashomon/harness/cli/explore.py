@@ -37,7 +37,7 @@ from rashomon.harness.cli.options import (
     results_option,
     select_cases,
 )
-from rashomon.harness.cli.terminal import LiveDisplay, console, counted, plain_table, print_finding, verdict_cell
+from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_finding, verdict_cell
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, Exploration, ExplorationBudget
@@ -54,6 +54,7 @@ from rashomon.harness.simulator.programs.clock_choice import NeedsRealTime, pref
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.text import counted
 
 _MAX_MESSAGE_TYPES = 12
 """The maximum number of rows in the summary's message table. The most frequent message types are shown."""

@@ -25,7 +25,7 @@ from rashomon.harness.cli.check_client import check_new_clients
 from rashomon.harness.cli.ci_output import publish, publish_blocked, stored_proof, verdict_text
 from rashomon.harness.cli.json_output import JsonFields
 from rashomon.harness.cli.options import interruptible, select_cases
-from rashomon.harness.cli.terminal import VERDICT_STYLE, console, counted, print_indented
+from rashomon.harness.cli.terminal import VERDICT_STYLE, console, print_indented
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
     EXIT_INTERRUPTED,
@@ -47,6 +47,7 @@ from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummaryS
 from rashomon.harness.runs.directories import campaign_directory, make_results_directory, make_run_directory
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.sources import short_name, source_of
+from rashomon.harness.text import counted
 
 MINUTES = 10.0
 _PLANNED_RUNS = 8  # the number of runs that --dry-run prints by default

@@ -29,7 +29,7 @@ from rashomon.harness.cli.options import (
     select_cases,
     verbose_option,
 )
-from rashomon.harness.cli.terminal import console, counted
+from rashomon.harness.cli.terminal import console
 from rashomon.harness.errors import (
     EXIT_AS_EXPECTED,
     BadInput,
@@ -38,6 +38,7 @@ from rashomon.harness.run_result import RunResult
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS, RunSpec
 from rashomon.harness.systems.by_name import make_system
+from rashomon.harness.text import counted
 
 
 @click.command("run")

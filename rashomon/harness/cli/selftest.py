@@ -34,7 +34,7 @@ from rashomon.harness.cli.options import (
     results_option,
     systems_option,
 )
-from rashomon.harness.cli.terminal import LiveDisplay, console, counted, plain_table, print_finding
+from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_finding
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, ExplorationBudget
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
@@ -55,6 +55,7 @@ from rashomon.harness.explore.selftest.table import (
 )
 from rashomon.harness.files import locked
 from rashomon.harness.runs.directories import make_results_directory
+from rashomon.harness.text import counted
 
 CAMPAIGN = "selftest"
 RUNS = 1000

@@ -31,7 +31,7 @@ from rashomon.harness.cli.options import (
     trust_option,
 )
 from rashomon.harness.cli.story import print_explanation
-from rashomon.harness.cli.terminal import LiveDisplay, console, counted, print_finding
+from rashomon.harness.cli.terminal import LiveDisplay, console, print_finding
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, BadInput
 from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.explore.save import from_recording
@@ -50,6 +50,7 @@ from rashomon.harness.runs.replay import check_replayable, read_spec
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.text import counted
 from rashomon.node.protocols import PROTOCOLS
 
 EXPLANATION_FILE = "story.txt"

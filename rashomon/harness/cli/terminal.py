@@ -147,11 +147,6 @@ def verdict_cell(verdict: str, as_expected: bool, expectation: str) -> str:
     return cell if verdict == "valid" else f"{cell} (expected)"
 
 
-def counted(number: int, singular: str, plural: str | None = None) -> str:
-    """Format a number with the matching form of a noun: `1 run`, `1,204 runs`."""
-    return f"{number:,} {singular if number == 1 else plural or f'{singular}s'}"
-
-
 def without_asides(sentence: str, width: int) -> str:
     """Leave out remarks in parentheses, starting with the last, if that makes the sentence fit into `width` columns."""
     shorter = sentence

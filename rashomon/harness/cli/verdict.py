@@ -18,7 +18,7 @@ from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.cli.story import print_explanation, print_point, print_story
-from rashomon.harness.cli.terminal import VERDICT_STYLE, counted, print_finding, print_indented, without_asides
+from rashomon.harness.cli.terminal import VERDICT_STYLE, print_finding, print_indented, without_asides
 from rashomon.harness.history.faults import Proof, RecordedInjection
 from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
@@ -29,7 +29,7 @@ from rashomon.harness.report.summary import describe_unexpected, limits_sentence
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.runs.evidence_summary import join_outages
 from rashomon.harness.runs.simulated import is_timing_note
-from rashomon.harness.text import list_first
+from rashomon.harness.text import counted, list_first
 
 _MAX_FIRST_FINDINGS = 3
 _MAX_FAULT_NUMBERS = 3

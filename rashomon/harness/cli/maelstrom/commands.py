@@ -30,8 +30,9 @@ from rashomon.harness.cli.maelstrom.flags import (
 )
 from rashomon.harness.cli.options import results_option
 from rashomon.harness.cli.report import serve_command
-from rashomon.harness.cli.terminal import console, counted, print_indented
+from rashomon.harness.cli.terminal import console, print_indented
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_UNKNOWN, EXIT_VIOLATION, BadInput
+from rashomon.harness.text import counted
 from rashomon.node.registry import unknown_name
 
 _MAX_RANDOM_SEED = 99_999
