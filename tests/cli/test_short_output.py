@@ -118,13 +118,13 @@ mine 1/1  primary-backup(replication=async, …), register, kill(target=primary)
     at least 1 acknowledged write was lost (key k1.r0; acknowledged at 2.5 s)
     lost write: An acknowledged write was lost.
       p6's write of 6000008 (n1) was acknowledged at 2.463 s.
-      p41 read null (n2) between 5.160 s and 5.161 s.
+      p41 read null (n2) between 5.162 s and 5.163 s.
       No client ever saw 6000008.
     also found: stale read
     report: results/mine/20250101T120000-primary-backup-replication-async-replication_interval_seconds-10-register-kill-t/report.html
 
 case                                          verdict                      ops ok  faults verified
-primary-backup(…), register, kill(…), seed 1  violation (expected: valid)  177     1 of 1
+primary-backup(…), register, kill(…), seed 1  violation (expected: valid)  178     1 of 1
 To see more findings, errors, and the commands that replay and shrink a run, add -v.
 
 All runs of this campaign: results/mine/index.html
@@ -145,8 +145,8 @@ def test_the_cases_of_a_program() -> None:
     )
     assert cases_in(correct)[0] == snapshot("""\
 maelstrom-broadcast 1/1  broadcast(clock=virtual), broadcast, partition, seed 1  (3 replicas)
-  valid, as expected: the final reads of all 3 nodes contain every acknowledged element (17 in all)
-    based on 31 ok operations (12 during faults); 1 fault took effect; not tested: crashes
+  valid, as expected: the final reads of all 3 nodes contain every acknowledged element (18 in all)
+    based on 32 ok operations (12 during faults); 1 fault took effect; not tested: crashes
     report: results/maelstrom-broadcast/20250101T120000-broadcast-clock-virtual-broadcast-partition-seed-1/report.html
 """)
     assert cases_in(wrong)[0] == snapshot("""\
@@ -217,8 +217,8 @@ def test_the_table_has_one_line_for_each_case() -> None:
     assert table.splitlines()[:4] == snapshot(
         [
             "case                                               verdict               ops ok  faults verified",
-            "1  primary-backup(replication=async, …), kill(…)   violation (expected)  1,229   1 of 1",
-            "2  primary-backup(replication=sync), partition(…)  violation (expected)  397     1 of 1",
+            "1  primary-backup(replication=async, …), kill(…)   violation (expected)  1,235   1 of 1",
+            "2  primary-backup(replication=sync), partition(…)  violation (expected)  398     1 of 1",
             "3  multi-paxos, everything                         valid                 1,028   1 of 1",
         ]
     )

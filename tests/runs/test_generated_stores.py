@@ -14,10 +14,12 @@ from tests.support.generated_stores import MISBEHAVIORS, generate_defect, run_ge
 
 FIRST = int(os.environ.get("RASHOMON_STORES_SEED", "0"))
 SEEDS = range(FIRST, FIRST + int(os.environ.get("RASHOMON_STORES", "69")))
+HARD_SEEDS = (1193, 1518)
+"""A replica that applies its backlog out of order, and an auction house that hides only its later auctions."""
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", sorted({*SEEDS, *HARD_SEEDS}))
 def test_the_verdict_follows_the_harm(tmp_path, seed):
     result, store = run_generated_store(seed, tmp_path)
     print("seed", seed, store.defect, store.harm, result.reason, sep="\n")

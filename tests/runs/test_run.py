@@ -28,7 +28,7 @@ from rashomon.harness.runs.results import SECONDS
 from rashomon.harness.runs.run import NoProgress, run
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.systems.death import Death
-from rashomon.harness.workloads.client_process import OutcomeCounts
+from rashomon.harness.workloads.outcome_counts import OutcomeCounts
 from tests.support import made_up_checkers, specs
 from tests.support.fake_service import FakeClusterWithService
 from tests.support.snapshots import message_contains, message_matches, wording

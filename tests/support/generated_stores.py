@@ -85,6 +85,7 @@ class Store:
         self.backlog = []
         self.first_change_by_key = {}
         self.functions_sent = {}
+        self.functions_served = set()
         self.generated_ids = []
         self.has_misbehaved = False
         self.harm = None
@@ -105,6 +106,7 @@ class Store:
                 self.reference.apply(operation)
                 for key in _written_keys(operation) if outcome.result is not False else ():
                     self.first_change_by_key.setdefault(key, now)
+            self.functions_served.add(operation["f"])
             self._check_stateless(operation, outcome.result)
         return outcome
 
@@ -212,12 +214,13 @@ class Store:
     @property
     def is_harmless(self):
         """Whether the store certainly kept its promise. A store can be neither harmful nor harmless: for example, it may
-        have lost a write that was later overwritten.
+        have lost a write that was later overwritten, or refused every call of a rare function.
         """
         defect, is_over = self.defect, self.defect.end < float("inf")
         is_lag = defect.misbehavior == "stops replicating" and defect.keys == "all" and not defect.is_everywhere
         is_permitted = defect.misbehavior in REFUSALS or (is_lag and defect.allows_stale_reads)
-        return not self.has_misbehaved or (is_over and is_permitted)
+        has_served_all = {f for f, _ in self.functions_sent} <= self.functions_served
+        return not self.has_misbehaved or (is_over and is_permitted and has_served_all)
 
 
 def _written_keys(change):

@@ -10,15 +10,10 @@ from rashomon.harness.engine.runtime import TaskRuntime
 from rashomon.harness.engine.scenario import scenario_clients
 from rashomon.harness.history.events import Event
 from rashomon.harness.spec.run import ClientsSpec, ScenarioSpec
-from rashomon.harness.workloads.client_process import (
-    ClientContext,
-    ClientProcess,
-    OperationKind,
-    OutcomeCounts,
-    WorkloadClient,
-)
+from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, OperationKind, WorkloadClient
 from rashomon.harness.workloads.final_readers import FinalReadRound, ReplicaReader, used_keys
 from rashomon.harness.workloads.lease_clients import LeaseClient, SharedLocks
+from rashomon.harness.workloads.outcome_counts import OutcomeCounts
 from rashomon.harness.workloads.pacing import Pace, first_unused_process
 from rashomon.harness.workloads.probe_client import ProbeClient
 from rashomon.harness.workloads.replica_activity import ReplicaActivity

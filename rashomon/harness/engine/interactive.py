@@ -23,7 +23,7 @@ from rashomon.harness.engine.phases import Phases
 from rashomon.harness.engine.runtime import Tasks
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.spec.run import ScenarioSpec
-from rashomon.harness.workloads.client_process import ClientProcess, OutcomeCounts
+from rashomon.harness.workloads.client_process import ClientProcess
 from rashomon.harness.workloads.manual_client import (
     BackgroundClient,
     ManualCall,
@@ -31,6 +31,7 @@ from rashomon.harness.workloads.manual_client import (
     ProcessNumbers,
     RecoveryProbe,
 )
+from rashomon.harness.workloads.outcome_counts import OutcomeCounts
 from rashomon.harness.workloads.pacing import Pace
 from rashomon.node.machine import Operation
 

@@ -66,12 +66,13 @@ class VerifiedFinalReads(PatientFinalReads):
         self._awaited: Collection[str] | None = None
         """The keys that are being read again, once that has begun. Only their writes are among the examined events."""
         self._missing: list[ReplicaGap] = []
+        self._has_lagged = False
         self._round_began = 0
         """The history index at which the latest round of reads began."""
 
     def run(self) -> int:
         keys = self._clients.used_keys()
-        self._operations = self._planned_operations(keys)
+        self._operations = self._with_variants(self._planned_operations(keys))
         failed = self._read(self._operations)
         self._read_more(keys)
         if self._unread():
@@ -79,7 +80,7 @@ class VerifiedFinalReads(PatientFinalReads):
         data_seen = self._check_unread_keys()
         if self._seen:
             self._retry_refused()
-            self._repeat_while_writes_are_missing([final.operation for final in self._operations])
+            self._await_missing_writes()
         if self._tick(0.0):
             self._note_keys_left_out([key for key in keys if key in self._changed], self._tried)
             self._history.append(data_seen)
@@ -111,13 +112,14 @@ class VerifiedFinalReads(PatientFinalReads):
         self._last_success = final.operation
 
     def _read_more(self, keys: Sequence[str]) -> None:
+        replicas = self._clients.present_replicas
         planned = {key for final in self._operations for key in keys_of(final.operation)}
         older = [key for key in reversed(keys) if key in self._changed and key not in planned]
         batch_size = len(planned.intersection(keys)) if not self._workload.has_transactions() else 0
         for first in range(0, min(len(older), _MAX_EXTRA_ROUNDS * batch_size), batch_size or 1):
             if not self._has_spare_time():
                 return
-            batch = self._final_operations(older[first : first + batch_size])
+            batch = self._with_variants(self._workload.final_operations(older[first : first + batch_size], replicas))
             self._operations += batch
             self._read(batch)
         for _ in range(_MAX_EXTRA_ROUNDS):
@@ -129,8 +131,9 @@ class VerifiedFinalReads(PatientFinalReads):
         if self._workload.reads_every_replica and self._has_spare_time():
             self._read(list(self._on_other_replicas()), self._seconds_left / 2)
 
-    def _final_operations(self, keys: Sequence[str]) -> list[FinalOperation]:
-        return self._workload.final_operations(keys, self._clients.present_replicas)
+    def _with_variants(self, finals: Sequence[FinalOperation]) -> list[FinalOperation]:
+        variants = self._workload.final_variants
+        return [FinalOperation(variant, replica) for operation, replica in finals for variant in variants(operation)]
 
     def _has_spare_time(self) -> bool:
         return self._seconds_left > self._spec.recovery_seconds / 2 and self._tick(self._seconds_left)
@@ -230,6 +233,15 @@ class VerifiedFinalReads(PatientFinalReads):
 
     # ---- the replicas caught up
 
+    def _await_missing_writes(self) -> None:
+        operations = [final.operation for final in self._operations]
+        self._repeat_while_writes_are_missing(operations)
+        if self._has_lagged and not self._awaited and self._tick(self._seconds_left):
+            # A replica that applies its backlog in the wrong order damages keys that were correct when they were read.
+            self._awaited = None
+            self._send(self._operations, self._seconds_left)
+            self._repeat_while_writes_are_missing(operations)
+
     def _keys_with_missing_writes(self, events: Sequence[Event], since: int) -> Collection[str]:
         keys = set(super()._keys_with_missing_writes(events, since))
         self._missing = []
@@ -241,6 +253,7 @@ class VerifiedFinalReads(PatientFinalReads):
             with suppress(BadHistory, TypeError, ValueError):  # the checkers report results of the wrong type
                 missing = find_missing_updates(self._events_of_keys(events, suspects), MODELS[self._workload.model]())
                 self._missing = [gap for gap in missing if gap.key in suspects and gap.read.replica in members]
+        self._has_lagged = self._has_lagged or any(gap.holder for gap in self._missing)
         keys |= {update.key for update in self._missing}
         self._awaited = keys if self._awaited is None else keys.intersection(self._awaited)
         return self._awaited

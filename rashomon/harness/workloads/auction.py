@@ -69,5 +69,8 @@ class Auction(KeyedWorkload):
         }
         return {"f": f, "key": key, "value": values.get(f, [person, auction])}
 
+    def final_variants(self, final_operation: Operation) -> list[Operation]:
+        return [{**final_operation, "value": f"a{number}"} for number in range(self.options.auctions)]
+
     def final_operation(self, key: str) -> Operation:
         return {"f": "look", "key": key, "value": "a0"}

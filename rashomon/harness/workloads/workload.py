@@ -269,6 +269,10 @@ class Workload(ABC):
         """Whether the final reads are also sent to the replicas that `final_operations` leaves out, if they serve reads."""
         return True
 
+    def final_variants(self, final_operation: Operation) -> list[Operation]:
+        """Return the operations that together show all data of a key, if its final operation shows only a part."""
+        return [final_operation]
+
     def has_more(self, final_operation: Operation, result: Any) -> bool:
         """Return whether a final operation showed only a part of its key's data, and has to be sent again."""
         return False
