@@ -94,7 +94,7 @@ def test_a_run_that_is_terminated_during_a_partition_leaves_no_table_and_no_pass
         clients: {{concurrency: 3, rate_per_second: 20}}
         faults: {{partition: {{shape: clients, at_seconds: [1], for_seconds: 190}}}}
     """
-    with ended(trial.start(campaign)) as process:
+    with ended(trial.start(campaign, "-v")) as process:
         wait_for(lambda: trial.has_happened("nemesis", "partition") or process.poll() is not None, 120)
         assert len(tables(postgresql)) == 2
         for running in trial.running():

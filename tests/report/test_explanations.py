@@ -280,7 +280,7 @@ def test_a_run_explains_its_finding_everywhere(tmp_path: Path, clock: str) -> No
     options = (
         f"-w broadcast --node-count 2 --time-limit 1.5 --rate 200 --quiet-seconds 2 --nemesis partition --clock {clock}"
     )
-    arguments = [*options.split(), "--seed", "1", "--shrink-seconds", "0", "--results", str(tmp_path)]
+    arguments = [*options.split(), "--seed", "1", "--shrink-seconds", "0", "--results", str(tmp_path), "-v"]
     output = (
         CliRunner()
         .invoke(main, ["maelstrom", "test", *arguments, "--bin", *program("go/broadcast", "no-retries")])
