@@ -143,6 +143,15 @@ def test_a_read_that_fails_in_the_client_is_not_blamed_on_the_system(tmp_path):
     assert (result.verdict, result.unmet) == ("unknown", DATA_SEEN_AGAIN)
 
 
+class SlowOnOldKeys(Restarted):
+    error = "no answer within 2 s"
+
+
+def test_a_read_that_times_out_may_only_be_slow(tmp_path):
+    result = run(tmp_path, SlowOnOldKeys)
+    assert (result.verdict, result.unmet) == ("unknown", DATA_SEEN_AGAIN)
+
+
 def test_refusing_after_a_wipe_is_no_violation(tmp_path):
     faults = {
         "both": [{"wipe": {"at_seconds": [0], "for_seconds": 0.2}}, {"kill": {"at_seconds": [2], "for_seconds": 0.2}}]

@@ -39,6 +39,7 @@ from rashomon.harness.workloads.workload import FinalOperation, keys_of, written
 from rashomon.node.machine import Operation
 
 _MAX_EXTRA_ROUNDS = 100
+_LAST_ATTEMPTS = 10
 _LONGER_WAIT = "raise `recovery_seconds` if the system needs more time"
 
 
@@ -164,10 +165,15 @@ class VerifiedFinalReads(PatientFinalReads):
         refused = self._diverted
         while (refused := list(filter(self._is_refused, refused))) and self._stale_seconds < math.inf:
             if not (self._pause(RETRY_PAUSE_SECONDS) and self._seconds_left):
-                self._refused = refused
+                # Time may have run out before these reads were even sent, so test one of them on each replica.
+                self._refused = list(filter(self._keeps_failing, {final.replica: final for final in refused}.values()))
                 return
-            reads = self._send(refused, self._seconds_left, only_once=True)
-            refused = [*reads.diverted, *reads.queue]
+            refused = self._send(refused, self._seconds_left, only_once=True).diverted
+
+    def _keeps_failing(self, final: FinalOperation) -> bool:
+        seconds = self._spec.clients.timeout_seconds
+        attempts = (self._send([final], seconds, only_once=True) for _ in range(_LAST_ATTEMPTS) if self._tick(0.0))
+        return all(reads.diverted for reads in attempts)
 
     def _is_refused(self, final: FinalOperation) -> bool:
         if final.replica not in self._serving or not self._workload.is_read(final.operation):
@@ -180,12 +186,11 @@ class VerifiedFinalReads(PatientFinalReads):
     def _check_unread_keys(self) -> Event:
         """Try the unread keys for the last time, until one of them fails on every replica. Return the condition's event."""
         seconds = self._spec.clients.timeout_seconds * (len(self._clients.present_replicas) + 1)
-        until, failures = self._runtime.now() + seconds, list[HistoryOperation]()
+        until, failures = self._runtime.now() + self._spec.recovery_seconds / 2, list[HistoryOperation]()
         while not failures and (unread := self._unread()) and self._runtime.now() <= until and self._tick(0.0):
             operation = next((read for read, _ in unread if self._changed & {*keys_of(read)}), unread[0].operation)
             finals = [FinalOperation(operation, replica) for replica in self._clients.present_replicas]
-            attempts = _operations_of(self._send(finals, seconds, only_once=True))
-            failures = [] if any(attempt.type == "ok" for attempt in attempts) else attempts
+            failures = self._last_failures(finals, seconds)
         if not self._unread():
             return condition_event(DATA_SEEN_AGAIN, None)
         control = FinalOperation(self._last_success or self._operations[-1].operation, self._operations[-1].replica)
@@ -207,10 +212,21 @@ class VerifiedFinalReads(PatientFinalReads):
             f"kept its data; {advice}",
         )
 
+    def _last_failures(self, finals: Sequence[FinalOperation], seconds: float) -> list[HistoryOperation]:
+        """Send the operations until one succeeds. If none does, return the failures of the last attempts."""
+        attempts: list[HistoryOperation] = []
+        for _ in range(_LAST_ATTEMPTS):
+            attempts = _operations_of(self._send(finals, seconds, only_once=True))
+            if any(attempt.type == "ok" for attempt in attempts) or not self._tick(0.0):
+                return []
+        return attempts
+
     def _doubt_about_failures(self, failures: Sequence[HistoryOperation]) -> str | None:
         errors = [OperationError.parse(failure.error or "") for failure in failures]
         if any(error.may_be_client_bug or error.process_ended or error.was_abandoned for error in errors):
             return "a read ended with an error in the client's own code, so fix the client"
+        if any(error.is_timeout for error in errors):
+            return "a read timed out and may only be slow, so raise `clients.timeout_seconds`"
         if any(map(destroys_data, self._history.recorded())):
             return "a fault destroyed data, so refusing to serve it can be correct"
         if self._spec.clients.replica is not None and self._spec.replicas > 1:

@@ -45,14 +45,20 @@ class ProbeClient(ClientProcess):
 
     def run(self) -> Task[None]:
         sent, changes = 0, {kind for kind in self._untested if not kind.is_read}
+        next_for_changes = None
         while self._untested and (self.errors or sent < _ENOUGH_OPERATIONS):
             pause_seconds = max(self.selector.delay_seconds(), _PAUSE_SECONDS * (sent >= _ENOUGH_OPERATIONS))
             if (sent and self.context.now() > self._until) or (yield Wait(pause_seconds)):
                 break
             operation = self.next_operation()
             kinds = self._untested.intersection(self.kinds_of(operation))
+            is_change = not self.context.workload.is_read(operation)
+            if is_change and next_for_changes is not None:  # reads may lead to another replica, as in chain replication
+                self.selector.select(next_for_changes)
             if (outcome := (yield from self.perform(operation))) is None:
                 return
+            if is_change:
+                next_for_changes = None if outcome.type == "ok" else self.selector.replica
             sent += 1
             if outcome.type == "ok":
                 self._untested -= kinds
