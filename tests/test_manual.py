@@ -147,8 +147,12 @@ EXAMPLE_PAGES = [page for page in MANUAL if has_examples(page) and not any(map(p
 
 @pytest.mark.long
 @each_page(EXAMPLE_PAGES)
-def test_commands_print_what_the_page_shows(page: Path, tmp_path: Path) -> None:
-    results = execute(steps_of(page.read_text("utf-8")), tmp_path, activated_environment())
+def test_commands_print_what_the_page_shows(
+    page: Path, tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    # With a shared state directory, a command would print that it cleans up after another test's killed run.
+    environment = {**activated_environment(), "TMPDIR": str(tmp_path_factory.mktemp("state"))}
+    results = execute(steps_of(page.read_text("utf-8")), tmp_path, environment)
     problems = [result.problem for result in results if result.problem]
     assert results and not problems, "\n\n".join(problems)
 
