@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any
@@ -17,6 +18,7 @@ from rashomon.node.registry import Registry
 
 _MIN_SHARING_PARTS = 3
 _SHARED_LINK = "[Shared options](#shared-options)"
+_TARGET_LIST = re.compile(r": `one` \(chosen at random\), .*, such as `spare`")
 
 
 def index(registry: Registry) -> str:
@@ -75,7 +77,8 @@ def _shared_options(registry: Registry, general: Collection[str]) -> list[tuple[
 
 def _rows(kind: Any) -> list[OptionRow]:
     options = getattr(kind, "Options", None)
-    return option_rows(options) if options else []
+    rows = option_rows(options) if options else []
+    return [row._replace(description=_TARGET_LIST.sub(": see [Targets](#targets)", row.description)) for row in rows]
 
 
 def checker_sections(registry: Registry, detailed: Iterable[str]) -> str:
