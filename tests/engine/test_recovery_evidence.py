@@ -18,7 +18,7 @@ from rashomon.harness.runs.run import run_quietly
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.systems.by_name import make_system
 from rashomon.node.protocol import Outcome
-from tests.support.broken_stores import Correct
+from tests.support.broken_stores import STAND_INS, Correct
 
 pytestmark = pytest.mark.slow
 
@@ -86,6 +86,41 @@ class SecondRefusesOldKeys(Correct):
         else:
             self.io.append({"key": request.operation["key"]})
             self.io.reply(request, Outcome.ok(self.shared.apply(request.operation)))
+
+
+class SecondRefusesNewKeys(SecondRefusesOldKeys):
+    """After its restart, n2 serves only the keys that it already had, as if replication had stopped."""
+
+    def on_request(self, request):
+        if self.old_keys and request.operation["key"] not in self.old_keys:
+            self.io.reply(request, Outcome.fail("status 404"))
+        else:
+            self.io.append({"key": request.operation["key"]})
+            self.io.reply(request, Outcome.ok(self.shared.apply(request.operation)))
+
+
+class RefusesOldLists(Restarted):
+    def refuses(self, operation):
+        return any(key == "0" for _, key, _ in operation["value"])
+
+
+class CannotCommit(Restarted):
+    def refuses(self, operation):
+        return operation["f"] == "poll" and any(self.machine.execute(operation).result.values())
+
+
+class PollsOnlyFromTheStart(Correct):
+    def on_request(self, request):
+        if request.operation["f"] == "poll" and any(request.operation["value"].values()):
+            self.io.reply(request, Outcome.ok({}))
+        else:
+            super().on_request(request)
+
+
+class DropsCommits(Correct):
+    def on_request(self, request):
+        self.machine.committed.clear()
+        super().on_request(request)
 
 
 class ForgetsTheFirstKey(Restarted):
@@ -173,9 +208,30 @@ def test_a_store_that_accepts_only_one_change_per_key_does_not_work_again(tmp_pa
     )
 
 
-def test_a_replica_that_refuses_only_its_old_keys_has_not_caught_up(tmp_path):
+@pytest.mark.parametrize(
+    ("store", "step"),
+    [
+        (CannotCommit, "poll of a new message"),
+        (PollsOnlyFromTheStart, "poll of a new message"),
+        (DropsCommits, "lookup of a committed offset"),
+    ],
+)
+def test_consumers_of_a_log_must_get_new_messages_and_committed_offsets(tmp_path, store, step):
+    result = run(tmp_path, store, workloads=STAND_INS["kafka"])
+    assert (result.verdict, result.unmet) == ("unknown", WORKS_AGAIN)
+    assert step in result.reason
+
+
+@pytest.mark.parametrize(("level", "has_final_reads"), [("strict-serializable", True), ("read-committed", False)])
+def test_maelstrom_transactions_get_final_reads_if_their_level_forbids_lost_writes(tmp_path, level, has_final_reads):
+    result = run(tmp_path, RefusesOldLists, workloads={"txn-list-append": {"consistency_models": [level]}})
+    assert (result.verdict != "valid") == has_final_reads
+
+
+@pytest.mark.parametrize("store", [SecondRefusesOldKeys, SecondRefusesNewKeys])
+def test_a_replica_that_refuses_only_some_keys_has_not_caught_up(tmp_path, store):
     faults = {"kill": {"target": "n2", "at_seconds": [2], "for_seconds": 0.2}}
-    result = run(tmp_path, SecondRefusesOldKeys, replicas=3, faults=faults)
+    result = run(tmp_path, store, replicas=3, faults=faults)
     assert (result.verdict, result.unmet) == ("unknown", CAUGHT_UP)
 
 

@@ -132,10 +132,6 @@ class Clients:
         """Return the keys with an acknowledged change."""
         return {key for client in self._clients for key in client.changed_keys}
 
-    def served(self) -> set[tuple[str, str]]:
-        """Return each key and replica with which an operation has succeeded."""
-        return {pair for client in self._clients for pair in client.served}
-
     def probe(self, timeout_seconds: float) -> dict[OperationKind, str]:
         """Test whether the system works again. Returns the error of each kind of operation that keeps failing."""
         probe = ProbeClient(self._context, self._clients, timeout_seconds)

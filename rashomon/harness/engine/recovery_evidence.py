@@ -5,7 +5,7 @@
   - Keys with an acknowledged change that the workload's final operations leave out are read too, and so are the
     replicas that they leave out. This may take up to half of `recovery_seconds`.
   - A key that could not be read is tried again until `recovery_seconds` end.
-  - So is a key that a replica has served before and now refuses, although it serves other reads.
+  - So is a key that one replica refuses, although that replica serves other reads.
   - The reads of a key are also repeated while only some replicas lack an acknowledged write.
 """
 
@@ -51,7 +51,6 @@ class VerifiedFinalReads(PatientFinalReads):
         super().__init__(*args)
         self._unhealed = unhealed
         self._changed = self._clients.changed_keys()
-        self._served_before = self._clients.served()
         self._operations: list[FinalOperation] = []
         self._diverted: list[FinalOperation] = []
         """The operations to which their own replica gave no healthy response."""
@@ -161,25 +160,26 @@ class VerifiedFinalReads(PatientFinalReads):
         return failed
 
     def _retry_refused(self) -> None:
-        """Ask again for the changed keys that a serving replica has stopped serving. Those that remain stay in `_refused`."""
+        """Ask again for the changed keys that a serving replica refuses. Those that remain stay in `_refused`."""
         refused = self._diverted
         while (refused := list(filter(self._is_refused, refused))) and self._stale_seconds < math.inf:
             if not (self._pause(RETRY_PAUSE_SECONDS) and self._seconds_left):
                 # Time may have run out before these reads were even sent, so test one of them on each replica.
-                self._refused = list(filter(self._keeps_failing, {final.replica: final for final in refused}.values()))
+                samples = {final.replica: final for final in refused}.values()
+                self._refused = [final for final in samples if self._keeps_failing(final) and self._is_refused(final)]
                 return
             refused = self._send(refused, self._seconds_left, only_once=True).diverted
 
     def _keeps_failing(self, final: FinalOperation) -> bool:
-        seconds = self._spec.clients.timeout_seconds
-        attempts = (self._send([final], seconds, only_once=True) for _ in range(_LAST_ATTEMPTS) if self._tick(0.0))
-        return all(reads.diverted for reads in attempts)
+        """Return whether the replica rejects the read every time. A read that times out may only be slow."""
+        failures = self._last_failures([final], self._spec.clients.timeout_seconds)
+        return bool(failures) and not OperationError.parse(failures[0].error or "").is_timeout
 
     def _is_refused(self, final: FinalOperation) -> bool:
         if final.replica not in self._serving or not self._workload.is_read(final.operation):
             return False
-        pairs = ((key, final.replica) for key in keys_of(final.operation) if key in self._changed and key in self._seen)
-        return any(pair in self._served_before and pair not in self._seen_on for pair in pairs)
+        keys = self._changed.intersection(keys_of(final.operation)) & self._seen
+        return any((key, final.replica) not in self._seen_on for key in keys)
 
     # ---- the data was seen again
 
@@ -298,8 +298,11 @@ class VerifiedFinalReads(PatientFinalReads):
     def _check_missing_updates(self) -> Event:
         if not self._missing and self._refused:
             operation, replica = self._refused[0]
-            problem = f"{replica} serves reads, but no longer those of {describe_keys(keys_of(operation))}"
-            return condition_event(CAUGHT_UP, f"{problem}, so it may have lost data: read its log, or {_LONGER_WAIT}")
+            return condition_event(
+                CAUGHT_UP,
+                f"{replica} serves reads, but not those of {describe_keys(keys_of(operation))}, so it may lack data: read "
+                "its log, or declare `converges: false` if each replica has only some of the keys",
+            )
         if not self._missing:
             return condition_event(CAUGHT_UP, None)
         seconds = self._spec.recovery_seconds

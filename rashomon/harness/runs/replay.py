@@ -337,13 +337,13 @@ def _compare_operations(comparison: Comparison, specs: Specs, histories: Histori
 def _planned_operations(spec: RunSpec, events: list[Event]) -> dict[tuple[int, int], Any]:
     """Map (process, sequence number) to the part of each operation that the seed determines.
 
-    Final reads are omitted, because they depend on which keys were used.
+    The probe and the final reads after healing are omitted, because they depend on which keys were used.
     """
     workload = make_workload(spec)
     planned: dict[tuple[int, int], Any] = {}
     numbers: Counter[int] = Counter()  # counted per client, so a new process continues its client's sequence
     for event in events:
-        if event.get("process") == HARNESS and event.get("value") == FINAL_READS:
+        if event.get("process") == HARNESS and event.get("value") in (WORK_OVER, FINAL_READS):
             break
         if event.get("type") == "invoke" and isinstance(process := event.get("process"), int):
             operation: Operation = {"f": event["f"], "key": event["key"], "value": event["value"]}

@@ -329,8 +329,6 @@ class ClientProcess(ABC):
         self.successful_kinds: set[OperationKind] = set()
         self.changed_keys: set[str] = set()
         """The keys on which the client has made an acknowledged change."""
-        self.served: set[tuple[str, str]] = set()
-        """Each key and replica with which an operation has succeeded."""
         self._number = 0
         """The number of operations that the client has sent, across all its process numbers."""
         self._lag = 0
@@ -387,7 +385,6 @@ class ClientProcess(ABC):
         if outcome.type == "ok":
             context.workload.observe(operation, outcome.result, self._memory)
             self.successful_kinds.update(kinds := self.kinds_of(operation))
-            self.served.update((key, result.replica) for key in keys_of(operation))
             if not kinds[0].is_read and outcome.result is not False:
                 self.changed_keys.update(written_keys(operation))
         elif outcome.type == "info":

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
-from itertools import cycle
+from itertools import count, cycle
 
 from rashomon.harness.workloads.client_process import ClientContext, ClientProcess, OperationKind, Task, Wait
 from rashomon.harness.workloads.final_readers import first_new_process, used_keys
@@ -16,6 +17,8 @@ _LEAP = 10_000
 _MAX_CANDIDATES = 200
 _ENOUGH_OPERATIONS = 60
 """After this many operations, the probe no longer waits for the workload to generate a rare kind of operation."""
+_QUICK_STEPS = 4
+"""This many operations of the workload's `round_trip` are sent without a pause, even if time is up."""
 _PAUSE_SECONDS = 0.1
 
 
@@ -44,6 +47,11 @@ class ProbeClient(ClientProcess):
         """The latest error of each kind of operation that was tried and has not succeeded again."""
 
     def run(self) -> Task[None]:
+        yield from self._test_each_kind()
+        if not self.errors:
+            yield from self._make_round_trip()
+
+    def _test_each_kind(self) -> Task[None]:
         sent, changes = 0, {kind for kind in self._untested if not kind.is_read}
         next_for_changes = None
         while self._untested and (self.errors or sent < _ENOUGH_OPERATIONS):
@@ -70,6 +78,22 @@ class ProbeClient(ClientProcess):
                     yield from self.perform(read)
         if changes and changes <= self._untested and not self.errors:
             self.errors[min(changes)] = "there was no time to try it"
+
+    def _make_round_trip(self) -> Task[None]:
+        steps = self.context.workload.round_trip(self.process, self._number)
+        error_by_purpose: dict[str, str] = {}
+        with suppress(StopIteration):
+            purpose, operation = next(steps)
+            for sent in count():
+                pause_seconds = max(self.selector.delay_seconds(), _PAUSE_SECONDS * (sent >= _QUICK_STEPS))
+                if (yield Wait(pause_seconds)) or (outcome := (yield from self.perform(operation))) is None:
+                    return
+                error_by_purpose[purpose] = outcome.error or "it returned nothing"
+                purpose, operation = steps.send(outcome)
+                if sent >= _QUICK_STEPS and self.context.now() > self._until:
+                    furthest, error = error_by_purpose.popitem()
+                    self.errors[OperationKind(furthest, True)] = error
+                    return
 
     def next_operation(self) -> Operation:
         workload = self.context.workload

@@ -20,7 +20,7 @@ All threads share one workload object, so a workload must keep mutable state onl
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Generator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache
@@ -35,6 +35,7 @@ from rashomon.harness.history.operations import TRANSACTION, HistoryOperation
 from rashomon.node.machine import Machine, Operation
 from rashomon.node.machines import MACHINES
 from rashomon.node.machines.transactions import Transactions
+from rashomon.node.protocol import Outcome
 from rashomon.node.registry import UnknownName
 
 Memory = dict[str, Any]
@@ -256,6 +257,14 @@ class Workload(ABC):
     def asks_any_replica(self, operation: Operation) -> bool:
         """Return whether the operation may be sent to any replica, even if clients normally use the leader."""
         return False
+
+    def round_trip(self, process: int, number: int) -> Generator[tuple[str, Operation], Outcome, None]:
+        """Yield operations until they show that the system works again after healing, if mere success does not show that.
+
+        Each operation comes with a name for its purpose, and its outcome is sent back. `number` and all later operation
+        numbers are unused.
+        """
+        yield from ()
 
     def final_operations(self, keys: Sequence[str], replicas: Sequence[str]) -> list[FinalOperation]:
         """Return the final reads, which are sent after all faults are healed and show which data the cluster has kept.

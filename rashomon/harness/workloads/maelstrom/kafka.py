@@ -11,7 +11,8 @@ assignments replaces the consumer, which then has no offsets of its own.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Generator, Mapping, Sequence
+from itertools import count
 from typing import Any
 
 from pydantic import Field
@@ -25,6 +26,7 @@ from rashomon.harness.workloads.eventual import EventualOptions, EventualWorkloa
 from rashomon.harness.workloads.pacing import client_of
 from rashomon.harness.workloads.workload import FinalOperation, Memory, WorkloadTraits
 from rashomon.node.machine import Operation
+from rashomon.node.protocol import Outcome
 
 _OPERATIONS_PER_ASSIGNMENT = 32
 _KEYS_PER_ASSIGNMENT = 3
@@ -100,6 +102,28 @@ class KafkaWorkload(EventualWorkload):
 
     def planned_part(self, operation: Operation) -> Any:
         return operation["f"], operation["value"] if operation["f"] == SEND else None
+
+    def round_trip(self, process: int, number: int) -> Generator[tuple[str, Operation], Outcome, None]:
+        """Send two messages to a new log, poll the second, and get its offset back as the committed offset.
+
+        Any single poll may return nothing, so a consumer that is stuck forever would otherwise go unnoticed.
+        """
+        messages = (self.unique_number(process, later) for later in count(number))
+        while True:
+            key = str(message := next(messages))
+            first = yield SEND, {"f": SEND, "key": key, "value": message}
+            second = yield SEND, {"f": SEND, "key": key, "value": next(messages)}
+            if first.type == second.type == "ok":
+                break
+        if type(offset := second.result) is not int:
+            return
+        while True:
+            polled = yield "poll of a new message", {"f": POLL, "key": "", "value": {key: offset}}
+            if polled.type == "ok" and key in highest_offsets(polled.result):
+                assigned = yield "lookup of a committed offset", {"f": ASSIGN, "key": "", "value": [key]}
+                committed = assigned.result.get(key) if isinstance(assigned.result, dict) else None
+                if type(committed) is int and committed >= offset:
+                    return
 
     def final_operations(self, keys: Sequence[str], replicas: Sequence[str]) -> list[FinalOperation]:
         limit = 2 * self.options.writes_per_key + 1  # leaves room for duplicates

@@ -1,8 +1,8 @@
 """The `txn-list-append` and `txn-rw-register` workloads, variants of `list-append` and `rw-register`.
 
-Keys and values are small integers. Every step is a read or a write with equal probability, so writes are often blind. There are
-no final reads, because these workloads promise only the isolation level that `consistency_models` names: a store that is merely
-read committed may lose writes.
+Keys and values are small integers. Every step is a read or a write with equal probability, so writes are often blind. By
+default, only strict serializability gets final reads, because these workloads promise only the isolation level that
+`consistency_models` names: a store that is merely read committed may lose writes.
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ import itertools
 from collections.abc import Mapping, Sequence
 from functools import cached_property
 from random import Random
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Self
 
-from pydantic import Field, field_validator
+from pydantic import Field, field_validator, model_validator
 
 from rashomon.harness.workloads.maelstrom.consistency_models import isolation_level
 from rashomon.harness.workloads.pacing import client_of
@@ -21,6 +21,7 @@ from rashomon.harness.workloads.transactions import TransactionOptions, Transact
 from rashomon.harness.workloads.workload import WorkloadTraits
 
 _MAX_TRANSACTION_NUMBER = 10**9
+_STRICT = "strict-serializable"
 
 
 class IntegerTransactionOptions(TransactionOptions):
@@ -50,10 +51,11 @@ class IntegerTransactionOptions(TransactionOptions):
         ge=0,
         le=10_000,
         description="The number of most recently used keys that are read on every replica after all faults are healed. Any "
-        "number above 0 also requires that no acknowledged write is lost, whatever the isolation level.",
+        "number above 0 also requires that no acknowledged write is lost, whatever the isolation level. The default is 200 "
+        "for `strict-serializable`.",
     )
     consistency_models: list[str] = Field(
-        default=["strict-serializable"],
+        default=[_STRICT],
         description="The isolation levels that the transactions must satisfy, such as `read-committed` or `serializable`. One "
         "of them must imply the others. If the system promises a level, that level is the default.",
     )
@@ -68,6 +70,12 @@ class IntegerTransactionOptions(TransactionOptions):
     def _can_be_checked(cls, models: list[str]) -> list[str]:
         isolation_level(models)
         return models
+
+    @model_validator(mode="after")
+    def _read_at_the_end_if_strict(self) -> Self:
+        if "final_keys" not in self.model_fields_set and isolation_level(self.consistency_models) == _STRICT:
+            object.__setattr__(self, "final_keys", TransactionOptions().final_keys)  # the model is frozen
+        return self
 
 
 class IntegerTransactions(TransactionWorkload):
