@@ -32,6 +32,7 @@ from rashomon.faults.cluster import (
 from rashomon.faults.lock_holders import LockHolders
 from rashomon.faults.parallel import in_parallel
 from rashomon.faults.program_clocks import program_clocks_of
+from rashomon.faults.services import targets_of
 
 Target = TypeVar("Target", bound=Hashable)
 State = TypeVar("State")
@@ -117,7 +118,7 @@ class FaultContext:
             self._clear_links,
             self.packets.close,
             self.disks.close,  # before restarting replicas, or a full disk would crash them again
-            lambda: self.replicas.close(self.cluster.replicas),
+            lambda: self.replicas.close(targets_of(self.cluster)),
             self.clocks.close,
             *self.last_steps,
             self.membership.close,
@@ -202,7 +203,7 @@ class ReplicaController:
     def __init__(self, cluster: Cluster, on_start: Callable[[str], None] = lambda replica: None) -> None:
         self._cluster = cluster
         self._on_start = on_start
-        self._locks = {replica: threading.Lock() for replica in cluster.replicas}
+        self._locks = {replica: threading.Lock() for replica in targets_of(cluster)}
 
     def apply(self, replicas: Collection[str], wanted: Callable[[str], ReplicaClaim]) -> None:
         """Bring each replica into its wanted state. Tries all replicas, and then raises `ClusterError` if any failed."""

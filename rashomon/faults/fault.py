@@ -30,6 +30,7 @@ from pydantic import BaseModel, ConfigDict
 from rashomon.faults.cluster import SPARE, Link
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS, ClusterKind
 from rashomon.faults.context import FaultContext
+from rashomon.faults.services import NO_SERVICES, ServiceMap
 from rashomon.faults.traits import FaultTraits
 
 
@@ -96,6 +97,8 @@ class RunContext:
     """A function that tests this machine, and returns why it cannot fail the writes of programs, or None."""
     erases_own_data: bool = False
     """Whether a replica has to be running in order to be wiped."""
+    services: ServiceMap = NO_SERVICES
+    """The services of a Compose project, each of which is a valid fault target."""
 
     @property
     def cluster_kind(self) -> ClusterKind:

@@ -16,9 +16,10 @@ from typing import Any, Literal
 
 from pydantic import Field, model_validator
 
-from rashomon.faults.cluster import CLIENT, Condition, Link, Mode, Ping, all_links
+from rashomon.faults.cluster import CLIENT, Condition, Link, Mode, Ping
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
+from rashomon.faults.link_ends import ONLY_CLIENT_LINKS, LinkEnds, ends_problem, links_between_ends
 from rashomon.faults.probing import (
     PING_BYTES,
     PING_TIMEOUT_SECONDS,
@@ -27,12 +28,18 @@ from rashomon.faults.probing import (
     expect_ok,
     measure_links,
 )
-from rashomon.faults.targets import TARGET_DESCRIPTION, ChosenTargets, TargetOptions, choose_targets, target_problem
+from rashomon.faults.services import NO_SERVICES, ServiceMap, every_link, services_of
+from rashomon.faults.targets import (
+    TARGET_DESCRIPTION,
+    ChosenTargets,
+    TargetOptions,
+    choose_targets,
+    named_containers,
+    target_problem,
+    with_roles,
+)
 from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
 
-ONLY_CLIENT_LINKS = (
-    "the replicas of {} were not started by Rashomon, so faults can only affect their links with clients"
-)
 MEASURABLE_SECONDS = 0.02
 """The shortest injected delay that can be verified. A busy machine can cause shorter delays by itself."""
 
@@ -46,11 +53,11 @@ EXPLORED_LINKS = ("replicas", "replicas", "both", "clients")
 """The values that `rashomon explore` tries for a fault's option `links`."""
 
 
-class LinkFaultOptions(TargetOptions):
+class LinkFaultOptions(LinkEnds, TargetOptions):
     links: Literal["replicas", "clients", "both"] = Field(
         default="replicas",
-        description="which of the target's links are affected: `replicas` (links to and from other replicas), "
-        "`clients` (links from clients), or `both`",
+        description="which of the target's links are affected: `replicas` (links to and from other replicas; if the "
+        "target is a Compose service, also those with other services), `clients` (links from clients), or `both`",
     )
 
 
@@ -61,14 +68,13 @@ class LinkFault(Fault):
     options: LinkFaultOptions
 
     def unsupported_reason(self, run: RunContext) -> str | None:
-        return links_problem(self.name, self.options, run) or target_problem(self.options.target, run)
+        return links_problem(self.name, self.options, run)
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
-        chosen = choose_targets(self.options.target, context.cluster, random, context.avoided_states)
-        links = links_of(chosen.replicas, context.cluster.replicas, self.options.links)
+        chosen, links, where = select_links(self.options, context, random)
         conditions = {link: self._condition(random) for link in links}
         context.links.claim(number, conditions)
-        description = self._severity() + describe_links(self.options, links, chosen)
+        description = self._severity() + where
         details = self._details(conditions)
         return Injection(self.name, number, chosen.replicas, description, links, chosen.roles, details)
 
@@ -280,19 +286,57 @@ class Reset(LinkFault):
 
 
 def links_problem(fault: str, options: LinkFaultOptions, run: RunContext) -> str | None:
-    """Return an error message if the options select links between replicas, but this run has none that faults can affect."""
+    """Return an error message if the options select no links that faults can affect in this run, and None otherwise."""
+    if options.has_ends:
+        return ends_problem(fault, options, run)
     if options.links != "clients" and run.is_attached:
         return f"{fault}: {ONLY_CLIENT_LINKS.format(run.system)}: add `links: clients`"
-    if options.links == "replicas" and len(run.replicas) < 2:
+    if containers := named_containers(options.target, run.services):
+        if not links_of(containers, run.replicas, options.links, run.services):
+            return f"{fault}: {missing_links(options.target, options.links == 'clients')}"
+    elif options.links == "replicas" and len(run.replicas) < 2:
+        if run.services.links:
+            return target_problem(options.target, run) or f"{fault}: {one_replica_advice(run)}, or use `links: clients`"
         return f"{fault} on links between replicas needs 2 replicas or more: use `links: clients`"
-    return None
+    return target_problem(options.target, run)
 
 
-def links_of(targets: Sequence[str], replicas: tuple[str, ...], selection: str) -> tuple[Link, ...]:
-    """Return the targets' links with other replicas, with clients, or both. `selection` is `replicas`, `clients` or
-    `both`.
+def missing_links(target: str, are_client_links: bool) -> str:
+    """Explain why the service that `target` names has none of the selected links."""
+    if are_client_links:
+        return f"clients do not connect to {target}: choose a service in `replicas` as the target"
+    return (
+        f"{target} has no links with other services, because of its `networks` or `network_mode`: choose another target"
+    )
+
+
+def one_replica_advice(run: RunContext) -> str:
+    """Advise on a fault between replicas in a Compose project that has one replica and further services."""
+    return f"there is only one replica: name a service, as in `target: {run.services.others[0]}`"
+
+
+def select_links(
+    options: LinkFaultOptions, context: FaultContext, rng: random.Random
+) -> tuple[ChosenTargets, tuple[Link, ...], str]:
+    """Choose the targets and links of one injection. The third result is a phrase such as `on 8 links of n2`."""
+    cluster = context.cluster
+    if options.has_ends:
+        links = links_between_ends(options, cluster, rng)
+        ends = [link.target if options.to or link.source == CLIENT else link.source for link in links]
+        return with_roles(cluster, ends), links, f"on {len(links)} link{'s' * (len(links) != 1)} {options.ends}"
+    chosen = choose_targets(options.target, cluster, rng, context.avoided_states)
+    services = services_of(cluster) if named_containers(options.target, services_of(cluster)) else NO_SERVICES
+    links = links_of(chosen.replicas, cluster.replicas, options.links, services)
+    return chosen, links, describe_links(options, links, chosen)
+
+
+def links_of(
+    targets: Sequence[str], replicas: tuple[str, ...], selection: str, services: ServiceMap = NO_SERVICES
+) -> tuple[Link, ...]:
+    """Return the targets' links with other replicas and `services`, with clients, or both. `selection` is `replicas`,
+    `clients` or `both`.
     """
-    links = [link for link in all_links(replicas) if link.source in targets or link.target in targets]
+    links = [link for link in every_link(replicas, services) if link.source in targets or link.target in targets]
     if selection == "both":
         return tuple(links)
     return tuple(link for link in links if (link.source == CLIENT) == (selection == "clients"))

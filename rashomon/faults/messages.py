@@ -18,9 +18,9 @@ from pydantic import Field
 from rashomon.faults.cluster import DeliveryStats, PacketFaults
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection, RunContext
-from rashomon.faults.links import EXPLORED_LINKS, LinkFaultOptions, describe_links, links_of, links_problem
+from rashomon.faults.links import EXPLORED_LINKS, LinkFaultOptions, links_problem, select_links
 from rashomon.faults.probing import Measurements
-from rashomon.faults.targets import TARGET_DESCRIPTION, choose_targets, target_problem
+from rashomon.faults.targets import TARGET_DESCRIPTION
 from rashomon.faults.traits import EXPLORED_TARGETS, FaultTraits
 
 MAX_MEASURED_LINKS = 4
@@ -74,16 +74,12 @@ class MessageFault(Fault):
                 f"{self.name}: only a simulated cluster can affect single messages, and this is a {run.cluster} cluster: "
                 f"use {'`cluster: simulated`, or ' * run.can_be_simulated}the fault {packet_fault}partition, latency or reset"
             )
-        return links_problem(self.name, self.options, run) or target_problem(self.options.target, run)
+        return links_problem(self.name, self.options, run)
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
-        chosen = choose_targets(self.options.target, context.cluster, random, context.avoided_states)
-        links = links_of(chosen.replicas, context.cluster.replicas, self.options.links)
+        chosen, links, where = select_links(self.options, context, random)
         context.packets.claim(number, dict.fromkeys(links, self._packet_faults()))
-        description = (
-            f"{self.options.share * 100:g}% of {self.noun} {self.effect}{self._severity()} "
-            f"{describe_links(self.options, links, chosen)}"
-        )
+        description = f"{self.options.share * 100:g}% of {self.noun} {self.effect}{self._severity()} {where}"
         return Injection(self.name, number, chosen.replicas, description, links, chosen.roles)
 
     def heal(self, context: FaultContext, injection: Injection) -> None:

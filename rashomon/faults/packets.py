@@ -11,7 +11,6 @@ from __future__ import annotations
 from rashomon.faults.fault import RunContext
 from rashomon.faults.links import links_problem
 from rashomon.faults.messages import Duplicate, MessageFault, MessageLoss, Reorder
-from rashomon.faults.targets import target_problem
 from rashomon.faults.traits import FaultTraits
 
 _MESSAGE_FAULTS = {fault.kind: fault.name for fault in (MessageLoss, Duplicate, Reorder)}
@@ -44,7 +43,7 @@ class PacketFault(MessageFault):
                 f"{self.name}: this fault needs network namespaces, which the replicas of {run.system} don't have here: "
                 "use the fault `latency` or `reset`, or run `rashomon doctor` to check whether this machine allows namespaces"
             )
-        return links_problem(self.name, self.options, run) or target_problem(self.options.target, run)
+        return links_problem(self.name, self.options, run)
 
 
 class PacketLoss(PacketFault, MessageLoss):

@@ -11,9 +11,11 @@ from pydantic import Field
 from rashomon.faults.cluster import CLIENT, Condition, Link, Mode
 from rashomon.faults.context import FaultContext
 from rashomon.faults.fault import Evidence, Fault, FaultOptions, Injection, RunContext
-from rashomon.faults.links import ONLY_CLIENT_LINKS
+from rashomon.faults.link_ends import ONLY_CLIENT_LINKS, LinkEnds, ends_problem, links_between_ends
+from rashomon.faults.links import links_of, missing_links, one_replica_advice
 from rashomon.faults.probing import expect_failure, expect_ok, measure_links
-from rashomon.faults.targets import TARGET_DESCRIPTION, choose_targets, target_problem, with_roles
+from rashomon.faults.services import services_of
+from rashomon.faults.targets import TARGET_DESCRIPTION, choose_targets, named_containers, target_problem, with_roles
 from rashomon.faults.traits import FaultTraits, MinorityState, TargetIsolation
 
 Shape = Literal["halves", "random-halves", "minority-third", "isolate", "bridge", "ring", "one-way", "clients"]
@@ -85,7 +87,7 @@ def _pairs_across(count: int) -> set[tuple[int, int]]:
     return {(visited[i], visited[i + 1]) for i in range(0, count - 1, 2)} | {(visited[-2], visited[-1])}
 
 
-class PartitionOptions(FaultOptions):
+class _ShapeOptions(FaultOptions):
     shape: Shape = Field(
         default="random-halves",
         description="the shape of the network partition: `halves` or `random-halves` (two sides whose sizes differ "
@@ -110,6 +112,10 @@ class PartitionOptions(FaultOptions):
         description="for the shapes `halves`, `random-halves`, `minority-third` and `isolate`, whether clients are also "
         "cut off from the smaller side (the first half if they are equal) or from the isolated replicas",
     )
+
+
+class PartitionOptions(LinkEnds, _ShapeOptions):
+    """The options that select the cut links: a shape, or the two ends of the links."""
 
 
 class Cut(NamedTuple):
@@ -221,6 +227,9 @@ class Partition(Fault):
     The shapes that split the cluster into two sides divide its current members. Each non-member, such as a spare
     replica, is put on a random side. `bridge` and `ring` leave non-members connected.
 
+    A Compose service as the `target` is isolated from all other containers, unless the shape is `one-way` or `clients`.
+    `from` and `to` cut only the connections that one side opens to the other.
+
     The fault is verified with pings, which must fail on the cut links and succeed on the other links.
     """
 
@@ -244,10 +253,20 @@ class Partition(Fault):
     )
 
     def unsupported_reason(self, run: RunContext) -> str | None:
-        shape, count = self.options.shape, len(run.members)
+        if self.options.has_ends:
+            return ends_problem(self.name, self.options, run)
+        shape, count, target = self.options.shape, len(run.members), self.options.target
+        if containers := named_containers(target, run.services):
+            if not links_of(containers, run.replicas, "clients" if shape == "clients" else "replicas", run.services):
+                return f"partition: {missing_links(target, shape == 'clients')}"
+            return target_problem(target, run)
+        if run.services.instances and (problem := target_problem(target, run)):
+            return problem
         min_replicas = _MIN_REPLICAS.get(shape, 2)
         if run.is_attached and shape != "clients":
             return f"partition {shape!r}: {ONLY_CLIENT_LINKS.format(run.system)}: use `shape: clients`"
+        if count == 1 < min_replicas and run.services.links:
+            return f"partition: {one_replica_advice(run)}, or use `shape: clients`"
         if count < min_replicas:
             return f"partition {shape!r} needs {min_replicas} replicas or more, but the cluster has {count}: use more replicas"
         if self.options.clients and shape not in _SHAPES_WITH_SIDES:
@@ -257,12 +276,19 @@ class Partition(Fault):
         return None
 
     def inject(self, context: FaultContext, number: int, random: random.Random) -> Injection:
-        cut = self._choose_cut(context, random)
+        label: str = self.options.shape
+        if self.options.has_ends:
+            between = links_between_ends(self.options, context.cluster, random)
+            label, cut = "links", Cut(set(between), [link.target for link in between], self.options.ends)
+        elif label != "clients" and named_containers(self.options.target, services_of(context.cluster)):
+            label, cut = label if label == "one-way" else "isolate", self._cut_off_service(context, random)
+        else:
+            cut = self._choose_cut(context, random)
         targets = with_roles(context.cluster, cut.targets)
         links = tuple(sorted(cut.links))
         context.links.claim(number, dict.fromkeys(links, Condition(Mode(self.options.block))))
         note = f" ({cut.note})" if cut.note else ""
-        description = f"{self.options.shape}: {cut.description}, {self.options.block}{note}"
+        description = f"{label}: {cut.description}, {self.options.block}{note}"
         return Injection(self.name, number, targets.replicas, description, links, targets.roles)
 
     def verify(self, context: FaultContext, injection: Injection) -> Evidence:
@@ -275,7 +301,8 @@ class Partition(Fault):
         if self.options.shape == "clients":
             other_links = {Link(CLIENT, replica) for replica in replicas} - set(injection.links)
         else:
-            other_links = links_between([[replica] for replica in replicas]) - set(injection.links)
+            between = links_between([[replica] for replica in replicas]) | set(services_of(context.cluster).links)
+            other_links = between - set(injection.links)
         others = measure_links(context, other_links, injection.number, lambda link: expect_ok(), faulty=False)
         evidence = cut.evidence("{} cut links let no ping through")
         if cut.effective is None or others.effective is None:
@@ -293,6 +320,16 @@ class Partition(Fault):
         measurements = measure_links(context, injection.links, injection.number, lambda link: expect_ok(), faulty=False)
         return measurements.evidence("{} links that were cut let pings through again")
 
+    def _cut_off_service(self, context: FaultContext, rng: random.Random) -> Cut:
+        cluster, is_one_way = context.cluster, self.options.shape == "one-way"
+        chosen = choose_targets(self.options.target, cluster, rng, context.avoided_states)
+        selection = "both" if self.options.clients and not is_one_way else "replicas"
+        links = set(links_of(chosen.replicas, cluster.replicas, selection, services_of(cluster)))
+        if is_one_way:
+            return self._one_way_cut(chosen.replicas, links)._replace(note=chosen.note)
+        rest = sorted({end for link in links for end in link} - {*chosen.replicas})
+        return Cut(links, chosen.replicas, " | ".join(filter(None, [*chosen.replicas, " ".join(rest)])), chosen.note)
+
     def _choose_cut(self, context: FaultContext, rng: random.Random) -> Cut:
         replicas, shape = context.cluster.replicas, self.options.shape
         members = context.cluster.members()
@@ -303,7 +340,8 @@ class Partition(Fault):
                 cut = {Link(CLIENT, replica) for replica in chosen.replicas}
                 return Cut(cut, chosen.replicas, f"cut off from {' '.join(chosen.replicas)}", chosen.note)
             if shape == "one-way":
-                return self._one_way_cut(chosen.replicas, replicas)._replace(note=chosen.note)
+                links = links_between([[replica] for replica in replicas])
+                return self._one_way_cut(chosen.replicas, links)._replace(note=chosen.note)
             alone = [[replica] for replica in chosen.replicas]
             rest = [replica for replica in replicas if replica not in chosen.replicas]
             return self._cut_between([*alone, rest], chosen.replicas, replicas)._replace(note=chosen.note)
@@ -331,8 +369,7 @@ class Partition(Fault):
             description += ", clients on the other side"
         return Cut(links, targets, description)
 
-    def _one_way_cut(self, targets: Sequence[str], replicas: Sequence[str]) -> Cut:
-        links = links_between([[replica] for replica in replicas])
+    def _one_way_cut(self, targets: Sequence[str], links: set[Link]) -> Cut:
         if self.options.direction == "outgoing":
             cut = {link for link in links if link.source in targets}
             return Cut(cut, targets, f"nothing from {' '.join(targets)}")

@@ -6,6 +6,7 @@
     owner                  a role in the system: one random replica that currently has the role
     all of broker          every replica of a part
     leader of group 2      a keyword or role, restricted to one part
+    db, service primary    a service of a Compose project: one random instance; `all of db` selects every instance
 
 For roles such as `leader`, the replicas are asked for their status when the fault is injected. If the membership can
 change, they are also asked for the members, because every keyword except `all` selects only members. All other choices
@@ -27,6 +28,7 @@ from pydantic import Field
 from rashomon.faults.cluster import SPARE, Cluster, term_sort_key
 from rashomon.faults.fault import FaultOptions, RunContext
 from rashomon.faults.parallel import in_parallel
+from rashomon.faults.services import NO_SERVICES, SERVICE_PREFIX, ServiceMap, services_of, targets_of
 
 TARGETS = {
     "one": "one replica, chosen at random among those that the fault can affect",
@@ -43,8 +45,8 @@ TARGETS = {
 
 TARGET_DESCRIPTION = (
     "the replicas that the fault affects: `one` (chosen at random), `minority`, `majority`, `all`, `leader` or "
-    "`primary`, `follower`, a replica's name such as `n2`, a role that the system reports, or the name of a "
-    "group or kind in the campaign's `replicas`, such as `spare`"
+    "`primary`, `follower`, a replica's name such as `n2`, a role that the system reports, a Compose service, or "
+    "the name of a group or kind in the campaign's `replicas`, such as `spare`"
 )
 
 _KEYWORDS_WITHOUT_ROLE = ("one", "minority", "majority", "all")
@@ -101,18 +103,23 @@ def target_problem(target: str, run: RunContext) -> str | None:
     """Return None if the target is valid in this run. Otherwise return a sentence that says why not, and what to use
     instead.
     """
-    replicas, parts = run.replicas, set(run.parts.values())
-    if target in replicas or target in parts:
+    replicas, parts, services = run.replicas, set(run.parts.values()), run.services
+    if target in replicas or target in parts or services.resolve(target):
         return None
     word, part = _split(target)
     roles = run.roles or ()  # a user's protocol may have set them to None
     words = known_keywords(run.leader_role, *roles)
-    if word not in words or (part and part not in parts):
+    instances = services.resolve(part or "")
+    if word not in words or (part and part not in parts and not instances):
+        if reason := services.unavailable.get((part or target).removeprefix(SERVICE_PREFIX)):
+            return f"target {target!r}: {reason}"
         names = replicas[0] if len(replicas) == 1 else f"{replicas[0]} to {replicas[-1]}"
         known = f"use one of {', '.join([*words, *sorted(parts)])} or the name of a replica"
-        hint = did_you_mean(target, [*words, *parts, *replicas]) or known
+        hint = did_you_mean(target, [*words, *parts, *replicas, *services.targets]) or known
+        if services.instances:
+            names += f"; the services are {', '.join(services.targets)}"
         return f"unknown target {target!r} (the replicas are {names}): {hint}"
-    members = [replica for replica in run.members if part in (None, run.parts.get(replica))]
+    members = instances or [replica for replica in run.members if part in (None, run.parts.get(replica))]
     if word == "minority" and all(len(group) < 3 for group in _by_part(members, run.parts).values()):
         return (
             f"target 'minority': with {len(members)} replicas, any failure leaves no majority: use 'one', or 3 "
@@ -121,8 +128,20 @@ def target_problem(target: str, run: RunContext) -> str | None:
     if word == "follower" and len(members) < 2:
         return "target 'follower': a single replica has no followers: use 'one', or 2 replicas or more"
     if word not in (*_KEYWORDS_WITHOUT_ROLE, *roles) and run.leader_role is None:
-        return f"target {target!r}: {run.system} has no leader: use 'one' or a replica's name"
+        advice = (
+            f"`{SERVICE_PREFIX}{target}` for the service"
+            if target in services.reserved
+            else "'one' or a replica's name"
+        )
+        return f"target {target!r}: {run.system} has no leader: use {advice}"
+    if word not in _KEYWORDS_WITHOUT_ROLE and instances and instances[0] not in replicas:
+        return f"target {target!r}: only replicas report their role: use {part!r}, or add it to `replicas`"
     return None
+
+
+def named_containers(target: str, services: ServiceMap) -> tuple[str, ...]:
+    """Return the containers of the service that a target such as `db` or `all of api` names. Empty for other targets."""
+    return services.resolve(target) or services.resolve(_split(target)[1] or "")
 
 
 def known_keywords(*roles: str | None) -> tuple[str, ...]:
@@ -130,13 +149,14 @@ def known_keywords(*roles: str | None) -> tuple[str, ...]:
     return tuple(dict.fromkeys([*TARGETS, *filter(None, roles)]))
 
 
-def names_role(target: str, replicas: Iterable[str], parts: Iterable[str]) -> bool:
+def names_role(target: str, replicas: Iterable[str], parts: Iterable[str], services: ServiceMap = NO_SERVICES) -> bool:
     """Return whether a target refers to a role, such as `leader`, `leader of group 2` or one of the system's own roles.
 
     Resolving a role requires the statuses that the replicas report. Any other target is a replica's name or is resolved
     at random.
     """
-    return target not in (*replicas, *parts) and _split(target)[0] not in _KEYWORDS_WITHOUT_ROLE
+    is_name = target in (*replicas, *parts) or services.resolve(target)
+    return not is_name and _split(target)[0] not in _KEYWORDS_WITHOUT_ROLE
 
 
 def _split(target: str) -> tuple[str, str | None]:
@@ -162,12 +182,19 @@ def choose_targets(target: str, cluster: Cluster, rng: random.Random, avoided: C
     """
     if target in cluster.replicas:
         return with_roles(cluster, [target])
+    services = services_of(cluster)
+    if instances := services.resolve(target):
+        chosen = _sample(cluster, [(instances, 1)], rng, avoided)
+        is_numbered = chosen.replicas[0] in cluster.replicas and not chosen.note
+        return replace(chosen, note=target.removeprefix(SERVICE_PREFIX)) if is_numbered else chosen
     parts = {replica: cluster.part(replica) for replica in cluster.replicas}
     if target in parts.values():
         return _sample(cluster, [([replica for replica in parts if parts[replica] == target], 1)], rng, avoided)
     word, part = _split(target)
     members = cluster.replicas if word == "all" else cluster.members()
-    if part is not None:
+    if part is not None and (instances := services.resolve(part)):
+        members = instances
+    elif part is not None:
         of_part = [replica for replica in cluster.replicas if parts[replica] == part]
         members = tuple(replica for replica in of_part if replica in members) or tuple(of_part)
     if word not in _KEYWORDS_WITHOUT_ROLE:
@@ -210,6 +237,8 @@ def has_replaced_target(description: str) -> bool:
 
 def candidates_of(target: str, cluster: Cluster, replicas: Sequence[str]) -> list[str]:
     """Return the subset of `replicas` that a single-replica target, such as `one` or `leader`, could currently refer to."""
+    if instances := services_of(cluster).resolve(target):
+        return [replica for replica in replicas if replica in instances]
     if names_role(target, cluster.replicas, map(cluster.part, replicas)):
         roles = _roles(_statuses(cluster, replicas))
         return [replica for replica in replicas if _has_role(roles.get(replica), _split(target)[0], cluster)]
@@ -249,7 +278,7 @@ def latest_members(statuses: Iterable[Status], leader_role: str | None) -> list[
 
 def with_roles(cluster: Cluster, replicas: Sequence[str]) -> ChosenTargets:
     """Return these replicas as `ChosenTargets`, with the roles that they currently report."""
-    chosen = tuple(replica for replica in cluster.replicas if replica in replicas)
+    chosen = tuple(replica for replica in targets_of(cluster) if replica in replicas)
     return ChosenTargets(chosen, _roles(_statuses(cluster, chosen)))
 
 

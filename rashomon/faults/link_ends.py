@@ -1,0 +1,106 @@
+"""The options `from` and `to`, which select a fault's links by their two ends instead of by one target."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
+
+from pydantic import Field, SerializerFunctionWrapHandler, create_model, model_serializer
+
+from rashomon.faults.cluster import CLIENT, Cluster, ClusterError, Link
+from rashomon.faults.fault import FaultOptions, RunContext
+from rashomon.faults.services import every_link, services_of
+from rashomon.faults.targets import choose_targets, named_containers, target_problem
+
+ONLY_CLIENT_LINKS = (
+    "the replicas of {} were not started by Rashomon, so faults can only affect their links with clients"
+)
+_FROM = (
+    "selects links by the side that connects: `client`, a Compose service (all its instances), or a target such as "
+    "`n1` or `leader`; with `from` or `to`, the other options that select links are ignored"
+)
+_TO = "selects links by the side that accepts connections: a Compose service (all its instances), or a target"
+
+if TYPE_CHECKING:
+
+    class _EndFields(FaultOptions):
+        to: str = ""
+
+else:  # `from` is a keyword, so a class body cannot declare it
+    _EndFields = create_model(
+        "_EndFields",
+        __base__=FaultOptions,
+        **{name: (str, Field(default="", description=text)) for name, text in (("from", _FROM), ("to", _TO))},
+    )
+
+
+class LinkEnds(_EndFields):
+    """The options `from` and `to`. An end that is left out matches every link."""
+
+    @property
+    def source(self) -> str:
+        """The value of the option `from`."""
+        return str(getattr(self, "from"))
+
+    @property
+    def has_ends(self) -> bool:
+        return bool(self.source or self.to)
+
+    @property
+    def ends(self) -> str:
+        """The given ends as a phrase, such as `from api to db`."""
+        return " ".join(f"{word} {end}" for word, end in (("from", self.source), ("to", self.to)) if end)
+
+    @model_serializer(mode="wrap")
+    def _without_missing_ends(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
+        return {name: value for name, value in serialize(self).items() if value or name not in ("from", "to")}
+
+
+def ends_problem(fault: str, options: LinkEnds, run: RunContext) -> str | None:
+    """Return an error message if `from` or `to` is unknown, or if no link has these ends. Otherwise return None."""
+    if options.to == CLIENT:
+        return f"{fault}: nothing connects to the clients, and a link includes its responses: use `from: client`"
+    if run.is_attached and options.source != CLIENT:
+        return f"{fault}: {ONLY_CLIENT_LINKS.format(run.system)}: use `from: client`"
+    for key, end in (("from", options.source), ("to", options.to)):
+        if end not in ("", CLIENT) and (problem := target_problem(end, run)):
+            return f"{fault}: `{key}`: {problem}"
+
+    def candidates(end: str) -> Sequence[str] | None:
+        if end in (CLIENT, *run.replicas):
+            return (end,)
+        return (named_containers(end, run.services) or run.replicas) if end else None
+
+    if _between(every_link(run.replicas, run.services), candidates(options.source), candidates(options.to)):
+        return None
+    if options.source == CLIENT:
+        advice = "clients connect only to the services in `replicas`"
+    else:
+        advice = "choose two different ends" + " that share a network in the compose file" * bool(
+            run.services.instances
+        )
+    return f"{fault}: there is no link {options.ends}: {advice}"
+
+
+def links_between_ends(options: LinkEnds, cluster: Cluster, rng: random.Random) -> tuple[Link, ...]:
+    """Return the links that `from` and `to` currently select. Raises `ClusterError` if there are none."""
+    services = services_of(cluster)
+
+    def choose(end: str) -> Sequence[str] | None:
+        if end == CLIENT:
+            return (end,)
+        return (services.resolve(end) or choose_targets(end, cluster, rng).replicas) if end else None
+
+    sources, targets = choose(options.source), choose(options.to)
+    if links := _between(every_link(cluster.replicas, services), sources, targets):
+        return links
+    raise ClusterError(f"there is no link {options.ends} at this moment, because both ends are the same replica")
+
+
+def _between(links: Sequence[Link], sources: Sequence[str] | None, targets: Sequence[str] | None) -> tuple[Link, ...]:
+    return tuple(
+        link
+        for link in links
+        if (sources is None or link.source in sources) and (targets is None or link.target in targets)
+    )
