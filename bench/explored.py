@@ -22,13 +22,15 @@ import subprocess
 import sys
 import time
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rashomon.harness.explore.coverage import Coverage, count_events
 from rashomon.harness.explore.selftest.cases import cases, focus_faults
 from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.simulator.run import simulate
-from rashomon.harness.spec.run import RunSpec
+
+if TYPE_CHECKING:  # older checkouts have it in another module
+    from rashomon.harness.spec.run import RunSpec
 
 try:
     from rashomon.harness.explore.coverage import count_configuration
