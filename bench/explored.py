@@ -22,23 +22,14 @@ import subprocess
 import sys
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
-from rashomon.harness.explore.coverage import Coverage, count_events
+from rashomon.harness.explore.coverage import Coverage, count_configuration, count_events
+from rashomon.harness.explore.generate.run import generate_run
 from rashomon.harness.explore.selftest.cases import cases, focus_faults
 from rashomon.harness.explore.simulate_and_check import check_run
 from rashomon.harness.simulator.run import simulate
-
-if TYPE_CHECKING:  # older checkouts have it in another module
-    from rashomon.harness.spec.run import RunSpec
-
-try:
-    from rashomon.harness.explore.coverage import count_configuration
-    from rashomon.harness.explore.generate.run import generate_run
-except ImportError:  # --against may name an older checkout
-    from rashomon.harness.explore.draw_run import draw_run as generate_run
-
-    from rashomon.harness.explore.coverage import count_circumstances as count_configuration
+from rashomon.harness.spec.run import RunSpec
 
 ROOT = Path(__file__).parent.parent
 GROUPS = {"correct protocols": ("correct",), "seeded bugs": ("bug", "harmless", "limit")}
@@ -104,7 +95,7 @@ class Checkout:
 
     def __init__(self, directory: Path) -> None:
         self._process = subprocess.Popen(
-            [sys.executable, __file__, "--serve"],
+            [sys.executable, directory / "bench" / "explored.py", "--serve"],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
