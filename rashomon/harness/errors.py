@@ -47,6 +47,21 @@ class OperationFailed(AssertionError):
     """Raised if a test needs an operation on a cluster to succeed, and the operation failed or has an unknown outcome."""
 
 
+def most_severe_exit_code(
+    *, failed: bool = False, violated: bool, interrupted: bool, missed: bool, undecided: bool
+) -> int:
+    """Return the exit code for the most severe outcome of a search or a campaign.
+
+    From most to least severe, the outcomes are: a failed run, an unexpected violation, an interrupt, an expected
+    violation that was missed, and an unknown verdict.
+    """
+    if failed:
+        return EXIT_RUN_FAILED
+    if violated or (missed and not interrupted):
+        return EXIT_VIOLATION
+    return EXIT_INTERRUPTED if interrupted else EXIT_UNKNOWN if undecided else EXIT_AS_EXPECTED
+
+
 def root_cause_message(error: BaseException) -> str:
     """Return the innermost cause of an error, such as `Connection refused`, without the layers that HTTP clients add."""
     while error.__cause__ or error.__context__:

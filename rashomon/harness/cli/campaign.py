@@ -25,7 +25,7 @@ from rashomon.harness.cli.ci_output import (
 from rashomon.harness.cli.json_output import JsonFields
 from rashomon.harness.cli.options import is_verbose
 from rashomon.harness.cli.story import has_few_scenarios
-from rashomon.harness.cli.terminal import abbreviate_case, console, plain_table
+from rashomon.harness.cli.terminal import abbreviate_case, console, plain_table, print_plain
 from rashomon.harness.errors import (
     RashomonError,
 )
@@ -217,7 +217,7 @@ def _write_overview(out: Console, runner: CampaignRunner) -> None:
     """Write the campaign's index page, which lists all its runs."""
     try:
         index = runner.write_overview()
-        out.print(f"\nAll runs of this campaign: {index}", markup=False, soft_wrap=True)
+        print_plain(out, f"\nAll runs of this campaign: {index}")
     except Exception as error:  # the verdicts do not depend on the index page
         out.print(f"\nThe list of all runs could not be written: {type(error).__name__}: {error}", markup=False)
-    out.print(f"In a browser: rashomon serve {runner.results}", markup=False, soft_wrap=True)
+    print_plain(out, f"In a browser: rashomon serve {runner.results}")

@@ -16,15 +16,9 @@ from rich.text import Text
 
 from rashomon.harness.campaign.expectation import Expectation
 from rashomon.harness.cli.options import is_verbose
-from rashomon.harness.cli.terminal import LiveDisplay, abbreviate_case, wraps_lines
+from rashomon.harness.cli.terminal import LiveDisplay, abbreviate_case, print_plain, wraps_lines
 from rashomon.harness.cli.verdict import print_verdict
-from rashomon.harness.errors import (
-    EXIT_AS_EXPECTED,
-    EXIT_INTERRUPTED,
-    EXIT_UNKNOWN,
-    EXIT_VIOLATION,
-    RashomonError,
-)
+from rashomon.harness.errors import RashomonError, most_severe_exit_code
 from rashomon.harness.fault_catalog import builtin_faults
 from rashomon.harness.report.narration.story import read_story
 from rashomon.harness.report.run_directory import read_run_directory
@@ -125,7 +119,7 @@ def print_title(out: Console, title: str, case: RunSpec) -> None:
 
 def print_failure(out: Console, error: RashomonError, directory: Path) -> None:
     out.print(f"  [bold red]failed[/]: {escape(str(error))}")
-    out.print(f"    recorded files: {directory}", markup=False, soft_wrap=True)
+    print_plain(out, f"    recorded files: {directory}")
 
 
 def _setting(case: RunSpec) -> str:
@@ -143,12 +137,12 @@ def exit_code(finished: Sequence[RunResult], interrupted: bool = False) -> int:
     final reads.
     """
     unexpected = [result for result in finished if not result.as_expected]
-    if interrupted:
-        violated = any(result.verdict == "violation" and result.expect != "violation" for result in unexpected)
-        return EXIT_VIOLATION if violated else EXIT_INTERRUPTED
-    if any(result.verdict != "unknown" for result in unexpected):
-        return EXIT_VIOLATION
-    return EXIT_UNKNOWN if unexpected else EXIT_AS_EXPECTED
+    return most_severe_exit_code(
+        violated=any(result.verdict == "violation" and result.expect != "violation" for result in unexpected),
+        interrupted=interrupted,
+        missed=any(result.verdict != "unknown" for result in unexpected),
+        undecided=bool(unexpected),
+    )
 
 
 class RunProgress:

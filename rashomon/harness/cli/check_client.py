@@ -18,7 +18,7 @@ from rashomon.harness.checkers.run.liveness import NO_PROGRESS
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.cli.case import print_failure, print_title, run_with_progress
 from rashomon.harness.cli.options import interruptible, is_verbose, results_option, verbose_option
-from rashomon.harness.cli.terminal import console, print_finding, print_indented
+from rashomon.harness.cli.terminal import console, print_finding, print_indented, print_plain
 from rashomon.harness.cli.verdict import print_advice, print_verdict
 from rashomon.harness.database_url import is_database_url
 from rashomon.harness.errors import (
@@ -101,9 +101,7 @@ class PrintedClientCheck(ClientCheck):
         title = f"the client of {escape(short_name(system))} failed its check"
         print_indented(self._out, f"[bold red]{title}[/]: {escape(problem)}", "  ")
         command = f"rashomon check-client {shlex.quote(system)}"
-        self._out.print(
-            f"  This is the result of an earlier check. To repeat it: {command}", markup=False, soft_wrap=True
-        )
+        print_plain(self._out, f"  This is the result of an earlier check. To repeat it: {command}")
 
     def check_new(self, cases: Sequence[RunSpec]) -> CheckedClients:
         checked = super().check_new(cases)
@@ -141,4 +139,4 @@ def _print_result(out: Console, result: RunResult, sentence: str | None) -> None
     for finding in findings[: 2 if is_verbose() else 1]:
         lines = split_finding(finding.checker, finding.anomaly, finding.sentence)
         print_finding(out, f"[red]{escape(lines.label)}[/]", lines, "    ", after=sentence)
-    out.print(f"    report: {result.report}", markup=False, soft_wrap=True)
+    print_plain(out, f"    report: {result.report}")

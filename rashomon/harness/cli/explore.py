@@ -21,9 +21,13 @@ from rich.text import Text
 from rashomon.harness.campaign.case_names import without_seed
 from rashomon.harness.campaign.load import Overrides, campaign_entries, load_campaign, names_external_system
 from rashomon.harness.checkers.text.finding_lines import describe_kind, split_finding
-from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.cli.ci_output import publish
-from rashomon.harness.cli.explore_summary import describe_regression_seeds, summarize_exploration
+from rashomon.harness.cli.explore_summary import (
+    CASE_COLUMNS,
+    case_cells,
+    describe_regression_seeds,
+    summarize_exploration,
+)
 from rashomon.harness.cli.json_output import JsonFields, json_option, json_output
 from rashomon.harness.cli.options import (
     MINUTES_UP_TO_A_WEEK,
@@ -37,7 +41,7 @@ from rashomon.harness.cli.options import (
     results_option,
     select_cases,
 )
-from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_finding, verdict_cell
+from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_finding, print_plain, verdict_cell
 from rashomon.harness.errors import BadInput, RunFailed
 from rashomon.harness.explore.coverage import Coverage
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, Exploration, ExplorationBudget
@@ -260,25 +264,22 @@ def explore_campaign(
             content = as_json(exploration, campaign, started)
             fields.update(content, directory=str(directory), resume_notes=list(notes))
     print_summary(out, exploration, write(directory, content))
-    summary = summarize_exploration(exploration, source, notes, failure)
-    publish(summary, failure.exit_code if failure else exit_code(exploration), directory, fields)
+    code = failure.exit_code if failure else exit_code(exploration)
+    publish(summarize_exploration(exploration, source, notes, failure), code, directory, fields)
     if failure is not None:
         raise failure
-    return exit_code(exploration)
+    return code
 
 
 def _print_plan(out: Console, exploration: Exploration, notes: Sequence[str]) -> None:
     budget, cases = exploration.budget, exploration.cases
-    limits = []
-    if budget.runs is not None:
-        limits.append(f"{budget.runs:,} runs of each")
-    if budget.minutes is not None:
-        limits.append(f"{budget.minutes:g} min")
+    limits = [f"{budget.runs:,} runs of each"] if budget.runs is not None else []
+    limits += [f"{budget.minutes:g} min"] if budget.minutes is not None else []
     size = f"{counted(len(cases), 'case')}, {' or '.join(limits)}, {counted(exploration.jobs, 'process', 'processes')}"
     out.print(f"[bold]explore {escape(cases[0].spec.campaign)}[/]  {size}")
     programs = [case.spec for case in cases if case.spec.cluster_kind.runs_programs]
     for note in (*dict.fromkeys(map(describe_program_search, programs)), *notes):
-        out.print(f"  {note}", markup=False, soft_wrap=True)
+        print_plain(out, f"  {note}")
     if is_python_slow():
         out.print(f"[yellow]{_SLOW_PYTHON}[/]", soft_wrap=True)
 
@@ -354,12 +355,12 @@ def _print_findings(out: Console, findings: Sequence[DistinctFinding]) -> None:
         if finding.problem:
             out.print(f"    [yellow]{escape(finding.problem)}[/]")
     if (directory := findings[0].directory) is not None:
-        out.print(f"    report: {Path(directory) / 'report.html'}", markup=False, soft_wrap=True)
+        print_plain(out, f"    report: {Path(directory) / 'report.html'}")
         if divergence := findings[0].divergence:
             out.print(f"    [yellow]not replayable[/]: {escape(divergence)}", soft_wrap=True)
             return
-        out.print(f"    repeat: {replay_command(directory)}", markup=False, soft_wrap=True)
-        out.print(f"    shrink: {shrink_command(directory)}", markup=False, soft_wrap=True)
+        print_plain(out, f"    repeat: {replay_command(directory)}")
+        print_plain(out, f"    shrink: {shrink_command(directory)}")
 
 
 def print_summary(out: Console, exploration: Exploration, saved: Path) -> None:
@@ -368,8 +369,7 @@ def print_summary(out: Console, exploration: Exploration, saved: Path) -> None:
     if exploration.interrupted:
         out.print("[yellow]Interrupted[/]: unfinished runs are not counted.")
     _print_verdicts(out, exploration.cases)
-    for sentence in describe_regression_seeds(exploration.cases):
-        out.print(sentence, markup=False, soft_wrap=True)
+    print_plain(out, *describe_regression_seeds(exploration.cases))
     coverage = _total(exploration.cases)
     _print_counts(out, "fault", *_faults(coverage))
     _print_counts(out, "operation", coverage.rows("operations"), _OUTCOMES)
@@ -381,17 +381,15 @@ def print_summary(out: Console, exploration: Exploration, saved: Path) -> None:
     _print_counts(out, "message", rows, list(_LABELS_BY_DELIVERY.values()))
     out.print()
     took = f"in {exploration.seconds:.0f} s on {counted(exploration.jobs, 'process', 'processes')}"
-    for line in (*describe_coverage(coverage)[-2:], f"{format_progress(exploration)}, {took}"):
-        out.print(line, markup=False, soft_wrap=not out.is_terminal)
+    lines = [*describe_coverage(coverage)[-2:], f"{format_progress(exploration)}, {took}"]
     protocol_cases = [case for case in exploration.cases if case.spec.cluster_kind.simulates_protocol]
-    for name in dict.fromkeys(case.spec.system.name for case in protocol_cases):
-        if fixed_options := describe_unrandomized_options(name):
-            out.print(fixed_options, markup=False, soft_wrap=not out.is_terminal)
+    remarks = [*map(describe_unrandomized_options, dict.fromkeys(case.spec.system.name for case in protocol_cases))]
     for case in protocol_cases:
         seeds = range(case.first_seed, min(case.next_seed, case.first_seed + _MAX_RESAMPLED_RUNS))
-        if contradictions := describe_contradictions(case.spec, seeds):
-            out.print(contradictions, markup=False, soft_wrap=not out.is_terminal)
-    out.print(f"Full statistics: {saved}", markup=False, soft_wrap=True)
+        remarks.append(describe_contradictions(case.spec, seeds))
+    for line in (*lines, *filter(None, remarks)):
+        out.print(line, markup=False, soft_wrap=not out.is_terminal)
+    print_plain(out, f"Full statistics: {saved}")
 
 
 def _faults(coverage: Coverage) -> tuple[dict[str, dict[str, int]], list[str]]:
@@ -408,15 +406,10 @@ def _faults(coverage: Coverage) -> tuple[dict[str, dict[str, int]], list[str]]:
 
 
 def _print_verdicts(out: Console, cases: Sequence[CaseResult]) -> None:
-    table = _table("case", "verdict", "runs", "with findings", "reason")
+    table = _table(*map(str.lower, CASE_COLUMNS))
     for case in cases:
-        table.add_row(
-            escape(case.spec.case),
-            verdict_cell(case.verdict, case.as_expected, str(case.expectation)),
-            f"{case.runs:,}",
-            f"{case.violations:,}",
-            escape(first_line(case.reason)),
-        )
+        name, _, *figures = map(escape, case_cells(case))
+        table.add_row(name, verdict_cell(case.verdict, case.as_expected, str(case.expectation)), *figures)
     out.print(table)
 
 

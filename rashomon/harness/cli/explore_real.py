@@ -25,16 +25,8 @@ from rashomon.harness.cli.check_client import check_new_clients
 from rashomon.harness.cli.ci_output import publish, publish_blocked, stored_proof, verdict_text
 from rashomon.harness.cli.json_output import JsonFields
 from rashomon.harness.cli.options import interruptible, select_cases
-from rashomon.harness.cli.terminal import VERDICT_STYLE, console, print_indented
-from rashomon.harness.errors import (
-    EXIT_AS_EXPECTED,
-    EXIT_INTERRUPTED,
-    EXIT_RUN_FAILED,
-    EXIT_UNKNOWN,
-    EXIT_VIOLATION,
-    BadInput,
-    RashomonError,
-)
+from rashomon.harness.cli.terminal import VERDICT_STYLE, console, print_indented, print_plain
+from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput, RashomonError, most_severe_exit_code
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass, measured_overhead
 from rashomon.harness.explore.real.resume import Resumption, find_resumption, new_state
@@ -42,6 +34,7 @@ from rashomon.harness.explore.real.saved import STATE, campaign_path, save_state
 from rashomon.harness.explore.real.search import RealFinding, RunOutcome, Search, SearchState, Trial
 from rashomon.harness.explore.real.subject import Subject, load_entry, subjects_of
 from rashomon.harness.explore.real.trigger_events import TriggerEventCounter
+from rashomon.harness.explore.saved_searches import describe_retried_seeds
 from rashomon.harness.files import locked
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 from rashomon.harness.runs.directories import campaign_directory, make_results_directory, make_run_directory
@@ -132,10 +125,8 @@ def _describe_start(resumption: Resumption) -> list[str]:
         notes.append(f"resuming after {counted(len(resumption.state.runs), 'run')}; use --seed to start a new search")
     elif notes and resumption.directory is None:
         notes.append("starting a new search; the files of earlier searches are kept")
-    if seeds := dict.fromkeys(str(trial.entry["seeds"]) for trial in resumption.regressions):
-        notes.append(
-            f"first trying the {'seed' if len(seeds) == 1 else 'seeds'} that failed before: {', '.join(seeds)}"
-        )
+    if resumption.regressions:
+        notes.append(describe_retried_seeds(trial.entry["seeds"] for trial in resumption.regressions))
     return notes
 
 
@@ -245,13 +236,11 @@ def _describe(trial: Trial) -> str:
 
 
 def _print_plan(out: Console, search: Search, budget: ExplorationBudget, notes: Sequence[str]) -> None:
-    state = search.state
     limits = [counted(budget.runs, "run")] if budget.runs is not None else []
     limits += [f"{budget.minutes:g} min"] if budget.minutes is not None else []
     name = search.plans[0].subject.cases[0].campaign
-    out.print(f"[bold]explore {escape(name)}[/]  real replicas, {' or '.join(limits)}, seed {state.seed}")
-    for note in notes:
-        out.print(f"  {note}", markup=False, soft_wrap=True)
+    out.print(f"[bold]explore {escape(name)}[/]  real replicas, {' or '.join(limits)}, seed {search.state.seed}")
+    print_plain(out, *(f"  {note}" for note in notes))
     for plan in search.plans:
         subject = plan.subject
         within = ", limited to the campaign's faults" if "faults" in subject.entry else ""
@@ -306,7 +295,7 @@ def _print_outcome(
         new = f"[bold red]finding {len(state.findings)}[/]: {escape(', '.join(outcome.anomalies))}"
         out.print(f"    {new if finding else 'same as an earlier finding'}")
     if outcome.verdict != "valid" and trial.purpose not in ("repetition", "reduction"):
-        out.print(f"    run: {outcome.folder}", markup=False, soft_wrap=True)
+        print_plain(out, f"    run: {outcome.folder}")
 
 
 def _print_summary(out: Console, search: Search, directory: Path, campaign: Path, remarks: Sequence[str]) -> None:
@@ -321,8 +310,8 @@ def _print_summary(out: Console, search: Search, directory: Path, campaign: Path
         parts += [] if finding.is_reduced else ["the next invocation will continue to reduce it"]
         out.print(f"  {'; '.join(parts)}", markup=False)
         if (report := Path(finding.folder) / "report.html").exists():
-            out.print(f"  report: {report}", markup=False, soft_wrap=True)
-        out.print(f"  repeat: {_repeat_command(search, number, directory, campaign)}", markup=False, soft_wrap=True)
+            print_plain(out, f"  report: {report}")
+        print_plain(out, f"  repeat: {_repeat_command(search, number, directory, campaign)}")
     verdicts = Counter(run.verdict for run in state.runs)
     found = counted(len(state.findings), "distinct finding") if state.findings else "No finding"
     counts = ", ".join(f"{count} {verdict}" for verdict, count in verdicts.most_common())
@@ -344,7 +333,7 @@ def _print_summary(out: Console, search: Search, directory: Path, campaign: Path
         out.print(
             f"The search found {kinds} of log lines and file changes, and used {tried} of them to trigger faults."
         )
-    out.print(f"The next invocation resumes from {directory / STATE}", markup=False, soft_wrap=True)
+    print_plain(out, f"The next invocation resumes from {directory / STATE}")
 
 
 def _repeat_command(search: Search, number: int, directory: Path, campaign: Path) -> str:
@@ -399,11 +388,11 @@ def _exit_code(search: Search, is_interrupted: bool) -> int:
     expectations = dict(enumerate(Expectation.from_spec(plan.subject.cases[0]) for plan in search.plans))
     expected = {number for number, expectation in expectations.items() if expectation.verdict == "violation"}
     found = {finding.subject for finding in search.state.findings}
-    if found - expected or any(expectations[number].unexpected(search.state.anomalies(number)) for number in found):
-        return EXIT_VIOLATION
-    if is_interrupted:
-        return EXIT_INTERRUPTED
-    if _undecided(search):
-        return EXIT_UNKNOWN
+    unexpected = any(expectations[number].unexpected(search.state.anomalies(number)) for number in found)
     met = {number for number in found if expectations[number].is_met("violation", search.state.anomalies(number))}
-    return EXIT_VIOLATION if expected - met else EXIT_AS_EXPECTED
+    return most_severe_exit_code(
+        violated=bool(found - expected) or unexpected,
+        interrupted=is_interrupted,
+        missed=bool(expected - met) and not _undecided(search),
+        undecided=bool(_undecided(search)),
+    )

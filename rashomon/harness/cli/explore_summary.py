@@ -14,6 +14,7 @@ from rashomon.harness.explore.exploration import CaseResult, Exploration
 from rashomon.harness.explore.save import shrink_command
 from rashomon.harness.report.job_summary import JobSummary, SummaryRow, SummarySection
 
+CASE_COLUMNS = ("Case", "Verdict", "Runs", "With findings", "Reason")
 _REGRESSION_PHRASES = {
     "violation": "still failing",
     "failed": "ended with an error",
@@ -34,20 +35,23 @@ def describe_regression_seeds(cases: Sequence[CaseResult]) -> Iterator[str]:
             yield f"Seeds that failed before in {case.spec.case}: {'; '.join(parts)}."
 
 
+def case_cells(case: CaseResult) -> tuple[str, ...]:
+    """Return the row of a case, in the table of the terminal and in that of the summary."""
+    verdict = verdict_text(case.verdict, case.as_expected, str(case.expectation))
+    return case.spec.case, verdict, f"{case.runs:,}", f"{case.violations:,}", first_line(case.reason)
+
+
 def summarize_exploration(
     exploration: Exploration, source: Path, notes: Sequence[str], failure: RunFailed | None
 ) -> JobSummary:
     """Summarize the exploration of the campaign file `source`. `failure` is the error that ended it early, if any."""
     cases = exploration.cases
-    columns = ("Case", "Verdict", "Runs", "With findings", "Reason")
-    summary = JobSummary(f"rashomon explore {cases[0].spec.campaign}", columns)
+    summary = JobSummary(f"rashomon explore {cases[0].spec.campaign}", CASE_COLUMNS)
     summary.notes = [*notes, *describe_regression_seeds(cases)]
     if failure is not None:
         summary.sections.append(SummarySection("The exploration failed", str(failure).splitlines()))
     for case in cases:
-        verdict = verdict_text(case.verdict, case.as_expected, str(case.expectation))
-        cells = (case.spec.case, verdict, f"{case.runs:,}", f"{case.violations:,}", first_line(case.reason))
-        summary.rows.append(SummaryRow(cells, case.as_expected))
+        summary.rows.append(SummaryRow(case_cells(case), case.as_expected))
         summary.sections += _sections(case, source)
     return summary
 

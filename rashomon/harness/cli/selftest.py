@@ -34,7 +34,7 @@ from rashomon.harness.cli.options import (
     results_option,
     systems_option,
 )
-from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_finding
+from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_finding, print_plain
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, ExplorationBudget
 from rashomon.harness.explore.save import SAVE_SECONDS, at_most_every, replay_command, save_run, shrink_command
@@ -256,8 +256,8 @@ def _print_finding(out: Console, case: Case, result: CaseResult, finding: Distin
         label = f"[bold red]{FALSE_ALARM}[/] {title}, seed {finding.seed}: {escape(lines.qualified_label)}"
         print_finding(out, label, lines, "  ")
         if finding.directory is not None:
-            out.print(f"    repeat: {replay_command(finding.directory)}", markup=False, soft_wrap=True)
-            out.print(f"    shrink: {shrink_command(finding.directory)}", markup=False, soft_wrap=True)
+            print_plain(out, f"    repeat: {replay_command(finding.directory)}")
+            print_plain(out, f"    shrink: {shrink_command(finding.directory)}")
     if finding.problem:
         out.print(f"    [yellow]{escape(finding.problem)}[/]")
 
@@ -267,7 +267,7 @@ def _publish(summary: SelftestSummary, directory: Path) -> None:
     out = console(TABLE_COLUMNS)
     data, page = write(directory, summary)
     _print_tables(out, summary)
-    out.print(f"The table is saved as {page} and {data}", markup=False, soft_wrap=True)
+    print_plain(out, f"The table is saved as {page} and {data}")
 
 
 def _print_tables(out: Console, summary: SelftestSummary) -> None:
@@ -290,4 +290,4 @@ def _print_tables(out: Console, summary: SelftestSummary) -> None:
     out.print()
     if summary.interrupted:
         out.print("[yellow]Interrupted[/]: the table is incomplete.")
-    out.print(f"{summarize(summary.rows)} in {summary.seconds:.0f} s", markup=False, soft_wrap=True)
+    print_plain(out, f"{summarize(summary.rows)} in {summary.seconds:.0f} s")

@@ -31,7 +31,7 @@ from rashomon.harness.cli.options import (
     trust_option,
 )
 from rashomon.harness.cli.story import print_explanation
-from rashomon.harness.cli.terminal import LiveDisplay, console, print_finding
+from rashomon.harness.cli.terminal import LiveDisplay, console, print_finding, print_plain
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_INTERRUPTED, BadInput
 from rashomon.harness.explore.executor import RemoteExecutor
 from rashomon.harness.explore.save import from_recording
@@ -108,27 +108,10 @@ def shrink_command(
     with json_output("shrink", print_json) as fields:
         check_replayable(run_directory, trust)
         with interruptible() as interrupt, executor_and_jobs(executor, None) as (workers, jobs):
-            sys.exit(shrink_run(run_directory, kind, time_limit, replicas, results, interrupt, workers, jobs, fields))
-
-
-def shrink_run(
-    directory: Path,
-    wanted: str | None,
-    limit_seconds: float,
-    min_replicas: int,
-    results: Path,
-    interrupt: threading.Event,
-    executor: RemoteExecutor | None = None,
-    searches: int = 1,
-    fields: JsonFields | None = None,
-) -> int:
-    """Call `shrink_and_print`, publish its result for `--json` and CI, and return the exit code."""
-    shrunk, result = shrink_and_print(
-        directory, wanted, limit_seconds, min_replicas, results, interrupt, executor, searches
-    )
-    code = EXIT_INTERRUPTED if interrupt.is_set() else EXIT_AS_EXPECTED
-    _publish(shrunk, result, directory, code, {} if fields is None else fields)
-    return code
+            shrunk = shrink_and_print(run_directory, kind, time_limit, replicas, results, interrupt, workers, jobs)
+            code = EXIT_INTERRUPTED if interrupt.is_set() else EXIT_AS_EXPECTED
+            _publish(*shrunk, run_directory, code, fields)
+            sys.exit(code)
 
 
 def shrink_and_print(
@@ -339,9 +322,7 @@ def _save(shrunk: ShrinkResult, results: Path) -> RunResult:
 def _print_explanation(out: Console, shrunk: ShrinkResult, result: RunResult) -> None:
     directory = result.directory
     out.print()
-    for line in narrate_shrunk_run(shrunk):
-        out.print(str(line), markup=False, highlight=False, soft_wrap=True)
-    out.print()
+    print_plain(out, *map(str, narrate_shrunk_run(shrunk)), "")
     finding = split_finding(*shrunk.finding.kind, shrunk.finding.sentence)
     print_finding(out, f"[bold red]{escape(finding.qualified_label)}[/]", finding)
     for saved in result.findings:
@@ -352,8 +333,6 @@ def _print_explanation(out: Console, shrunk: ShrinkResult, result: RunResult) ->
     repeat = (
         f"Not replayable: {result.divergence}" if result.divergence else f"Repeat exactly:    rashomon replay {path}"
     )
-    lines = [f"\nReport: {directory / 'report.html'}", repeat]
+    print_plain(out, f"\nReport: {directory / 'report.html'}", repeat)
     if shrunk.spec.cluster_kind.simulates_protocol:
-        lines.append(f"On real replicas:  rashomon replay {path} --cluster local --times 5")
-    for text in lines:
-        out.print(text, markup=False, soft_wrap=True)
+        print_plain(out, f"On real replicas:  rashomon replay {path} --cluster local --times 5")

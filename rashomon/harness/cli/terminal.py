@@ -190,6 +190,12 @@ def print_finding(out: Console, label: str, finding: FindingLines, indent: str =
         print_indented(out, f"{indent}  {escape(detail)}", f"{indent}    ")
 
 
+def print_plain(out: Console, *lines: str) -> None:
+    """Print lines without markup and without wrapping, so that the paths and commands in them can be copied."""
+    for line in lines:
+        out.print(line, markup=False, soft_wrap=True)
+
+
 def print_indented(out: Console, markup: str, indent: str) -> None:
     """Print Rich markup with a hanging indent: every line except the first starts with `indent`."""
     width = max(1, out.width - len(indent))

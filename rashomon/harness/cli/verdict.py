@@ -18,7 +18,7 @@ from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.cli.story import print_explanation, print_point, print_story
-from rashomon.harness.cli.terminal import VERDICT_STYLE, print_finding, print_indented, without_asides
+from rashomon.harness.cli.terminal import VERDICT_STYLE, print_finding, print_indented, print_plain, without_asides
 from rashomon.harness.history.faults import Proof, RecordedInjection
 from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
@@ -67,15 +67,15 @@ def print_verdict(
     if story and whole_story:
         print_story(out, story)
     if result.report.exists():  # if there is no report, a note explains why
-        out.print(f"    report: {result.report}", markup=False, soft_wrap=True)
+        print_plain(out, f"    report: {result.report}")
     if result.divergence:
         _print_line(out, f"not replayable: {result.divergence}", "yellow")
     elif result.findings and verbose:
         if result.replayable:
             out.print("    replayable: a second run printed the same bytes at the same virtual times")
-        out.print(f"    repeat: rashomon replay {shlex.quote(str(result.directory))}", markup=False, soft_wrap=True)
+        print_plain(out, f"    repeat: rashomon replay {shlex.quote(str(result.directory))}")
         if command := shrink_command(result):
-            out.print(f"    shrink: {command}", markup=False, soft_wrap=True)
+            print_plain(out, f"    shrink: {command}")
 
 
 def _print_line(out: Console, text: str | None, style: str = "none", brief: bool = False) -> None:

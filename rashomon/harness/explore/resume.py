@@ -17,6 +17,7 @@ from rashomon.harness.explore.saved_searches import (
     SETTINGS,
     Digests,
     describe_changes,
+    describe_retried_seeds,
     digest_classes,
     digest_settings,
     read_searches,
@@ -78,10 +79,7 @@ def _start_of(case: RunSpec, earlier: Sequence[_SavedCase]) -> tuple[CaseStart, 
     failed = tuple(dict.fromkeys(seed for saved in earlier for seed in saved.seeds_to_retry))[:MAX_REGRESSION_SEEDS]
     first_seed = max([case.seed, *(saved.next_seed for saved in earlier if saved.digests == digests)])
     known = [saved.digests for saved in earlier if saved.digests is not None]
-    phrases = []
-    if failed:
-        seeds = "the seed" if len(failed) == 1 else "the seeds"
-        phrases.append(f"first trying {seeds} that failed before: {', '.join(map(str, failed))}")
+    phrases = [describe_retried_seeds(failed)] if failed else []
     if first_seed > case.seed:
         phrases.append(f"resuming at seed {first_seed}; use --seed to choose the seeds yourself")
     elif known and digests not in known:

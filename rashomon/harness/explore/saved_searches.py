@@ -1,4 +1,4 @@
-"""Reads the searches that earlier invocations saved, and recognizes a search by the content of its files.
+"""Writes and reads the files of searches, and recognizes a search by the content of its files.
 
 Simulated explorations and searches on real replicas both use this module.
 """
@@ -13,6 +13,8 @@ from typing import Any, TypeVar
 
 from pydantic import BaseModel, ValidationError
 
+from rashomon.harness.errors import RunFailed
+from rashomon.harness.files import write_atomically
 from rashomon.harness.sources import source_of
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.text import join_names
@@ -22,6 +24,16 @@ Digests = dict[str, str]
 SETTINGS = "the campaign"
 
 _State = TypeVar("_State", bound=BaseModel)
+
+
+def write_search_file(path: Path, text: str) -> Path:
+    """Write a file in the directory of a search, and return its path. Raises `RunFailed` if that fails."""
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        return write_atomically(path, text)
+    except OSError as error:
+        advice = "free some space, or choose another directory with --results"
+        raise RunFailed(f"cannot write {path} ({error.strerror}): {advice}") from error
 
 
 def read_searches(campaign: Path, name: str, model: type[_State]) -> tuple[list[tuple[Path, _State]], list[str]]:
@@ -78,6 +90,11 @@ def digest_classes(cases: Iterable[RunSpec]) -> Digests:
             module = name.partition(":")[0].replace(".", "/")
             digests[f"{module}/__init__.py" if found[0].stem == "__init__" else f"{module}.py"] = digest_file(found[0])
     return digests
+
+
+def describe_retried_seeds(seeds: Iterable[int]) -> str:
+    names = dict.fromkeys(map(str, seeds))
+    return f"first trying the {'seed' if len(names) == 1 else 'seeds'} that failed before: {', '.join(names)}"
 
 
 def describe_changes(saved: Mapping[str, str], current: Mapping[str, str]) -> str:

@@ -31,37 +31,26 @@ from typing import Any
 
 from rashomon.harness.checkers.result import worst
 from rashomon.harness.errors import (
-    EXIT_AS_EXPECTED,
-    EXIT_INTERRUPTED,
-    EXIT_RUN_FAILED,
-    EXIT_UNKNOWN,
-    EXIT_VIOLATION,
-    RunFailed,
+    most_severe_exit_code,
 )
 from rashomon.harness.explore.exploration import CaseResult, DistinctFinding, Exploration
 from rashomon.harness.explore.save import replay_command, shrink_command
-from rashomon.harness.files import write_atomically
+from rashomon.harness.explore.saved_searches import write_search_file
 
 FORMAT = 1
 
 
 def exit_code(exploration: Exploration) -> int:
-    """Return the exit code for the most severe outcome of an exploration.
-
-    From most to least severe, the outcomes are: a failed run, an unexpected violation, an interrupt, a missing expected
-    violation, and an unknown verdict.
-    """
+    """Return the exit code for the most severe outcome of an exploration."""
     cases = exploration.cases
-    if any(case.failed_total or any(finding.problem for finding in case.findings.values()) for case in cases):
-        return EXIT_RUN_FAILED
     unexpected = [case for case in cases if not case.as_expected]
-    if any(case.verdict == "violation" and case.expectation.is_decided_by(case.anomalies) for case in unexpected):
-        return EXIT_VIOLATION
-    if exploration.interrupted:
-        return EXIT_INTERRUPTED
-    if any(case.verdict != "unknown" for case in unexpected):
-        return EXIT_VIOLATION
-    return EXIT_UNKNOWN if unexpected else EXIT_AS_EXPECTED
+    return most_severe_exit_code(
+        failed=any(case.failed_total or any(finding.problem for finding in case.findings.values()) for case in cases),
+        violated=any(case.findings and case.expectation.is_decided_by(case.anomalies) for case in unexpected),
+        interrupted=exploration.interrupted,
+        missed=any(case.verdict != "unknown" for case in unexpected),
+        undecided=bool(unexpected),
+    )
 
 
 def as_json(exploration: Exploration, campaign: str, started: datetime) -> dict[str, Any]:
@@ -134,11 +123,4 @@ def _seeds_as_json(seeds: Sequence[tuple[int, str]]) -> list[dict[str, Any]]:
 
 def write(directory: Path, summary: dict[str, Any]) -> Path:
     """Write `explore.json` and return its path. Raises `RunFailed` if that fails."""
-    path = directory / "explore.json"
-    try:
-        directory.mkdir(parents=True, exist_ok=True)
-        return write_atomically(path, json.dumps(summary, indent=1, ensure_ascii=False) + "\n")
-    except OSError as error:
-        raise RunFailed(
-            f"cannot write {path} ({error.strerror}): free some space, or choose another directory"
-        ) from error
+    return write_search_file(directory / "explore.json", json.dumps(summary, indent=1, ensure_ascii=False) + "\n")

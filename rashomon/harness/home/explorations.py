@@ -21,6 +21,7 @@ from rashomon.harness.files import is_locked
 from rashomon.harness.home.entry import ExploredCase, ResultEntry, start_time
 from rashomon.harness.report.parse_results import VERDICTS
 from rashomon.harness.report.text import as_dictionaries, as_integer, as_number, format_seconds, plain_text
+from rashomon.harness.text import counted, list_first
 
 _INTERRUPTED = "it was stopped before its end"
 
@@ -39,20 +40,16 @@ def _read_simulated(file: Path, path: str) -> ResultEntry:
     if not isinstance(stored, dict) or not (stored_cases := as_dictionaries(stored.get("cases"))):
         raise ValueError("the exploration has no cases")
     cases = tuple(map(_simulated_case, stored_cases))
-    has_failed = any(case.status == "failed" for case in cases)
     entry = ResultEntry(
         path=path,
         started=start_time(file.parent, stored.get("started")),
-        status="failed" if has_failed else _verdict(stored.get("verdict")),
+        status=_verdict(stored.get("verdict")),
         headline=_headline(cases, as_integer(stored.get("runs")) or 0),
-        kind="exploration",
-        as_expected=all(case.as_expected for case in cases),
         note=_INTERRUPTED if stored.get("interrupted") is True else "",
         cluster="simulated",
         seed=f"from {as_integer(stored_cases[0].get('first_seed')) or 0}",
-        figures=f"took {format_seconds(as_number(stored.get('seconds')))}",
     )
-    return _with_cases(entry, cases)
+    return _with_cases(entry, cases, as_number(stored.get("seconds")))
 
 
 def _simulated_case(case: Mapping[str, Any]) -> ExploredCase:
@@ -78,19 +75,9 @@ def _simulated_case(case: Mapping[str, Any]) -> ExploredCase:
 def _read_real(file: Path, path: str) -> ResultEntry:
     state = SearchState.model_validate_json(file.read_bytes())
     cases = tuple(_real_case(state, subject) for subject in sorted({run.subject for run in state.runs}))
-    has_failed = any(case.status == "failed" for case in cases)
-    entry = ResultEntry(
-        path=path,
-        started=start_time(file.parent),
-        status="failed" if has_failed else worst(_verdict(case.status) for case in cases) if cases else "unknown",
-        headline=_headline(cases, len(state.runs)),
-        kind="exploration",
-        as_expected=bool(cases) and all(case.as_expected for case in cases),
-        cluster="real replicas",
-        seed=str(state.seed),
-        figures=f"took {format_seconds(state.seconds)}",
-    )
-    return _with_cases(entry, cases)
+    verdict = worst(_verdict(case.status) for case in cases) if cases else "unknown"
+    entry = ResultEntry(path, start_time(file.parent), verdict, _headline(cases, len(state.runs)))
+    return _with_cases(replace(entry, cluster="real replicas", seed=str(state.seed)), cases, state.seconds)
 
 
 def _real_case(state: SearchState, subject: int) -> ExploredCase:
@@ -148,9 +135,14 @@ EXPLORATION_FILES: Mapping[str, Callable[[Path, str], ResultEntry]] = {
 """The reader for each file that marks a directory as an exploration."""
 
 
-def _with_cases(entry: ResultEntry, cases: tuple[ExploredCase, ...]) -> ResultEntry:
+def _with_cases(entry: ResultEntry, cases: tuple[ExploredCase, ...], seconds: float | None) -> ResultEntry:
+    """Add the fields that all searches derive from their cases."""
     return replace(
         entry,
+        kind="exploration",
+        status="failed" if any(case.status == "failed" for case in cases) else entry.status,
+        as_expected=bool(cases) and all(case.as_expected for case in cases),
+        figures=f"took {format_seconds(seconds)}",
         cases=cases,
         case=f"exploration of {'; '.join(case.case for case in cases)}",
         system=_list(_system(case.case) for case in cases),
@@ -161,12 +153,11 @@ def _with_cases(entry: ResultEntry, cases: tuple[ExploredCase, ...]) -> ResultEn
 
 def _headline(cases: Iterable[ExploredCase], runs: int) -> str:
     found = _list(name for case in cases for name in case.anomalies)
-    return f"Explored {runs:,} run{'' if runs == 1 else 's'}: {f'found {found}' if found else 'no finding'}"
+    return f"Explored {counted(runs, 'run')}: {f'found {found}' if found else 'no finding'}"
 
 
-def _list(names: Iterable[str], limit: int = 3) -> str:
-    distinct = list(dict.fromkeys(names))
-    return ", ".join(distinct[:limit]) + (f" and {len(distinct) - limit} more" if len(distinct) > limit else "")
+def _list(names: Iterable[str]) -> str:
+    return list_first(list(dict.fromkeys(names)), 3)
 
 
 def _system(case: str) -> str:

@@ -18,7 +18,7 @@ from rashomon.harness.cli.campaign import run_campaign
 from rashomon.harness.cli.json_output import JsonFields
 from rashomon.harness.cli.maelstrom.live_log import printing_live
 from rashomon.harness.cli.options import interruptible
-from rashomon.harness.cli.terminal import console
+from rashomon.harness.cli.terminal import console, print_plain
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_VIOLATION, BadInput
 from rashomon.harness.files import write_atomically
 from rashomon.harness.history.values import visible
@@ -73,7 +73,7 @@ class Execution:
         with interruptible() as interrupt:
             with printing_live(self.log_stderr, self.log_net_send, self.log_net_recv):
                 code = run_campaign(cases, self.results, interrupt, fields=fields, stops_at_unexpected=True, out=out)
-            out.print(f"As a campaign: rashomon run {shlex.quote(str(path))}", markup=False, soft_wrap=True)
+            print_plain(out, f"As a campaign: rashomon run {shlex.quote(str(path))}")
             fields["shrunk"] = None
             if code == EXIT_VIOLATION and self.shrink_seconds and not interrupt.is_set():
                 from rashomon.harness.cli.maelstrom.shrinking import shrink_violation  # slow to import

@@ -12,6 +12,7 @@ from rich.console import Console
 
 from rashomon.harness.cli.json_output import JsonFields
 from rashomon.harness.cli.shrink import narrate_shrunk_run, shrink_and_print
+from rashomon.harness.cli.terminal import print_plain
 from rashomon.harness.errors import RashomonError
 from rashomon.harness.explore.shrink.budget import ShrinkBudget
 from rashomon.harness.explore.simulate_and_check import FindingKind, findings_of
@@ -62,15 +63,13 @@ def shrink_violation(
         return None
     except RashomonError as error:
         command = shlex.join(["rashomon", "shrink", str(result.directory), "--time-limit", "300"])
-        out.print(f"Not shrunk: {error}\nTo search for longer: {command}", markup=False, soft_wrap=True)
+        print_plain(out, f"Not shrunk: {error}\nTo search for longer: {command}")
         return None
     if original_cause and original_cause != _first_cause(saved):
         remark = f"If the program has several bugs, the original run may show another: {original_cause}"
         out.print(visible(remark), style="dim", markup=False)
     if not shrunk.minimal:
-        out.print(
-            f"Shrink further:    rashomon shrink {shlex.quote(str(saved.directory))}", markup=False, soft_wrap=True
-        )
+        print_plain(out, f"Shrink further:    rashomon shrink {shlex.quote(str(saved.directory))}")
     return {
         "directory": str(saved.directory),
         "replay": saved.replay,

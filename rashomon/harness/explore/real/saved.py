@@ -11,9 +11,8 @@ from pathlib import Path
 
 import yaml
 
-from rashomon.harness.errors import RunFailed
 from rashomon.harness.explore.real.search import RealFinding, SearchState
-from rashomon.harness.files import write_atomically
+from rashomon.harness.explore.saved_searches import write_search_file
 
 STATE = "explore-real.json"
 
@@ -25,12 +24,9 @@ def campaign_path(directory: Path, number: int) -> Path:
 
 def save_state(directory: Path, state: SearchState) -> None:
     """Write the search state and a campaign file for each finding. Raises `RunFailed` if a file cannot be written."""
-    try:
-        for number, finding in enumerate(state.findings):
-            write_atomically(campaign_path(directory, number), _campaign_text(finding))
-        write_atomically(directory / STATE, state.model_dump_json(indent=1) + "\n")
-    except OSError as error:
-        raise RunFailed(f"cannot write in {directory} ({error.strerror}): free some space") from error
+    for number, finding in enumerate(state.findings):
+        write_search_file(campaign_path(directory, number), _campaign_text(finding))
+    write_search_file(directory / STATE, state.model_dump_json(indent=1) + "\n")
 
 
 def _campaign_text(finding: RealFinding) -> str:

@@ -22,16 +22,11 @@ from rashomon.harness.checkers.result import Verdict
 from rashomon.harness.checkers.run.invariants import ReportedViolations
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.errors import (
-    EXIT_AS_EXPECTED,
-    EXIT_INTERRUPTED,
-    EXIT_RUN_FAILED,
-    EXIT_UNKNOWN,
-    EXIT_VIOLATION,
     BadInput,
-    RunFailed,
+    most_severe_exit_code,
 )
+from rashomon.harness.explore.saved_searches import write_search_file
 from rashomon.harness.explore.selftest.cases import Case, CaseCategory
-from rashomon.harness.files import write_atomically
 from rashomon.harness.report.markdown import markdown_table
 from rashomon.harness.text import counted
 
@@ -142,20 +137,14 @@ def make_row(case: Case, **fields: Any) -> SelftestRow:
 
 
 def exit_code(summary: SelftestSummary) -> int:
-    """Return the exit code for the most severe outcome of the self-test.
-
-    From most to least severe, the outcomes are: a failed run, a false alarm, an interrupt, a missed bug, and an unknown
-    verdict.
-    """
-    if any(row.problem for row in summary.rows):
-        return EXIT_RUN_FAILED
-    if summary.has_outcome(FALSE_ALARM):
-        return EXIT_VIOLATION
-    if summary.interrupted:
-        return EXIT_INTERRUPTED
-    if summary.has_outcome(NOT_FOUND):
-        return EXIT_VIOLATION
-    return EXIT_UNKNOWN if summary.has_outcome(UNKNOWN) else EXIT_AS_EXPECTED
+    """Return the exit code for the most severe outcome of the self-test. A false alarm counts as a violation."""
+    return most_severe_exit_code(
+        failed=any(row.problem for row in summary.rows),
+        violated=summary.has_outcome(FALSE_ALARM),
+        interrupted=summary.interrupted,
+        missed=summary.has_outcome(NOT_FOUND),
+        undecided=summary.has_outcome(UNKNOWN),
+    )
 
 
 # Sentences and tables
@@ -171,7 +160,7 @@ def summarize(rows: Sequence[SelftestRow]) -> str:
         hinted = sum(row.hinted for row in found)
         parts.append(f"{len(found)} of {len(with_finding)} found" + (f" ({hinted} with a hint)" if hinted else ""))
     count = sum(row.outcome == FALSE_ALARM for row in rows)
-    false_alarms = {0: "no false alarm", 1: "1 false alarm"}.get(count, f"{count} false alarms")
+    false_alarms = counted(count, "false alarm") if count else "no false alarm"
     parts.append(f"{false_alarms} in {_count_runs(correct)} of correct protocols" if correct else false_alarms)
     return f"{', '.join(parts)}; {_count_runs(rows)}"
 
@@ -262,14 +251,8 @@ def as_markdown(summary: SelftestSummary) -> str:
 
 def write(directory: Path, summary: SelftestSummary) -> tuple[Path, Path]:
     """Write `selftest.json` and `selftest.md`, and return their paths. Raises `RunFailed` if that fails."""
-    try:
-        directory.mkdir(parents=True, exist_ok=True)
-        data = write_atomically(directory / "selftest.json", as_json_text(summary))
-        return data, write_atomically(directory / "selftest.md", as_markdown(summary))
-    except OSError as error:
-        raise RunFailed(
-            f"cannot write in {directory} ({error.strerror}): free some space, or choose another directory with --results"
-        ) from error
+    data = write_search_file(directory / "selftest.json", as_json_text(summary))
+    return data, write_search_file(directory / "selftest.md", as_markdown(summary))
 
 
 def as_json_text(summary: SelftestSummary) -> str:

@@ -8,7 +8,6 @@ The modules:
     attempts          tries one change, and keeps the smallest run so far
     passes            removes one thing after another, as long as the run still has the finding
     scenario_edits    the edits that the passes try; `ddmin` finds the items of a list that are needed
-    protocol_defaults the edits that undo the random options of a protocol
     size              measures a run
     excerpts          cuts a few faults out of the run of a program, to try them with other seeds
     variations        generates similar runs, and shifts times at random

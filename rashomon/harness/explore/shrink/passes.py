@@ -15,9 +15,10 @@ from itertools import combinations
 from rashomon.harness.explore.shrink.attempts import BudgetUsedUp, PassPostponed, ShrinkAttempts
 from rashomon.harness.explore.shrink.ddmin import minimize
 from rashomon.harness.explore.shrink.excerpts import random_excerpt
-from rashomon.harness.explore.shrink.protocol_defaults import default_sizes, default_timeouts
 from rashomon.harness.explore.shrink.scenario_edits import (
     change_times,
+    default_sizes,
+    default_timeouts,
     join_faults,
     keep_replicas,
     likely_operations,
