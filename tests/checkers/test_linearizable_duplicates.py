@@ -134,7 +134,7 @@ def leave_crashed_takers_undecided(name: str, monkeypatch: pytest.MonkeyPatch) -
             return Decision(None, "something of unknown outcome")
         return fast.decide(operations, limits)
 
-    algorithms.fast = FastAlgorithm(undecided_if_crashed, fast.linearize)
+    algorithms.fast = FastAlgorithm(fast.linearize, undecided_if_crashed)
     monkeypatch.setattr(duplicates, "algorithms_of", lambda model: algorithms)
 
 

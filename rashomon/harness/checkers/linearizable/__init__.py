@@ -10,7 +10,7 @@ because a history is linearizable if and only if the history of each key is (Her
     processes        the pool of worker processes that check keys
     decide           checks one key, with a fast algorithm of the model if one applies, and otherwise with a search
     decision         the results and exceptions of the algorithms
-    algorithms       the steps that a model can override in `models/<name>/algorithms.py`
+    algorithms       the steps that a model can override
     search           the generic search for any model, exponential in the number of concurrent operations
     abstraction      lets a model merge equivalent states during the search
     linearization    finds and verifies a linearization of a valid history

@@ -1,6 +1,6 @@
 """Defines `ModelAlgorithms`, which checks and linearizes the history of one key. A model can override steps for speed.
 
-A model's subclass is in `models/<name>/algorithms.py`, and is named by `ModelTraits.algorithms`.
+`ModelTraits.algorithms` names a model's subclass.
 
 In all methods, `operations` contains the operations on one key in order of invocation. It excludes failed operations
 and operations for which `model.problem` reports a problem. All methods raise `Stopped` when the budget is exhausted.
@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, ClassVar, Generic, NamedTuple, TypeVar
 
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.linearizable.decision import Decision, PartitionResult, Undecided, as_result
+from rashomon.harness.checkers.linearizable.decision import Decision, PartitionResult, Undecided, as_result, to_decision
 from rashomon.harness.checkers.linearizable.search import SearchProgress, SearchResult, Turns, search_any, take_turns
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.traits import load_part, traits_of
@@ -29,9 +29,15 @@ class FastAlgorithm(NamedTuple):
     it cannot decide, and the checker falls back to a search.
     """
 
-    decide: Callable[[Sequence[HistoryOperation], Budget], Decision]
     linearize: Callable[[Sequence[HistoryOperation], Budget], list[HistoryOperation]]
     """A function that returns a linearization of the operations, or raises `Contradiction` or `Undecided`."""
+    decide_only: Callable[[Sequence[HistoryOperation], Budget], Decision] | None = None
+    """A function that decides faster than `linearize`, because it builds no linearization."""
+
+    def decide(self, operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
+        if self.decide_only is not None:
+            return self.decide_only(operations, budget)
+        return to_decision(lambda: self.linearize(operations, budget))
 
 
 class ModelAlgorithms(Generic[ModelType]):

@@ -6,11 +6,10 @@ model is a package, and declares its parts in a `ModelTraits` record (`traits.py
 names:
 
     model.py          the sequential specification, and the model's traits
-    algorithms.py     which algorithms check a history, and in which order
+    algorithms.py     which algorithms check a history, and in which order, unless `fast.py` says that
     fast.py           the O(n log n) algorithm for histories with unique values
     search.py         a search that is specialized for the model
     explain.py        reduces a violation to a small proof, and describes it
-    lost.py           counts the acknowledged operations that the final reads show to be lost
     single_pass.py    the checker with the model's name, which counts anomalies in one pass
 
 A service that promises less than linearizability, such as an eventually consistent set, has a `RuleModel`

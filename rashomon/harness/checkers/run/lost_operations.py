@@ -1,12 +1,12 @@
 """Counts all acknowledged operations that the final reads show to be lost, whereas a finding shows only a few.
 
-A model names its `LossRule` in the trait `lost_operations_rule`. `docs/concepts/anomalies.md` defines when an operation
-counts as lost. Apart from sorting, counting takes time linear in the number of operations.
+A model names its rule from `loss_rules.py` in the trait `lost_operations_rule`. `docs/concepts/anomalies.md` defines
+when an operation counts as lost. Apart from sorting, counting takes time linear in the number of operations.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.models.model import Model
@@ -14,7 +14,7 @@ from rashomon.harness.checkers.models.traits import load_part, traits_of
 from rashomon.harness.checkers.run.final_reads import final_reads_begin
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import HistoryOperation, end_of, pair_events
-from rashomon.harness.history.values import canonical, single_line
+from rashomon.harness.history.values import single_line
 from rashomon.harness.text import counted, list_first
 
 READ_FUNCTIONS = frozenset({"read", "get", "dequeue", "pop"})
@@ -113,17 +113,3 @@ LossCount = tuple[int, list[HistoryOperation]]
 """The number of lost operations, and the operations that may be among them."""
 LossRule = Callable[[FinishedKey, Model], LossCount]
 """A model's function for counting lost operations."""
-
-
-def count_missing(changes: Iterable[HistoryOperation], times_found: Callable[[Hashable], int]) -> LossCount:
-    """Count lost insertions by comparing each value's acknowledged insertions with the number of times it was found."""
-    by_value: dict[Hashable, list[HistoryOperation]] = {}
-    for change in changes:
-        if change.type == "ok":
-            by_value.setdefault(canonical(change.value), []).append(change)
-    count, candidates = 0, []
-    for value, puts in by_value.items():
-        if (missing := len(puts) - times_found(value)) > 0:
-            count += missing
-            candidates += puts
-    return count, candidates

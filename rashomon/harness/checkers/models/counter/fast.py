@@ -17,6 +17,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from rashomon.harness.checkers.limits import Budget
+from rashomon.harness.checkers.linearizable.algorithms import FastAlgorithm, ModelAlgorithms
 from rashomon.harness.checkers.linearizable.decision import (
     Contradiction,
     Decision,
@@ -24,6 +25,7 @@ from rashomon.harness.checkers.linearizable.decision import (
     merge_orders,
     to_decision,
 )
+from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.register import fast as register
 from rashomon.harness.checkers.models.shared.monotonic import MonotonicSteps
 from rashomon.harness.history.operations import HistoryOperation
@@ -129,3 +131,7 @@ def _as_register(operations: Sequence[HistoryOperation], budget: Budget) -> list
 
 def _sum_seen(operation: HistoryOperation) -> object:
     return operation.value[0] if operation.f == "cas" else operation.result
+
+
+class CounterAlgorithms(ModelAlgorithms[Model]):
+    fast = FastAlgorithm(linearize, decide)

@@ -25,9 +25,9 @@ class Counter(Model):
     changes = ("add",)
     observations = ("read",)
     traits = ModelTraits(
-        algorithms="rashomon.harness.checkers.models.counter.algorithms:CounterAlgorithms",
+        algorithms="rashomon.harness.checkers.models.counter.fast:CounterAlgorithms",
         explainer="rashomon.harness.checkers.models.counter.explain:CounterExplainer",
-        lost_operations_rule="rashomon.harness.checkers.models.counter.lost:count_lost",
+        lost_operations_rule="rashomon.harness.checkers.run.loss_rules:in_counters",
         missing_updates_rule="rashomon.harness.checkers.run.missing_updates:in_collections",
     )
 

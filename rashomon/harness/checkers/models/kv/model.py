@@ -34,7 +34,7 @@ class KeyValue(OneValue):
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.kv.algorithms:KeyValueAlgorithms",
         explainer="rashomon.harness.checkers.models.kv.explain:KeyValueExplainer",
-        lost_operations_rule="rashomon.harness.checkers.models.register.lost:count_lost",
+        lost_operations_rule="rashomon.harness.checkers.run.loss_rules:in_registers",
         has_initial_value=True,
         supports_causal_check=True,
         is_faster_with_unique_values=True,

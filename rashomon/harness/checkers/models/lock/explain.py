@@ -11,18 +11,20 @@ from itertools import permutations
 from msgspec.structs import replace
 
 from rashomon.harness.checkers.anomalies import Anomaly
+from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget
+from rashomon.harness.checkers.linearizable import Linearizable
 from rashomon.harness.checkers.linearizable.decide import decide
 from rashomon.harness.checkers.linearizable.explain.core import Core, find_core, is_contradiction
 from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.prefixes import interval_of, prefix_until
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
-from rashomon.harness.checkers.models.lock.model import holder_of
+from rashomon.harness.checkers.models.lock.model import ReentrantLock, holder_of
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.wording import format_finding, timeline
 from rashomon.harness.checkers.text.describe import REENTRANT_LOCK, called, via, what, who
-from rashomon.harness.history.operations import HistoryOperation, end_of, precedes
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, end_of, precedes
 from rashomon.harness.history.values import canonical, show
 
 _MAX_ACQUIRES = 4
@@ -32,6 +34,10 @@ _MAX_WITHOUT_OWNERS = 16
 """If a lock's history names no owners and has more operations than this, the explainer may assume that each process
 releases only a lock that it acquired itself.
 """
+_MAY_BE_REENTRANT = (
+    "a client acquired a lock that it already held, which is correct only for a reentrant lock; choose the model with "
+    "--model lock or --model rashomon.harness.checkers.models.lock:ReentrantLock"
+)
 
 
 class LockExplainer(ModelExplainer[Model]):
@@ -318,3 +324,17 @@ def _two_holders(violation: Violation) -> Explanation | None:
         hint = f"Hint: {REENTRANT_LOCK}" if is_same else ""
         return Explanation(anomaly, format_finding(headline, *timeline([early, late], _did), *reason, hint))
     return None
+
+
+def suspect_reentrant_lock(record: PairedOperations, limits: Limits) -> str | None:
+    """Return a message for the user if the history is valid for a reentrant lock, and None otherwise.
+
+    The model `lock` is guessed from the function names `acquire` and `release`, which do not show whether the lock is
+    reentrant. If an operation names no owner, its process counts as the owner.
+    """
+    operations = [
+        replace(operation, value=operation.process) if operation.value is None else operation
+        for operation in record.operations
+    ]
+    result = Linearizable(verdict_only=True).check_record(PairedOperations(operations), ReentrantLock(), limits)
+    return _MAY_BE_REENTRANT if result else None

@@ -37,7 +37,9 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.linearizable.decision import Contradiction, Decision, Undecided, to_decision
+from rashomon.harness.checkers.linearizable.algorithms import FastAlgorithm, ModelAlgorithms
+from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
+from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
@@ -54,11 +56,6 @@ class _Hold:
         never released, or if the acquire returned before the release was invoked.
         """
         return end_of(self.acquire) < (NEVER if self.release is None else self.release.began)
-
-
-def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
-    """Check a lock that is initially free. May raise `Stopped`."""
-    return to_decision(lambda: linearize(operations, budget))
 
 
 def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
@@ -316,3 +313,7 @@ class _Lock:
             if self.owner_after[position + 1] is not None and position + 1 < len(self.sequence):
                 proof.add(self.sequence[position + 1])
         return Contradiction("two holders", proof, is_minimal=True)
+
+
+class LockAlgorithms(ModelAlgorithms[Model]):
+    fast = FastAlgorithm(linearize)

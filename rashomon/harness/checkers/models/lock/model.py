@@ -48,9 +48,9 @@ class Lock(Model):
     }
     changes = ("acquire", "release")
     traits = ModelTraits(
-        algorithms="rashomon.harness.checkers.models.lock.algorithms:LockAlgorithms",
+        algorithms="rashomon.harness.checkers.models.lock.fast:LockAlgorithms",
         explainer="rashomon.harness.checkers.models.lock.explain:LockExplainer",
-        doubt_guess="rashomon.harness.checkers.models.lock.reentrancy:suspect_reentrant_lock",
+        doubt_guess="rashomon.harness.checkers.models.lock.explain:suspect_reentrant_lock",
         variant="rashomon.harness.checkers.models.lock.leases:variant_for",
     )
 

@@ -17,19 +17,16 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.linearizable.decision import Contradiction, Decision, Undecided, to_decision
+from rashomon.harness.checkers.linearizable.algorithms import FastAlgorithm
+from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
 from rashomon.harness.checkers.models.shared.monotonic import MonotonicSteps
+from rashomon.harness.checkers.models.shared.sequence_search import SequenceAlgorithms
 from rashomon.harness.history.operations import HistoryOperation, precedes
 from rashomon.harness.history.values import canonical, show
 
 
-def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
-    """Check a log that is initially empty. The result is undecided if a value was appended twice. May raise `Stopped`."""
-    return to_decision(lambda: linearize(operations, budget))
-
-
 def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
-    """Return a linearization of the operations. May raise `Contradiction`, `Undecided` or `Stopped`."""
+    """Return a linearization. Raises `Contradiction`, `Stopped`, or `Undecided` if a value was appended twice."""
     log = _Log(operations, budget)
     try:
         log.place_appends()
@@ -133,3 +130,7 @@ class _Log:
         ):
             return [*operations, self.longest]
         return list(operations)
+
+
+class LogAlgorithms(SequenceAlgorithms):
+    fast = FastAlgorithm(linearize)

@@ -25,9 +25,9 @@ class Log(Model):
     changes = ("append",)
     observations = ("read",)
     traits = ModelTraits(
-        algorithms="rashomon.harness.checkers.models.log.algorithms:LogAlgorithms",
+        algorithms="rashomon.harness.checkers.models.log.fast:LogAlgorithms",
         explainer="rashomon.harness.checkers.models.log.explain:LogExplainer",
-        lost_operations_rule="rashomon.harness.checkers.models.log.lost:count_lost",
+        lost_operations_rule="rashomon.harness.checkers.run.loss_rules:in_logs",
         missing_updates_rule="rashomon.harness.checkers.run.missing_updates:in_collections",
         is_faster_with_unique_values=True,
     )

@@ -27,7 +27,7 @@ class Mailbox(Model):
     changes = ("send",)
     observations = ("list",)
     traits = ModelTraits(
-        algorithms="rashomon.harness.checkers.models.mailbox.algorithms:MailboxAlgorithms",
+        algorithms="rashomon.harness.checkers.models.shared.sequence_search:SequenceAlgorithms",
         explainer="rashomon.harness.checkers.models.mailbox.explain:MailboxExplainer",
     )
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Sequence
 
+from msgspec.structs import replace
+
 from rashomon.harness.checkers.anomalies import Anomaly
 from rashomon.harness.checkers.linearizable.explain.explainer import ModelExplainer
 from rashomon.harness.checkers.linearizable.explain.prefixes import interval_of
@@ -250,3 +252,14 @@ def _wrong_order(violation: Violation, order: str) -> Explanation:
     """List the operations of the proof. This is the fallback when no more specific explanation applies."""
     headline = f"The {violation.model.name} did not return its values in {order} order."
     return Explanation("out of order", format_finding(headline, *timeline(violation.shown[:6])))
+
+
+class StackExplainer(QueueExplainer):
+    write_function = "push"
+
+    def weaken(self, failing: HistoryOperation, after_end: int) -> HistoryOperation:
+        if failing.result is None:
+            return super().weaken(failing, after_end)
+        # Keep the result and move the return to the end of the history. A stack is faster to check if the popped value
+        # is known.
+        return replace(failing, ended=after_end)

@@ -24,6 +24,6 @@ class Queue(QueueOrStack):
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.queue.algorithms:QueueAlgorithms",
         explainer="rashomon.harness.checkers.models.queue.explain:QueueExplainer",
-        lost_operations_rule="rashomon.harness.checkers.models.queue.lost:count_lost",
+        lost_operations_rule="rashomon.harness.checkers.run.loss_rules:in_queues",
         is_faster_with_unique_values=True,
     )

@@ -47,7 +47,7 @@ class Register(OneValue):
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.register.algorithms:RegisterAlgorithms",
         explainer="rashomon.harness.checkers.models.register.explain:RegisterExplainer",
-        lost_operations_rule="rashomon.harness.checkers.models.register.lost:count_lost",
+        lost_operations_rule="rashomon.harness.checkers.run.loss_rules:in_registers",
         missing_updates_rule="rashomon.harness.checkers.run.missing_updates:in_registers",
         is_preferred_guess=True,
         has_initial_value=True,

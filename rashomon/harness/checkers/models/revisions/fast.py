@@ -43,7 +43,15 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.linearizable.decision import Contradiction, Decision, Undecided, to_decision
+from rashomon.harness.checkers.linearizable.algorithms import ModelAlgorithms
+from rashomon.harness.checkers.linearizable.decision import (
+    Contradiction,
+    Decision,
+    PartitionResult,
+    Undecided,
+    as_result,
+    to_decision,
+)
 from rashomon.harness.checkers.models.revisions.model import Revisions, is_change, is_in_range, revision_of
 from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
@@ -670,3 +678,11 @@ class _Execution:
 
 def _fits(held: int, claimed: int) -> bool:
     return claimed in (held, _NOTHING) or (claimed == _PRESENT and held != _MISSING)
+
+
+class RevisionsAlgorithms(ModelAlgorithms[Revisions]):
+    def decide_fast(self, operations: Sequence[HistoryOperation], budget: Budget) -> PartitionResult | None:
+        return as_result(decide(operations, self.model, budget))
+
+    def linearize_fast(self, operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
+        return linearize(operations, self.model, budget)

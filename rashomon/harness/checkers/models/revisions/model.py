@@ -82,7 +82,7 @@ class Revisions(Model):
     changes = ("put", "delete", "txn")
     observations = ("get", "range")
     traits = ModelTraits(
-        algorithms="rashomon.harness.checkers.models.revisions.algorithms:RevisionsAlgorithms",
+        algorithms="rashomon.harness.checkers.models.revisions.fast:RevisionsAlgorithms",
         explainer="rashomon.harness.checkers.models.revisions.explain:RevisionsExplainer",
     )
 

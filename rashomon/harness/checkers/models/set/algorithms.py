@@ -17,7 +17,7 @@ from rashomon.harness.history.operations import HistoryOperation, end_of
 
 
 class SetAlgorithms(ModelAlgorithms[Model]):
-    fast = FastAlgorithm(decide, linearize)
+    fast = FastAlgorithm(linearize, decide)
 
     def decide_fast(self, operations: Sequence[HistoryOperation], budget: Budget) -> PartitionResult | None:
         elements = split_by_element(operations)

@@ -29,7 +29,7 @@ class Set(Model):
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.set.algorithms:SetAlgorithms",
         explainer="rashomon.harness.checkers.models.set.explain:SetExplainer",
-        lost_operations_rule="rashomon.harness.checkers.models.set.lost:count_lost",
+        lost_operations_rule="rashomon.harness.checkers.run.loss_rules:in_sets",
         missing_updates_rule="rashomon.harness.checkers.run.missing_updates:in_collections",
         remark="rashomon.harness.checkers.models.shared.repeated_elements:describe_repeated_elements",
         is_faster_with_unique_values=True,

@@ -122,7 +122,7 @@ class _TakerMatching:
         self.with_unknown = with_unknown
         fast = algorithms_of(model).fast
         assert fast is not None
-        self.decide, self.linearize = fast
+        self.decide, self.linearize = fast.decide, fast.linearize
         self.is_queue = model.is_fifo
         self.put = model.put
         self.end = 1 + max((max(operation.began, operation.ended or 0) for operation in operations), default=0)

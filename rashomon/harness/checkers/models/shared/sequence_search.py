@@ -16,10 +16,19 @@ from bisect import bisect
 from collections.abc import Hashable, Sequence
 
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.linearizable.search import SearchResult, Turns, search_any
+from rashomon.harness.checkers.linearizable.algorithms import ModelAlgorithms, search_both_ways
+from rashomon.harness.checkers.linearizable.search import SearchProgress, SearchResult, Turns, search_any
 from rashomon.harness.checkers.models.model import Model, State
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical
+
+
+class SequenceAlgorithms(ModelAlgorithms[Model]):
+    """The algorithms of a mailbox, and the base class of those of a log."""
+
+    def search(self, operations: Sequence[HistoryOperation], budget: Budget, progress: SearchProgress) -> SearchResult:
+        guided = search_sequence(operations, self.model, budget)
+        return search_both_ways(operations, self.model, budget, progress, guided)
 
 
 def search_sequence(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> Turns:

@@ -4,24 +4,27 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from typing import ClassVar
 
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.linearizable.algorithms import FastAlgorithm
+from rashomon.harness.checkers.linearizable.algorithms import FastAlgorithm, ModelAlgorithms
 from rashomon.harness.checkers.linearizable.decision import PartitionResult, as_result
+from rashomon.harness.checkers.models.shared.queue_or_stack import QueueOrStack
 from rashomon.harness.history.operations import HistoryOperation
 from rashomon.harness.history.values import canonical
 
 
-def decide_with_unique_values(
-    fast: FastAlgorithm, operations: Sequence[HistoryOperation], budget: Budget
-) -> PartitionResult | None:
-    """Check the whole history with the fast algorithm. If that is undecided, look for a violation among the unique values."""
-    result = as_result(fast.decide(operations, budget))
-    if result is not None:
-        return result
-    # The operations on any subset of the values must be linearizable on their own. This finds most violations.
-    result = as_result(fast.decide(_without_duplicates(operations), budget))
-    return None if result is None or result.linearizable else result
+class UniqueValuesAlgorithms(ModelAlgorithms[QueueOrStack]):
+    fast: ClassVar[FastAlgorithm]
+
+    def decide_fast(self, operations: Sequence[HistoryOperation], budget: Budget) -> PartitionResult | None:
+        """Check the whole history. If that is undecided, look for a violation among the unique values."""
+        result = as_result(self.fast.decide(operations, budget))
+        if result is not None:
+            return result
+        # The operations on any subset of the values must be linearizable on their own. This finds most violations.
+        result = as_result(self.fast.decide(_without_duplicates(operations), budget))
+        return None if result is None or result.linearizable else result
 
 
 def _without_duplicates(operations: Sequence[HistoryOperation]) -> list[HistoryOperation]:

@@ -33,7 +33,7 @@ from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
 
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.linearizable.decision import Contradiction, Decision, Undecided, to_decision
+from rashomon.harness.checkers.linearizable.decision import Contradiction, Undecided
 from rashomon.harness.checkers.models.shared.emptiness import first_empty_events, prove_never_empty, suffix_minima
 from rashomon.harness.checkers.models.stack.nesting import EMPTY, Lifetime, LinearizationPoint, nest
 from rashomon.harness.history.operations import HistoryOperation, end_of
@@ -51,17 +51,11 @@ class _StackedValue:
     """The pop that removed the value, if any. This may be an indeterminate pop that is only assumed to have removed it."""
 
 
-def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
-    """Check a stack that is initially empty. May raise `Stopped`.
-
-    The result is undecided if a value was pushed twice, or if the verdict depends on which values indeterminate pops
-    removed.
-    """
-    return to_decision(lambda: linearize(operations, budget))
-
-
 def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
-    """Return a linearization of the operations. May raise `Contradiction`, `Undecided` or `Stopped`."""
+    """Return a linearization of the operations. May raise `Contradiction`, `Undecided` or `Stopped`.
+
+    It is undecided if a value was pushed twice, or if the verdict depends on which values indeterminate pops removed.
+    """
     stack = _Stack(operations, budget)
     try:
         return stack.linearize(stack.values)

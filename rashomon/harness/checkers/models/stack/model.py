@@ -23,7 +23,7 @@ class Stack(QueueOrStack):
     observations = ("pop",)
     traits = ModelTraits(
         algorithms="rashomon.harness.checkers.models.stack.algorithms:StackAlgorithms",
-        explainer="rashomon.harness.checkers.models.stack.explain:StackExplainer",
-        lost_operations_rule="rashomon.harness.checkers.models.queue.lost:count_lost",
+        explainer="rashomon.harness.checkers.models.queue.explain:StackExplainer",
+        lost_operations_rule="rashomon.harness.checkers.run.loss_rules:in_queues",
         is_faster_with_unique_values=True,
     )

@@ -16,14 +16,11 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.linearizable.decision import Contradiction, Decision, to_decision
+from rashomon.harness.checkers.linearizable.algorithms import FastAlgorithm, ModelAlgorithms
+from rashomon.harness.checkers.linearizable.decision import Contradiction
+from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.history.operations import HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
-
-
-def decide(operations: Sequence[HistoryOperation], budget: Budget) -> Decision:
-    """Check a write-once register that is initially empty. May raise `Stopped`."""
-    return to_decision(lambda: linearize(operations, budget))
 
 
 def linearize(operations: Sequence[HistoryOperation], budget: Budget) -> list[HistoryOperation]:
@@ -89,3 +86,7 @@ def _with_evidence(write: HistoryOperation, reads: Sequence[HistoryOperation]) -
     if write.type == "ok":
         return [write]
     return [write, *[read for read in reads if canonical(read.result) == canonical(write.value)][:1]]
+
+
+class WriteOnceAlgorithms(ModelAlgorithms[Model]):
+    fast = FastAlgorithm(linearize)

@@ -24,9 +24,9 @@ class WriteOnce(Model):
     changes = ("write",)
     observations = ("read",)
     traits = ModelTraits(
-        algorithms="rashomon.harness.checkers.models.write_once.algorithms:WriteOnceAlgorithms",
+        algorithms="rashomon.harness.checkers.models.write_once.fast:WriteOnceAlgorithms",
         explainer="rashomon.harness.checkers.models.write_once.explain:WriteOnceExplainer",
-        lost_operations_rule="rashomon.harness.checkers.models.register.lost:count_lost",
+        lost_operations_rule="rashomon.harness.checkers.run.loss_rules:in_registers",
         missing_updates_rule="rashomon.harness.checkers.run.missing_updates:in_registers",
         write_may_be_rejected=True,
     )
