@@ -53,6 +53,10 @@ class Mode(enum.Enum):
     """Each chunk of data is delayed by `Condition.latency_ms`."""
     SLOW = "slow"
     """The bandwidth is limited to `Condition.rate_bytes_per_second`."""
+    RESET_RESPONSE = "reset-response"
+    """Requests arrive, but the connection is reset in place of the response."""
+    DROP_RESPONSE = "drop-response"
+    """Requests arrive, but the response is dropped, and the connection hangs."""
     RESET = "reset"
     """Connections are closed with a TCP reset (RST)."""
     DROP = "drop"
@@ -70,15 +74,15 @@ class Condition:
     mode: Mode = Mode.CLEAR
     """The link's behavior, such as delaying or dropping data. See `Mode`."""
     streams: Literal["requests", "responses", "both"] = "both"
-    """The affected direction: `requests` (source to target), `responses` (target to source), or `both`. The modes
-    `reset` and `refuse` always affect both directions.
+    """The affected direction: `requests` (source to target), `responses` (target to source), or `both`. It applies
+    to the modes `latency`, `slow` and `drop`.
     """
     latency_ms: int = 0
     """In the mode `latency`, the delay of each chunk of data, in milliseconds."""
     rate_bytes_per_second: int = 0
     """In the mode `slow`, the bandwidth limit of the link."""
     share: float = 1.0
-    """In the mode `reset`, the fraction of requests that are reset, on networks that can reset individual requests."""
+    """The fraction of requests that are reset or lose their response, on networks that can affect individual requests."""
 
     def __str__(self) -> str:
         if self.mode is Mode.LATENCY:
@@ -205,7 +209,7 @@ class MemberChange:
 
 PacketsHit = dict[str, dict[str, int]]
 """The number of packets that faults affected, by link and effect, such as `{"n1->n2": {"lost": 38}}`. The effects are
-`lost`, `delayed`, `duplicated` and `reset`.
+`lost`, `delayed`, `duplicated` and `reset`. The effect `responses lost` counts whole responses.
 """
 
 

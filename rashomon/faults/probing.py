@@ -116,6 +116,8 @@ def predict_ping(link: Link, condition: Condition, timeout_seconds: float, busy:
     The prediction for a clear link ignores the delays of a busy machine. Repeated pings deal with those delays.
     """
     outcomes: dict[Mode, Literal["timeout", "refused", "closed"]] = {
+        Mode.RESET_RESPONSE: "closed",
+        Mode.DROP_RESPONSE: "timeout",
         Mode.RESET: "closed",
         Mode.DROP: "timeout",
         Mode.REFUSE: "refused",

@@ -449,6 +449,9 @@ def _proxy_state(condition: Condition) -> _ProxyState:
         toxics = tuple(_Toxic("bandwidth", stream, {"rate": rate}) for stream in streams)
     elif condition.mode is Mode.RESET:
         toxics = tuple(_Toxic("reset_peer", stream, {"timeout": 0}) for stream in _STREAMS["both"])
+    elif condition.mode in (Mode.RESET_RESPONSE, Mode.DROP_RESPONSE):
+        kind = "reset_peer" if condition.mode is Mode.RESET_RESPONSE else "timeout"
+        toxics = (_Toxic(kind, "downstream", {"timeout": 0}),)
     return _ProxyState(enabled=True, toxics=toxics)
 
 

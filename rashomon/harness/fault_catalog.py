@@ -18,6 +18,7 @@ FAULTS = Registry(
         "latency": "rashomon.faults.links:Latency",
         "slow": "rashomon.faults.links:Slow",
         "reset": "rashomon.faults.links:Reset",
+        "lose-response": "rashomon.faults.responses:LoseResponse",
         "kill": "rashomon.faults.processes:Kill",
         "pause": "rashomon.faults.processes:Pause",
         "wipe": "rashomon.faults.processes:Wipe",

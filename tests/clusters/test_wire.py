@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import pwd
+import select
 import shutil
 import socket
 import stat
@@ -22,6 +23,13 @@ from rashomon.harness.clusters.networks.wire_process import EXECUTABLES_DIRECTOR
 from tests.support.wired import require_networks
 
 WIRE = EXECUTABLES_DIRECTORY / "wire.py"
+# An ordinary user may have no access to the directory of the two files, so the program contains their text.
+WIRE_PROGRAM = f"""
+import sys, types
+exchanges = sys.modules["exchanges"] = types.ModuleType("exchanges")
+exec({WIRE.with_name("exchanges.py").read_text("utf-8")!r}, vars(exchanges))
+exec({WIRE.read_text("utf-8")!r}, {{"__name__": "__main__", "__package__": None, "__file__": "wire.py"}})
+"""
 ADDRESSES = '{"n1": "10.77.0.1", "n2": "10.77.0.2"}'
 THERE, BACK = Link("n1", "n2"), Link("n2", "n1")
 
@@ -59,6 +67,8 @@ def wire() -> Iterator[WireNetwork]:
         (Condition(Mode.DROP, "responses"), "timeout", 0.5),
         (Condition(Mode.REFUSE), "refused", 0.0),
         (Condition(Mode.RESET), "closed", 0.0),
+        (Condition(Mode.RESET_RESPONSE), "closed", 0.0),
+        (Condition(Mode.DROP_RESPONSE), "timeout", 0.5),
         (Condition(Mode.LATENCY, "requests", latency_ms=50), "ok", 0.1),
         (Condition(Mode.LATENCY, latency_ms=50), "ok", 0.2),
         (Condition(Mode.SLOW, rate_bytes_per_second=2000), "ok", 0.1),
@@ -95,6 +105,43 @@ def test_a_share_of_the_requests_is_reset(wire: WireNetwork) -> None:
     outcomes = [wire.ping(THERE, 10.0).outcome for _ in range(60)]
     wire.clear()
     assert set(outcomes) == {"ok", "closed"}
+
+
+@contextmanager
+def connected(wire: WireNetwork) -> Iterator[tuple[socket.socket, socket.socket]]:
+    """Yield both ends of a connection from n1 to n2."""
+    with wire._socket_in("n2") as listener:
+        listener.listen()
+        with wire.connect("n1", ("n2", listener.getsockname()[1]), 10.0) as caller, listener.accept()[0] as callee:
+            callee.settimeout(10.0)
+            yield caller, callee
+
+
+@pytest.mark.parametrize("mode", [Mode.RESET_RESPONSE, Mode.DROP_RESPONSE])
+def test_a_request_arrives_and_its_response_never_does(wire: WireNetwork, mode: Mode) -> None:
+    before = wire.packets_hit().get("n1->n2", {}).get("responses lost", 0)
+    wire.apply({THERE: Condition(mode)})
+    with connected(wire) as (caller, callee):
+        callee.sendall(b"greeting")
+        assert caller.recv(100) == b"greeting", "data that follows no request is not a response"
+        caller.sendall(b"commit")
+        assert callee.recv(100) == b"commit"
+        callee.sendall(b"done")
+        if mode is Mode.DROP_RESPONSE:
+            assert select.select([caller], [], [], 0.1)[0] == []
+            wire.clear()
+        for end in (caller, callee):
+            with pytest.raises(ConnectionResetError):
+                end.recv(100)
+    wire.clear()
+    assert wire.packets_hit()["n1->n2"]["responses lost"] == before + 1
+
+
+def test_a_share_of_the_responses_is_lost(wire: WireNetwork) -> None:
+    wire.apply({THERE: Condition(Mode.RESET_RESPONSE, share=0.5)})
+    outcomes = (wire.ping(THERE, 10.0).outcome for _ in range(100))
+    assert "ok" in outcomes and "closed" in outcomes
+    wire.clear()
 
 
 SEND = """
@@ -145,8 +192,7 @@ def as_ordinary_user() -> Iterator[Callable[..., list[str]]]:
 
 
 def test_an_ordinary_user_can_create_the_network(as_ordinary_user: Callable[..., list[str]]) -> None:
-    # The script is read here, because the user may have no access to its directory.
-    with network(*as_ordinary_user("-I", "-c", WIRE.read_text("utf-8"), ADDRESSES)) as created:
+    with network(*as_ordinary_user("-I", "-c", WIRE_PROGRAM, ADDRESSES)) as created:
         assert created.ping(THERE, 10.0).outcome == "ok"
         created.apply({THERE: Condition(Mode.REFUSE)})
         assert created.ping(THERE, 10.0).outcome == "refused"
@@ -166,7 +212,7 @@ def test_connections_to_a_replica_that_runs_elsewhere_are_handed_over(
     as_ordinary_user: Callable[..., list[str]],
 ) -> None:
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-    wire = as_ordinary_user("-I", "-c", WIRE.read_text("utf-8"), ADDRESSES, f"forwarder={theirs.fileno()}")
+    wire = as_ordinary_user("-I", "-c", WIRE_PROGRAM, ADDRESSES, f"forwarder={theirs.fileno()}")
     with (
         ours,
         subprocess.Popen(wire, stdin=subprocess.PIPE, stdout=subprocess.PIPE, pass_fds=[theirs.fileno()]) as network,

@@ -49,7 +49,16 @@ DEFAULT_FAULTS = [
     fault
     for fault in FAULTS
     if fault
-    not in ("wipe", *MEMBERSHIP_FAULTS, *PACKET_FAULTS, *RESTART_FAULTS, *FILE_FAULTS, *CLIENT_FAULTS, *SCRIPT_FAULTS)
+    not in (
+        "wipe",
+        "lose-response",
+        *MEMBERSHIP_FAULTS,
+        *PACKET_FAULTS,
+        *RESTART_FAULTS,
+        *FILE_FAULTS,
+        *CLIENT_FAULTS,
+        *SCRIPT_FAULTS,
+    )
 ]
 SEEDS = range(100)
 

@@ -47,6 +47,8 @@ EVERY_FAULT: list[tuple[str, dict[str, Any]]] = [
     ("slow", {}),
     ("slow", {"rate_bytes_per_second": 1_000, "target": "majority", "links": "both"}),
     ("reset", {}),
+    ("lose-response", {}),
+    ("lose-response", {"connection": "hang", "links": "both", "share": 1}),
     ("kill", {}),
     ("kill", {"target": "all"}),
     ("kill", {"power": True}),
@@ -63,7 +65,7 @@ EVERY_FAULT: list[tuple[str, dict[str, Any]]] = [
     ("disk-full", {}),
     ("sync-fails", {"target": "minority"}),
 ]
-LINK_FAULTS = ("partition", "latency", "slow", "reset")
+LINK_FAULTS = ("partition", "latency", "slow", "reset", "lose-response")
 MESSAGE_FAULTS = ("message-loss", "duplicate", "reorder")
 SIMULATED = replace(SETTING, cluster="simulated")
 
@@ -814,6 +816,8 @@ def test_the_fake_network_applies_its_link_conditions() -> None:
         "latency": "ok",
         "slow": "ok",
         "reset": "closed",
+        "reset-response": "closed",
+        "drop-response": "timeout",
         "drop": "timeout",
         "refuse": "refused",
     }

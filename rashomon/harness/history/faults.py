@@ -92,7 +92,8 @@ class RecordedInjection:
             )
             names = list_first([f"{link} {count:,}" for count, link in links], _MAX_LINKS_LISTED)
             total = sum(count for count, _ in links)
-            parts.append(f"{counted(total, 'packet')} {effect} ({names})")
+            noun, verb = ("response", "lost") if effect == "responses lost" else ("packet", effect)
+            parts.append(f"{counted(total, noun)} {verb} ({names})")
         return ", ".join(parts) or "it hit no packet of the system"
 
     @property

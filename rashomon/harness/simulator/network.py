@@ -7,7 +7,7 @@ replicas count as requests. Three things determine what happens to a message:
 - **Delay** is the sum of `delay_ms`, the distance between `places`, and random jitter. Messages stay in order, except
   for the fraction `overtaking`.
 - **The link's condition** is set by faults (`rashomon.faults.cluster.Condition`). Cutting a link also loses the
-  messages in flight.
+  messages in flight. `lost_responses.py` decides which responses a link loses.
 - **Packet faults** are the fractions of lost, duplicated and late messages (`rashomon.faults.cluster.PacketFaults`).
   They combine the run's baseline with the faults that are active.
 
@@ -62,6 +62,7 @@ from rashomon.faults.cluster import (
 from rashomon.faults.randomness import random_share_for, rng_for
 from rashomon.harness.simulator.event_loop import MILLISECOND, SECOND, EventLoop
 from rashomon.harness.simulator.held_messages import MessageHolder, MessageInFlight
+from rashomon.harness.simulator.lost_responses import LostResponses
 from rashomon.harness.simulator.trace import Step, Trace
 from rashomon.harness.spec.run import SimulationSpec
 from rashomon.node.codec import decode
@@ -196,6 +197,8 @@ class VirtualNetwork:
         """Whether every message needs a name, even if it is delivered normally."""
         self._affected: dict[str, Counter[str]] = {delivery: Counter() for delivery in ("lost", "late", "duplicated")}
         self._holder: MessageHolder | None = None
+        self._lost_responses = LostResponses(seed)
+        self._loses_responses = False
         self._conditions = dict.fromkeys(all_links(replicas), CLEAR)
         self.requests = {link: LinkDirection(link, "requests", settings) for link in self._conditions}
         self.responses = {link: LinkDirection(link, "responses", settings) for link in self._conditions}
@@ -235,9 +238,13 @@ class VirtualNetwork:
             if link not in self._conditions:
                 raise NetworkError(f"there is no link {link}")
             self._conditions[link] = condition
+            self._lost_responses.apply(link, condition)
+            self._loses_responses = bool(self._lost_responses.conditions)
+            is_clear = link in self._lost_responses.conditions
             both = condition.streams == "both" or condition.mode in (Mode.RESET, Mode.REFUSE)
             for direction in (self.requests[link], self.responses[link]):
-                direction.condition = condition if both or condition.streams == direction.stream else CLEAR
+                is_affected = not is_clear and (both or condition.streams == direction.stream)
+                direction.condition = condition if is_affected else CLEAR
 
     def conditions(self) -> dict[Link, Condition]:
         return dict(self._conditions)
@@ -337,6 +344,10 @@ class VirtualNetwork:
             elapsed_ns += _condition_delay(direction.condition, _PING_BYTES[direction.stream])
         if target == "paused" or elapsed_ns / SECOND > timeout_seconds:
             return Ping(link, "timeout", timeout_seconds)
+        if (loss := self._lost_responses.choose(link, f"{link} {_PING} {pings.sent}")) is Mode.RESET_RESPONSE:
+            return Ping(link, "closed", elapsed_ns / SECOND, "Connection reset by peer")
+        if loss is Mode.DROP_RESPONSE:
+            return Ping(link, "timeout", timeout_seconds)
         return Ping(link, "ok", elapsed_ns / SECOND)
 
     # ---- sending messages
@@ -344,7 +355,8 @@ class VirtualNetwork:
     def send(self, direction: LinkDirection, kind: str, text: bytes, deliver: Deliver, *arguments: Any) -> Mode:
         """Send a message. Each time it arrives, `deliver` is called with `arguments` and the encoded message.
 
-        Returns the link's mode, because a sender immediately notices a refused or reset connection.
+        Returns the link's mode, because a sender immediately notices a refused or reset connection. A mode that loses
+        responses is returned only for a response that is lost.
         """
         message_type = direction.message_types.get(kind) or self._add_type(direction, kind)
         message_type.sent += 1
@@ -358,7 +370,7 @@ class VirtualNetwork:
             delay = direction.delay_ns + int(direction.jitter_ns * jitter_roll)
         delay += message_type.extra_ns
         delivery: Delivery = "on time" if direction.reliable else self._delivery(direction, loss_roll, late_roll)
-        if self._needs_names or delivery != "on time" or direction.condition is not CLEAR:
+        if self._needs_names or delivery != "on time" or direction.condition is not CLEAR or self._loses_responses:
             return self._send_named(
                 direction, kind, message_type, text, delay, delivery, order_roll, deliver, arguments
             )
@@ -407,6 +419,9 @@ class VirtualNetwork:
             condition = f"the link's condition: {direction.condition}"
             self._trace_loss(direction, name, "it was lost on the way" if delivery == "lost" else condition)
             return mode
+        if self._loses_responses and (loss := self._lost_responses.on_send(direction.link, direction.stream, name)):
+            self._trace_loss(direction, name, "it was a response, and the link loses responses")
+            return loss
         arrival, late_ns = self._loop.now + delay + condition_delay, late_ns or 0
         if delivery == "late":
             arrival += late_ns

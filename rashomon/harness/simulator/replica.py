@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Literal, NamedTuple
 
-from rashomon.faults.cluster import CLIENT, Link, ReplicaState
+from rashomon.faults.cluster import CLIENT, Link, Mode, ReplicaState
 from rashomon.faults.randomness import random_share_for, rng_for
 from rashomon.harness.invariants.monitor import RECOVERED, RecordedAction
 from rashomon.harness.simulator.clock import VirtualClock
@@ -35,6 +35,7 @@ from rashomon.node.runtime import ADMINISTRATOR, MAILBOX_LIMIT, TURN_LIMIT, is_c
 
 CONNECTION_CLOSED = Outcome.info("connection closed before the answer")
 
+_RESET_RESPONSE = Mode.RESET_RESPONSE  # cached, because looking up an enum member is slow
 _OK = encode({"type": "ok"})[:-1]  # the prefix of every encoded `ok` outcome
 
 READS_USE_FRESH_MESSAGES = "a read is answered only from what was learned after it came"
@@ -638,7 +639,9 @@ class SimulatedReplica:
                 self.add_step("reply", client=request.client, sequence=request.sequence, outcome=decode(text))
             waiting = self._waiting_clients.pop(request.token, None)
             if waiting is not None:
-                send(self._client_responses, waiting.client, text, _deliver_reply, waiting.on_outcome)
+                mode = send(self._client_responses, waiting.client, text, _deliver_reply, waiting.on_outcome)
+                if mode is _RESET_RESPONSE:
+                    world.loop.call_later(MILLISECOND // 2, waiting.on_outcome, CONNECTION_CLOSED)
             elif text.startswith(_OK):
                 world.note_late_success(request.token)
 

@@ -11,8 +11,8 @@ neither netem nor nftables. An unprivileged user can run it, in which case the n
 Each rule applies to a directed link, which covers all TCP connections that the link's source has opened to its target.
 UDP packets belong to the link from their sender to their receiver.
 
-This file runs as a script, imports only the standard library, and exits when its standard input is closed. Its
-arguments are:
+This file runs as a script, imports only the standard library and `exchanges.py`, and exits when its standard input is
+closed. Its arguments are:
 
     {"n1": "10.77.0.1", ...}    the address of each member
     stay                        keep running after standard input is closed
@@ -53,7 +53,13 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
+
+if TYPE_CHECKING or __package__:
+    from rashomon.harness.clusters.executables import exchanges
+else:
+    sys.path.append(str(Path(__file__).parent))
+    import exchanges
 
 CLONE_NEWUSER, CLONE_NEWNET = 0x10000000, 0x40000000
 MTU = 65_000
@@ -68,6 +74,7 @@ _TCP, _UDP, _SYN, _RST, _ACK = 6, 17, 0x02, 0x04, 0x10
 _TUNSETIFF, _IFF_TUN, _IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
 _SIOCSIFFLAGS, _SIOCSIFADDR, _SIOCSIFNETMASK, _SIOCSIFMTU = 0x8914, 0x8916, 0x891C, 0x8922
 _IFF_UP = 0x1
+_LOSES_RESPONSES = ("reset-response", "drop-response")
 _BATCH = 64  # maximum packets read from one member before serving the next member
 _MAX_CONNECTIONS = 500_000
 _MAX_BACKLOG_SECONDS = 1.0  # queue limit of a bandwidth-limited link; further packets are dropped
@@ -110,6 +117,7 @@ class PacketForwarder:
         self.probe_ports: set[bytes] = set()
         self.timers: list[tuple[float, int, Callable[[], None]]] = []
         self.numbers = itertools.count()
+        self.tracker = exchanges.ExchangeTracker(self.reset_both_ends, self.call_at)
 
     # Setup
 
@@ -206,6 +214,12 @@ class PacketForwarder:
         due: float | None = 0.0
         is_probe = packet[9] == _UDP and ports[2:] in self.probe_ports
         self.is_measurement = is_probe or _ECHO in (ports[:2], ports[2:])
+        if (
+            packet[9] == _TCP
+            and rule["mode"] in _LOSES_RESPONSES
+            and self.loses(packet, start, link, is_response, rule)
+        ):
+            return
         if not is_probe and rule["streams"] != ("requests" if is_response else "responses"):
             due = self.apply_mode(packet, start, target, link, is_response, rule)
         if due is None:
@@ -234,7 +248,7 @@ class PacketForwarder:
         deliver it.
         """
         mode = rule["mode"]
-        if mode == "clear":
+        if mode == "clear" or mode in _LOSES_RESPONSES:
             return 0.0
         if mode == "drop" or (mode in ("refuse", "reset") and packet[9] != _TCP):
             self.count(link, "lost")
@@ -251,7 +265,7 @@ class PacketForwarder:
             # Deliver every second request despite the reset, so that half of the affected operations take effect.
             self.count(link, "reset")
             _write(self.devices[link[0]], _reset(packet, start))
-            arrives = self.counts[f"{self.names[link[0]]}->{self.names[link[1]]} reset"] % 2
+            arrives = self.counts[f"{self.link_name(link)} reset"] % 2
             _write(target, packet if arrives else _reset(packet, start, forward=True))
             return None
         now = time.monotonic()
@@ -264,12 +278,34 @@ class PacketForwarder:
         self.free_at[(*link, is_response)] = free_at + len(packet) / rule["rate_bytes_per_second"]
         return self.free_at[(*link, is_response)]
 
+    def loses(self, packet: bytes, start: int, link: tuple[Address, Address], is_response: bool, rule: Rule) -> bool:
+        """Return whether a TCP packet belongs to a response that the link's rule loses."""
+        addresses, ports = packet[12:20], packet[start : start + 4]
+        key = _reversed(addresses, ports) if is_response else addresses + ports
+        part: exchanges.Part = "response" if is_response else "request"
+        connection, begins = self.tracker.follow(key, self.link_name(link), part, packet, start)
+        if begins and is_response and random.random() < rule["share"]:
+            self.count(link, "responses lost")
+            self.tracker.withhold(connection, part, packet)
+            connection.hangs = rule["mode"] == "drop-response"
+            if not connection.hangs:
+                self.tracker.reset_when_quiet(connection)
+        return exchanges.is_withheld(connection, part, packet, start)
+
+    def reset_both_ends(self, packet: bytes) -> None:
+        start = (packet[0] & 15) * 4
+        _write(self.devices[packet[16:20]], _reset(packet, start, forward=True))
+        _write(self.devices[packet[12:16]], _reset(packet, start))
+
+    def link_name(self, link: tuple[Address, Address]) -> str:
+        return f"{self.names[link[0]]}->{self.names[link[1]]}"
+
     def call_at(self, due: float, action: Callable[[], None]) -> None:
         heapq.heappush(self.timers, (due, next(self.numbers), action))
 
     def count(self, link: tuple[Address, Address], effect: str) -> None:
         if not self.is_measurement:
-            self.counts[f"{self.names[link[0]]}->{self.names[link[1]]} {effect}"] += 1
+            self.counts[f"{self.link_name(link)} {effect}"] += 1
 
     # Pings
 
@@ -422,6 +458,8 @@ class PacketForwarder:
             for name, rule in request["rules"].items():
                 source, _, target = name.partition("->")
                 self.rules[self.addresses[source], self.addresses[target]] = rule
+            modes = {name: rule["mode"] for name, rule in request["rules"].items()}
+            self.tracker.keep_hanging(lambda link: modes.get(link) in ("drop", *_LOSES_RESPONSES))
             reply()
         elif "ping" in request:
             source, target, seconds = request["ping"]

@@ -1,0 +1,118 @@
+"""Finds requests and responses in the TCP connections that `wire.py` forwards, and loses single responses.
+
+No knowledge of the protocol is needed. A request begins when the side that opened the connection sends new data, first
+or after data from the other side. The other side's next data is the response. Together, they are an exchange.
+
+This file imports only the standard library.
+"""
+
+from __future__ import annotations
+
+import struct
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Literal
+
+_FIN, _SYN, _RST = 0x01, 0x02, 0x04
+_QUIET_SECONDS = 0.02
+"""The reset waits until no data has been withheld for this long. A server that streams its response, or acknowledges a
+request early, could otherwise cancel the request.
+"""
+_MAX_WAIT_SECONDS = 0.5
+_MAX_CONNECTIONS = 100_000
+
+Part = Literal["request", "response"]
+
+
+@dataclass
+class Connection:
+    """The state of one TCP connection."""
+
+    link: str
+    next_sequence: dict[Part, int] = field(default_factory=dict)
+    """The sequence number that follows the newest data of each direction. Retransmissions do not go beyond it."""
+    turn: Part = "response"
+    """The direction of the newest data."""
+    withheld_part: Part | None = None
+    """The direction whose data is not delivered, if any."""
+    withheld: list[bytes] = field(default_factory=list)
+    """The packets with new data that were not delivered."""
+    withheld_at: float = 0.0
+    hangs: bool = False
+
+
+class ExchangeTracker:
+    """Follows the exchanges on TCP connections, and withholds their data on request.
+
+    `reset` resets both ends of a packet's connection, in place of that packet. `call_at` schedules a function.
+    """
+
+    def __init__(self, reset: Callable[[bytes], None], call_at: Callable[[float, Callable[[], None]], None]) -> None:
+        self.connections: dict[bytes, Connection] = {}
+        """The connections by their addresses and ports, with the connecting side first."""
+        self._reset = reset
+        self._call_at = call_at
+
+    def follow(self, key: bytes, link: str, part: Part, packet: bytes, start: int) -> tuple[Connection, bool]:
+        """Update a connection's state with a packet. Returns the connection, and whether the packet begins a request or
+        a response. `start` is the offset of the TCP header.
+        """
+        connection = self.connections.get(key)
+        if connection is None or (part == "request" and packet[start + 13] & _SYN):
+            connection = self.connections[key] = Connection(link)
+            if len(self.connections) > _MAX_CONNECTIONS:
+                del self.connections[next(iter(self.connections))]
+        size = len(payload(packet, start))
+        end = (struct.unpack_from("!I", packet, start + 4)[0] + size) & 0xFFFFFFFF
+        if not size or not 0 < (end - connection.next_sequence.get(part, end - 1)) & 0xFFFFFFFF < 2**31:
+            return connection, False
+        connection.next_sequence[part] = end
+        if connection.withheld_part == part:
+            self.withhold(connection, part, packet)
+        begins, connection.turn = connection.turn != part, part
+        return connection, begins and connection.withheld_part is None
+
+    def withhold(self, connection: Connection, part: Part, packet: bytes) -> None:
+        """Withhold this packet, and all later data in its direction."""
+        connection.withheld_part, connection.withheld_at = part, time.monotonic()
+        connection.withheld.append(packet)
+
+    def reset_when_quiet(self, connection: Connection) -> None:
+        """Discard the withheld data, and reset both ends of the connection once no more data follows."""
+        deadline = time.monotonic() + _MAX_WAIT_SECONDS
+
+        def check() -> None:
+            due = min(connection.withheld_at + _QUIET_SECONDS, deadline)
+            if due > time.monotonic():
+                self._call_at(due, check)
+            else:
+                self._end(connection)
+
+        check()
+
+    def keep_hanging(self, is_kept: Callable[[str], bool]) -> None:
+        """Reset the connections with a lost response, except for those that hang on a link for which `is_kept` is true.
+
+        TCP would otherwise retransmit the response as soon as the link is healed. Other connections are forgotten,
+        because their next packets may not be followed.
+        """
+        for key, connection in list(self.connections.items()):
+            if not (connection.hangs and is_kept(connection.link)):
+                self._end(connection)
+                del self.connections[key]
+
+    def _end(self, connection: Connection) -> None:
+        if connection.withheld:
+            self._reset(connection.withheld[0])
+        connection.withheld_part, connection.withheld = None, []
+
+
+def is_withheld(connection: Connection, part: Part, packet: bytes, start: int) -> bool:
+    """Return whether a packet must not be delivered. Bare acknowledgments always pass."""
+    return connection.withheld_part == part and bool(payload(packet, start) or packet[start + 13] & (_FIN | _RST))
+
+
+def payload(packet: bytes, start: int) -> bytes:
+    """Return the data of a TCP packet whose header begins at `start`."""
+    return packet[start + (packet[start + 12] >> 4) * 4 :]
