@@ -5,10 +5,12 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Literal, Protocol
+from typing import TYPE_CHECKING, Literal, Protocol
 
 from rashomon.faults.cluster import HEALTHY_DISK, Cluster, DiskState
-from rashomon.faults.fault import RunContext
+
+if TYPE_CHECKING:  # containers import this module too, and have only the standard library
+    from rashomon.faults.fault import RunContext
 
 
 @dataclass(frozen=True)

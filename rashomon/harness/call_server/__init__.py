@@ -3,7 +3,7 @@
 A local cluster starts one call server (`clusters/call_connection.py`), and starts each replica under a seccomp filter that
 passes a few system calls to the server; see seccomp_unotify(2). The server does not use ptrace, because a process can have only
 one tracer, and power loss and `sync-fails` need strace. The server runs outside the replicas, so it is neither paused nor
-killed with them.
+killed with them. In a Compose project, each intercepted service has its own server (`clusters/interception/`).
 
 | module        | job |
 |---|---|

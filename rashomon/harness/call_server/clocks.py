@@ -67,7 +67,7 @@ def _prepare_program(tid: int, replica: ReplicaOffsets) -> None:
     glibc, musl and Go do that right after an exec. The program has not read a clock yet, and has no other thread that could be
     executing the code that is overwritten.
     """
-    if tid != replica.supervisor and name_of(tid) != TRACER:
+    if (replica.is_container or tid != replica.supervisor) and name_of(tid) != TRACER:
         with closing(ProcessClocks(tid)) as process:
             if not process.is_redirected:
                 process.redirect(replica.offsets_ns)

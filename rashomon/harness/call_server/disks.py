@@ -8,7 +8,7 @@ import re
 import stat
 import time
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -43,6 +43,8 @@ class InterceptedDisk:
     directory: str = ""
     spared: Collection[str] = ()
     """The entries of `directory` that belong to the harness."""
+    mounts: Mapping[str, bool] = field(default_factory=dict)
+    """For a container, which has no `directory`: its mount points, and whether the faults apply to each of them."""
     slow_ms: int = 0
     full: bool = False
     sync_fails: bool = False
@@ -101,6 +103,11 @@ class InterceptedDisk:
 
     def _contains(self, shown: Path, link: Path) -> bool:
         """Return whether `link` leads to a file or directory of the replica. `shown` is its path within the replica."""
+        if self.mounts:
+            is_volume = next(
+                (self.mounts[path] for path in map(str, (shown, *shown.parents)) if path in self.mounts), False
+            )
+            return is_volume and (link.is_file() or link.is_dir())
         for root in (self.directory, "/mnt"):  # where `inside.py` mounts the directory for another user
             if shown.is_relative_to(root):
                 name, status = shown.relative_to(root), link.stat()

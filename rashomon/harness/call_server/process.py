@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from rashomon.harness.call_server.machine_code import FLAG_POSITION, LISTING, SLOT, ClockKind
-from rashomon.harness.clusters.replica_processes import children_by_parent
+from rashomon.harness.clusters.replica_processes import children_by_parent, mount_namespace
 from rashomon.harness.virtual_time.linux import thread_state
 from rashomon.harness.virtual_time.tracing import BadAddress, TraceeMemory
 from rashomon.harness.virtual_time.vdso import AT_SYSINFO_EHDR, Vdso, auxiliary_vector
@@ -71,7 +71,20 @@ def programs_of(supervisor: int) -> dict[int, str]:
     `supervisor` is the pid of `inside.py`. Its child is PID 1 of the replica, and adopts all orphans.
     """
     children = children_by_parent()
-    pending = [pid for init in children[supervisor] for pid in children[init]]
+    return _with_descendants([pid for init in children[supervisor] for pid in children[init]], children)
+
+
+def programs_in_container(main: int) -> dict[int, str]:
+    """Return the same for the container whose main process is `main`. PID 1 belongs to the holder, and adopts all orphans.
+
+    The processes of `docker exec` and of health checks are left out, because they bypass the launcher.
+    """
+    children = children_by_parent()
+    orphans = [pid for pid in children[1] if mount_namespace(pid) == mount_namespace(main)]
+    return _with_descendants([main, *orphans], children)
+
+
+def _with_descendants(pending: list[int], children: dict[int, list[int]]) -> dict[int, str]:
     names_by_tid = {}
     while pending:
         pid = pending.pop()

@@ -7,7 +7,13 @@ from contextlib import closing, suppress
 from typing import Any
 
 from rashomon.harness.call_server.machine_code import ClockKind
-from rashomon.harness.call_server.process import INACCESSIBLE, ProcessClocks, name_of, programs_of
+from rashomon.harness.call_server.process import (
+    INACCESSIBLE,
+    ProcessClocks,
+    name_of,
+    programs_in_container,
+    programs_of,
+)
 
 
 class ReplicaOffsets:
@@ -17,6 +23,8 @@ class ReplicaOffsets:
         self.offsets_ns = [0 for _ in ClockKind]
         self.supervisor: int | None = None
         """The pid of the replica's `inside.py`, or None while the replica is down."""
+        self.is_container = False
+        """Whether `supervisor` is the main process of a container instead, and so one of the replica's programs."""
         self._readers: dict[ClockKind, dict[str, int]] = {kind: {} for kind in ClockKind}
         """For each clock, the programs that have read it since it was set, and how far ahead their last reading was."""
 
@@ -66,7 +74,9 @@ class ReplicaOffsets:
         }
 
     def _programs(self) -> dict[int, str]:
-        return {} if self.supervisor is None else programs_of(self.supervisor)
+        if self.supervisor is None:
+            return {}
+        return programs_in_container(self.supervisor) if self.is_container else programs_of(self.supervisor)
 
 
 def _redirected(tids: Iterable[int]) -> Iterator[tuple[int, ProcessClocks]]:

@@ -3,7 +3,7 @@
 | request | keys | response |
 |---|---|---|
 | `filter`  | `clocks`, `disks`: whether to select these calls | the seccomp filter for replicas, in hexadecimal |
-| `started` | `replica`, `pid`, and the filter's listener as an attached descriptor | none |
+| `started` | `replica`, `pid`, the filter's listener as an attached descriptor, and optionally `is_container` | none |
 | `set`     | `replica`, `clock` (`wall` or `monotonic`), `offset_ns` | null |
 | `observe` | `replica`, `clock` | see `ReplicaOffsets.observe` |
 | `disk`    | `replica`, and `settings` for its `InterceptedDisk` | the faults of the disk, and its counters |
@@ -107,8 +107,9 @@ class CallServer:
             case {"request": "refusal", "replica": name}:
                 refused_at = self._disks[name].refused_at
                 self._respond(None if refused_at is None else time.monotonic() - refused_at)
-            case {"request": "started", "replica": name, "pid": pid}:
+            case {"request": "started", "replica": name, "pid": pid, **details}:
                 (descriptor,) = descriptors
+                self._replicas[name].is_container = bool(details.get("is_container"))
                 self._replicas[name].supervisor = pid
                 self._disks[name].refused_at = None
                 self._starts_by_descriptor[descriptor] = FilterListener(descriptor), name, pid

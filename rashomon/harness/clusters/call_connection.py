@@ -15,7 +15,7 @@ import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.files import python_path
@@ -34,6 +34,13 @@ class ListenerExists(ClusterError):
     """The harness has inherited a seccomp filter with a listener, and Linux allows only one."""
 
 
+class CallServers(Protocol):
+    """The call server of a cluster, or the call servers of its containers."""
+
+    def request(self, request: str, **arguments: Any) -> Any:
+        """Send one of the requests of `call_server/server.py`, and return the response. Raises `ClusterError`."""
+
+
 class CallConnection:
     """The connection to a call server. `clocks` and `disks` choose the calls that it intercepts. Thread-safe."""
 
@@ -44,7 +51,7 @@ class CallConnection:
             with theirs:
                 command = [sys.executable, "-S", "-m", _SERVER, str(theirs.fileno())]
                 self._server = spawn(command, {"PYTHONPATH": python_path()}, theirs.fileno())
-            self._filter: str = self.request("filter", clocks=clocks, disks=disks)
+            self.filter = bytes.fromhex(self.request("filter", clocks=clocks, disks=disks))
         except BaseException:
             self.close()
             raise
@@ -56,7 +63,12 @@ class CallConnection:
 
     def wrap(self, replica: str, command: Sequence[str]) -> list[str]:
         """Return a command line that runs a replica's supervisor, so that the calls of its programs reach the server."""
-        return [sys.executable, "-IS", str(_LAUNCHER), str(self.descriptor), replica, self._filter, *command]
+        return [sys.executable, "-IS", str(_LAUNCHER), str(self.descriptor), replica, self.filter.hex(), *command]
+
+    def add_container(self, replica: str, pid: int, listener: int) -> None:
+        """Pass the server the listener of the filter that the main process of a container has installed."""
+        request = {"request": "started", "replica": replica, "pid": pid, "is_container": True}
+        socket.send_fds(self._socket, [json.dumps(request).encode()], [listener])
 
     def run(self, replica: str, command: Sequence[str]) -> subprocess.CompletedProcess[str]:
         """Run a short test program with the faults of a replica. Raises `ListenerExists`."""

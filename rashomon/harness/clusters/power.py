@@ -1,7 +1,7 @@
 """Simulates a power loss for any program, by rolling its files back to their last synced state.
 
-On each start, `executables/inside.py` copies the replica's directory and runs the programs under `strace`. The trace
-directory (`record`) contains:
+On each start, `executables/inside.py` copies the replica's directory and runs the programs under `strace`.
+`interception/` does the same for each volume of a container. The trace directory (`record`) contains:
 
     synced/     the copy; everything that exists at startup counts as synced
     root        the path of the replica's directory, as its programs see it
@@ -24,7 +24,7 @@ import shutil
 import stat
 import subprocess
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 from itertools import combinations, islice
@@ -87,9 +87,12 @@ def why_no_tracing() -> str | None:
     return None
 
 
-def lose_unsynced(directory: Path, record: Path, only_failed: bool = False) -> Loss:
+def lose_unsynced(
+    directory: Path, record: Path, only_failed: bool = False, mount_points: Collection[Path] = ()
+) -> Loss:
     """Roll the files of a stopped replica back to their last synced state, and remove the trace directory `record`.
-    With `only_failed`, discard only the writes whose sync failed, and keep other unsynced changes.
+    With `only_failed`, discard only the writes whose sync failed, and keep other unsynced changes. The files at
+    and below `mount_points` are not touched.
 
     Raises `ClusterError` without changing any file if the trace is unreliable. May also raise `OSError`.
     """
@@ -106,17 +109,19 @@ def lose_unsynced(directory: Path, record: Path, only_failed: bool = False) -> L
         if wanted := {file.synced for file in files if file.synced and (file.changes or file.interrupted)}:
             replay = Replay(record, wanted)
             replay.play(traces)
-        return _roll_back(replay, directory, record, only_failed)
+        return _roll_back(replay, directory, record, only_failed, mount_points)
     finally:
         shutil.rmtree(record, ignore_errors=True)
 
 
-def _roll_back(replay: Replay, directory: Path, record: Path, only_failed: bool) -> Loss:
+def _roll_back(
+    replay: Replay, directory: Path, record: Path, only_failed: bool, mount_points: Collection[Path]
+) -> Loss:
     """Roll back the files that have unsynced changes. All files are first compared with the replay, before any file is
     modified.
     """
     paths_by_file: defaultdict[File, list[Path]] = defaultdict(list)
-    for path in regular_files(directory):
+    for path in regular_files(directory, mount_points):
         entry = replay.names.find(f"{replay.home_path}/{path.relative_to(directory)}")
         unexpected = File(unknown=replay.names.doubtful.get(path.name, NOT_CREATED))
         paths_by_file[entry if isinstance(entry, File) else unexpected].append(path)

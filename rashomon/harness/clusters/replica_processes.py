@@ -63,6 +63,14 @@ def children_by_parent() -> defaultdict[int, list[int]]:
     return children
 
 
+def mount_namespace(pid: int) -> str:
+    """Return the identity of a process's mount namespace. Empty if the process has exited."""
+    try:
+        return str(Path(f"/proc/{pid}/ns/mnt").readlink())
+    except OSError:
+        return ""
+
+
 def _read_strings(pid: int, file: str) -> list[str]:
     try:
         return Path(f"/proc/{pid}/{file}").read_bytes().decode(errors="replace").split("\0")

@@ -1,4 +1,4 @@
-"""Shifts the clocks of a local cluster's programs through a call server, which is the program in `harness/call_server/`."""
+"""Shifts the clocks of a cluster's programs through a call server, which is the program in `harness/call_server/`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from functools import cache
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.program_clocks import ClockObservation, ShiftedClock
 from rashomon.harness.clusters.call_connection import (
-    CallConnection,
+    CallServers,
     ListenerExists,
     temporary_call_server,
     why_no_call_server,
@@ -34,7 +34,7 @@ _PROBE_OFFSET_SECONDS = 86_400
 class ShiftedClocks:
     """The clocks that a call server shifts. Implements `rashomon.faults.program_clocks.ProgramClocks`. Thread-safe."""
 
-    def __init__(self, server: CallConnection) -> None:
+    def __init__(self, server: CallServers) -> None:
         self._lock = threading.Lock()
         self._monotonic_offsets_ns: Counter[str] = Counter()
         self._request = server.request

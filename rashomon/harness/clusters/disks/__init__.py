@@ -1,6 +1,7 @@
-"""Disk faults for replicas that are local processes.
+"""Disk faults for real replicas.
 
 local.py     the state of each replica's disk: its faults, its trace of syncs, and its damage
+files.py     the interface to a replica's files, and its implementation for a directory on this machine
 support.py   tests whether this machine can intercept writes
 damage.py    flips bits in a file, or truncates it
 

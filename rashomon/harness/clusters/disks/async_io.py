@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Collection, Sequence
-from pathlib import Path
 from typing import NamedTuple
 
-from rashomon.harness.clusters.call_connection import CallConnection
+from rashomon.harness.clusters.call_connection import CallServers
 from rashomon.harness.fault_catalog import fault_traits
 
-_LAST_CALLS_BYTES = 4096
 _REFUSED_CALL = re.compile(rb"ENOSYS [^\n]*\(INJECTED\)\n")
 _RECENT_SECONDS = 3.0
 """A program that keeps running for this long after a refused call is assumed to have fallen back to ordinary I/O."""
@@ -31,22 +28,14 @@ class AsyncIoLimits(NamedTuple):
         intercepting = [name for name in sorted(faults) if fault_traits(name).intercepts_disk_calls]
         return cls(["power: true", *tracing] if loses_power else tracing, intercepting)
 
-    def hint(self, replica: str, record: Path | None, server: CallConnection | None) -> str:
+    def hint(self, replica: str, last_calls: bytes, server: CallServers | None) -> str:
         """Return text to append to the error of a replica that has just failed, or an empty string if none of its last
-        system calls was refused. `record` is its trace directory.
+        system calls was refused. `last_calls` is the end of its trace.
         """
-        if record is not None and any(map(_ends_with_refusal, record.glob("*.calls"))):
+        if _REFUSED_CALL.search(last_calls):
             return _describe("io_uring and Linux AIO are", self.tracing)
         seconds = server.request("refusal", replica=replica) if server else None
         return _describe("io_uring is", self.intercepting) if seconds is not None and seconds < _RECENT_SECONDS else ""
-
-
-def _ends_with_refusal(trace: Path) -> bool:
-    if trace.with_suffix(".exit").read_bytes().strip() in (b"", b"0"):  # this program of the replica has not failed
-        return False
-    with trace.open("rb") as file:
-        file.seek(max(0, file.seek(0, os.SEEK_END) - _LAST_CALLS_BYTES))
-        return _REFUSED_CALL.search(file.read()) is not None
 
 
 def _describe(interfaces: str, faults: Sequence[str]) -> str:

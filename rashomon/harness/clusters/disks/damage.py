@@ -10,7 +10,7 @@ import os
 import random
 import stat
 from collections import Counter
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from itertools import compress, count
 from pathlib import Path
@@ -27,10 +27,21 @@ def damage_file(directory: Path, damage: FileDamage, spared: Collection[str] = (
 
     Raises `ClusterError` if no file can be chosen. May also raise `OSError`.
     """
+    if directory.is_symlink():
+        raise ClusterError("its directory has been replaced by a symbolic link, which is never followed")
+    paths_by_name = {path.relative_to(directory): path for path in regular_files(directory)}
+    links = (path.relative_to(directory) for path in directory.rglob("*") if path.is_symlink())
+    return damage_one_of(paths_by_name, damage, spared, links)
+
+
+def damage_one_of(
+    paths_by_name: Mapping[Path, Path], damage: FileDamage, spared: Collection[str] = (), links: Iterable[Path] = ()
+) -> DamagedFile:
+    """Do the same for a replica with these files. `links` are its symbolic links, which an error message mentions."""
     rng = random.Random(damage.seed)
-    candidates = _matching_files(directory, damage.pattern, spared)
-    for path in rng.sample(candidates, len(candidates)):
-        with _opened(path) as descriptor:
+    candidates = _matching_names(paths_by_name, damage.pattern, spared, links)
+    for name in rng.sample(candidates, len(candidates)):
+        with _opened(path := paths_by_name[name]) as descriptor:
             if not (end := _end_of_data(descriptor)):
                 continue
             size, flipped = os.fstat(descriptor).st_size, []
@@ -39,32 +50,32 @@ def damage_file(directory: Path, damage: FileDamage, spared: Collection[str] = (
                 os.ftruncate(descriptor, end - amount)
             else:
                 flipped = _flip_bits(descriptor, amount, rng)
-        return DamagedFile(_display_name(path, directory), size, path.stat().st_size, flipped)
+        return DamagedFile(_display_name(name), size, path.stat().st_size, flipped)
     raise ClusterError(f"the files that match {damage.pattern!r} contain no data yet: inject the fault later")
 
 
-def _matching_files(directory: Path, pattern: str, spared: Collection[str]) -> list[Path]:
-    if directory.is_symlink():
-        raise ClusterError("its directory has been replaced by a symbolic link, which is never followed")
-    statuses = {path: path.lstat() for path in sorted(regular_files(directory))}
+def _matching_names(
+    paths_by_name: Mapping[Path, Path], pattern: str, spared: Collection[str], links: Iterable[Path]
+) -> list[Path]:
+    statuses = {name: path.lstat() for name, path in sorted(paths_by_name.items())}
     names_by_inode = Counter(status.st_ino for status in statuses.values())
-    files = [path for path in statuses if path.relative_to(directory).parts[0] not in spared]
-    matching = [path for path in files if path.relative_to(directory).match(pattern)]
+    files = [path for path in statuses if path.parts[0] not in spared]
+    matching = [path for path in files if path.match(pattern)]
     if inside := [path for path in matching if statuses[path].st_nlink == names_by_inode[statuses[path].st_ino]]:
         return inside
     if matching:
-        name = _display_name(matching[0], directory)
+        name = _display_name(matching[0])
         raise ClusterError(f"{name} has a hard link outside the replica's directory: set `file` to another file")
     largest = sorted(files, key=lambda path: -statuses[path].st_size)[:_MAX_LISTED]
-    examples = ", ".join(_display_name(path, directory) for path in largest)
+    examples = ", ".join(map(_display_name, largest))
     advice = f"set `file` to a file such as {examples}" if files else "keep the system's data in that directory"
-    if link := next((path for path in directory.rglob("*") if path.is_symlink()), None):
-        advice += f" (symbolic links such as {_display_name(link, directory)} are never followed)"
+    if link := next(iter(links), None):
+        advice += f" (symbolic links such as {_display_name(link)} are never followed)"
     raise ClusterError(f"no file in its directory matches {pattern!r}: {advice}")
 
 
-def _display_name(path: Path, directory: Path) -> str:
-    return bytes(path.relative_to(directory)).decode("utf-8", "replace")
+def _display_name(name: Path) -> str:
+    return bytes(name).decode("utf-8", "replace")
 
 
 @contextmanager

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import shutil
 import threading
 import time
 from collections import Counter
@@ -15,13 +14,12 @@ from pathlib import Path
 from rashomon.faults.cluster import HEALTHY_DISK, ClusterError, DiskState
 from rashomon.faults.real_disks import DamagedFile, DiskCalls, FileDamage
 from rashomon.harness.clusters import power
-from rashomon.harness.clusters.call_connection import CallConnection
+from rashomon.harness.clusters.call_connection import CallServers
 from rashomon.harness.clusters.disks.async_io import AsyncIoLimits
-from rashomon.harness.clusters.disks.damage import damage_file
+from rashomon.harness.clusters.disks.files import LocalFiles, ReplicaFiles
 from rashomon.harness.systems.death import Death
 from rashomon.harness.systems.redact import redact
 from rashomon.harness.text import list_first
-from rashomon.node.synced import lose_unsynced
 
 _MAX_LISTED = 5
 _EXIT_SECONDS = 5.0
@@ -30,10 +28,7 @@ _EXIT_SECONDS = 5.0
 
 @dataclass
 class _ReplicaDisk:
-    directory: Path
-    spared: Collection[str]
-    record: Path | None = None
-    """The trace directory, if the replica's system calls are traced."""
+    files: ReplicaFiles
     calls: DiskCalls = field(default_factory=DiskCalls)
     """The call server's latest report."""
     calls_at_start: DiskCalls = field(default_factory=DiskCalls)
@@ -50,10 +45,10 @@ class _ReplicaDisk:
 
 
 class LocalDisks:
-    """Implements `rashomon.faults.real_disks.RealDisks` for replicas whose directories are on this machine."""
+    """Implements `rashomon.faults.real_disks.RealDisks` for the processes or containers of a local cluster."""
 
     def __init__(self) -> None:
-        self.server: CallConnection | None = None
+        self.server: CallServers | None = None
         """The call server, if it intercepts the replicas' writes and syncs."""
         self.async_io = AsyncIoLimits()
         self.workload_began_at = -math.inf
@@ -73,20 +68,22 @@ class LocalDisks:
 
     def before_start(self, replica: str, directory: Path, record: Path | None, spared: Collection[str] = ()) -> None:
         """Drop the data whose sync failed, and prepare a new trace. `spared` names the harness's files in `directory`."""
-        disk = self._disks.setdefault(replica, _ReplicaDisk(directory, spared))
+        if record is not None and (problem := power.why_no_tracing()):
+            raise ClusterError(f"`power: true` and `sync-fails` need strace for this system, but {problem}")
+        self.before_start_with(replica, LocalFiles(directory, record, spared))
+
+    def before_start_with(self, replica: str, files: ReplicaFiles) -> None:
+        """Do the same for a replica whose files may be elsewhere, such as in a container."""
+        disk = self._disks.setdefault(replica, _ReplicaDisk(files))
         self._drop_failed_writes(replica)
-        if record is not None:
-            if problem := power.why_no_tracing():
-                raise ClusterError(f"`power: true` and `sync-fails` need strace for this system, but {problem}")
-            shutil.rmtree(record, ignore_errors=True)
-        disk.record, disk.calls_at_start, disk.changed_at = record, disk.calls, -math.inf
+        files.discard_trace()
+        disk.files, disk.calls_at_start, disk.changed_at = files, disk.calls, -math.inf
 
     def after_erasing(self, replica: str) -> None:
         if disk := self._disks.get(replica):
             disk.damaged_file, disk.is_left_out = "", False
             disk.dropped_syncs = self.calls(replica).failed_syncs
-            if disk.record is not None:
-                shutil.rmtree(disk.record, ignore_errors=True)
+            disk.files.discard_trace()
 
     def after_exit(self, death: Death) -> Death:
         """Return `death`, attributed to a fault if the replica's disk explains it. A damaged replica is now left out."""
@@ -106,7 +103,7 @@ class LocalDisks:
         if (disk := self._disks.get(replica)) is None:
             return ""
         with suppress(OSError, ClusterError):
-            return self.async_io.hint(replica, disk.record, self.server)
+            return self.async_io.hint(replica, disk.files.last_calls(), self.server)
         return ""
 
     # Failing and slow calls
@@ -115,8 +112,8 @@ class LocalDisks:
         if self.server is None:
             raise ClusterError(f"{replica} was started without intercepting its writes: list the fault in a campaign")
         disk = self._disks[replica]
-        disk.changed_at = time.monotonic()
-        self._request(replica, directory=str(disk.directory.resolve()), spared=list(disk.spared), **vars(state))
+        location, disk.changed_at = disk.files.location(), time.monotonic()
+        self._request(replica, **location, **vars(state))
 
     def calls(self, replica: str) -> DiskCalls:
         if self._disks[replica].calls.state != HEALTHY_DISK:  # otherwise the counters cannot have changed
@@ -154,10 +151,7 @@ class LocalDisks:
         with disk.files_lock:
             disk.dropped_syncs = self.calls(replica).failed_syncs
             try:
-                if disk.record is not None:
-                    loss = power.lose_unsynced(disk.directory, disk.record, only_failed)
-                else:  # a built-in replica exits at its first failed sync, so it has no other unsynced data
-                    loss = power.Loss(lose_unsynced(disk.directory), {})
+                loss = disk.files.roll_back(only_failed)
             except (OSError, ClusterError) as error:
                 raise ClusterError(f"cannot discard the unsynced writes of {replica}: {error}") from error
         self._kept.update({f"{replica}/{name}": reason for name, reason in loss.kept.items()})
@@ -170,7 +164,7 @@ class LocalDisks:
         with disk.files_lock:
             self._drop_failed_writes(replica)  # the trace would not match the damaged file
             try:
-                damaged = damage_file(disk.directory, damage, disk.spared)
+                damaged = disk.files.damage(damage)
             except OSError as error:
                 raise ClusterError(str(error), replica=replica) from error
         disk.damaged_file, disk.is_left_out = damaged.file, False

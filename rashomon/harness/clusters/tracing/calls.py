@@ -28,6 +28,7 @@ FORKS = frozenset({"clone", "clone3", "fork", "vfork"})
 _LINE = re.compile(rb"(\d+) +(\d+\.\d+) (?:<\.\.\. ([\w?]+) resumed>|([\w?]+)\(|[-+]{3} )")
 _RESULT = re.compile(rb'\) += (-?\d+|0x[\da-f]+|\?)(?:<[^>]*>(?:\(deleted\))?| [^">]*| <unavailable>)?$')
 _MAX_RESULT_BYTES = 20_000
+_LAST_CALLS_BYTES = 4096
 _UNFINISHED = b" <unfinished ...>"
 _ARGUMENT = re.compile(rb'"(?:[^"\\]++|\\.)*+"(?:\.\.\.)?|\w+<[^>]*>(?:\(deleted\))?|[\w|-]+')
 _DESCRIPTOR = re.compile(rb"(-?\w+)(?:<([^>]*)>(\(deleted\))?)?")
@@ -118,6 +119,12 @@ def read_calls(traces: Iterable[Path]) -> Iterator[tuple[LoggedCall, bool]]:
             if not unfinished_forks:
                 yield from held_back
                 held_back.clear()
+
+
+def end_of_trace(trace: Path) -> bytes:
+    with trace.open("rb") as file:
+        file.seek(max(0, file.seek(0, os.SEEK_END) - _LAST_CALLS_BYTES))
+        return file.read()
 
 
 def _parse(lines: Iterable[bytes]) -> Iterator[tuple[LoggedCall, bool]]:

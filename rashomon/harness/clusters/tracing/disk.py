@@ -7,18 +7,19 @@ import errno
 import os
 import stat
 import struct
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
 _CHUNK_BYTES = 2**20
 _AT_FDCWD, _STATX_BTIME, _STATX_BYTES, _STATX_BTIME_OFFSET = -100, 0x800, 256, 80
 
 
-def regular_files(directory: Path) -> Iterator[Path]:
-    """Yield the regular files below a directory, without following symbolic links."""
-    for parent, _, names in os.walk(directory):
+def regular_files(directory: Path, mount_points: Collection[Path] = ()) -> Iterator[Path]:
+    """Yield the regular files below a directory, without following symbolic links or entering `mount_points`."""
+    for parent, directories, names in os.walk(directory):
+        directories[:] = [name for name in directories if Path(parent, name) not in mount_points]
         for name in names:
-            if stat.S_ISREG((path := Path(parent, name)).lstat().st_mode):
+            if (path := Path(parent, name)) not in mount_points and stat.S_ISREG(path.lstat().st_mode):
                 yield path
 
 
