@@ -26,7 +26,7 @@ Part = Literal["request", "response"]
 
 
 @dataclass
-class Connection:
+class TrackedConnection:
     """The state of one TCP connection."""
 
     link: str
@@ -49,18 +49,18 @@ class ExchangeTracker:
     """
 
     def __init__(self, reset: Callable[[bytes], None], call_at: Callable[[float, Callable[[], None]], None]) -> None:
-        self.connections: dict[bytes, Connection] = {}
+        self.connections: dict[bytes, TrackedConnection] = {}
         """The connections by their addresses and ports, with the connecting side first."""
         self._reset = reset
         self._call_at = call_at
 
-    def follow(self, key: bytes, link: str, part: Part, packet: bytes, start: int) -> tuple[Connection, bool]:
+    def follow(self, key: bytes, link: str, part: Part, packet: bytes, start: int) -> tuple[TrackedConnection, bool]:
         """Update a connection's state with a packet. Returns the connection, and whether the packet begins a request or
         a response. `start` is the offset of the TCP header.
         """
         connection = self.connections.get(key)
         if connection is None or (part == "request" and packet[start + 13] & _SYN):
-            connection = self.connections[key] = Connection(link)
+            connection = self.connections[key] = TrackedConnection(link)
             if len(self.connections) > _MAX_CONNECTIONS:
                 del self.connections[next(iter(self.connections))]
         size = len(payload(packet, start))
@@ -73,12 +73,12 @@ class ExchangeTracker:
         begins, connection.turn = connection.turn != part, part
         return connection, begins and connection.withheld_part is None
 
-    def withhold(self, connection: Connection, part: Part, packet: bytes) -> None:
+    def withhold(self, connection: TrackedConnection, part: Part, packet: bytes) -> None:
         """Withhold this packet, and all later data in its direction."""
         connection.withheld_part, connection.withheld_at = part, time.monotonic()
         connection.withheld.append(packet)
 
-    def reset_when_quiet(self, connection: Connection) -> None:
+    def reset_when_quiet(self, connection: TrackedConnection) -> None:
         """Discard the withheld data, and reset both ends of the connection once no more data follows."""
         deadline = time.monotonic() + _MAX_WAIT_SECONDS
 
@@ -102,13 +102,13 @@ class ExchangeTracker:
                 self._end(connection)
                 del self.connections[key]
 
-    def _end(self, connection: Connection) -> None:
+    def _end(self, connection: TrackedConnection) -> None:
         if connection.withheld:
             self._reset(connection.withheld[0])
         connection.withheld_part, connection.withheld = None, []
 
 
-def is_withheld(connection: Connection, part: Part, packet: bytes, start: int) -> bool:
+def is_withheld(connection: TrackedConnection, part: Part, packet: bytes, start: int) -> bool:
     """Return whether a packet must not be delivered. Bare acknowledgments always pass."""
     return connection.withheld_part == part and bool(payload(packet, start) or packet[start + 13] & (_FIN | _RST))
 
