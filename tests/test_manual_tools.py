@@ -34,7 +34,7 @@ def test_options_are_listed_with_type_default_and_description() -> None:
             "| Option | Default | Description |",
             "| --- | --- | --- |",
             "| `mode` | `sync` | When to reply. (`sync`, `async`) |",
-            "| `share` | `null` | `null` means all. (number, ≤ 0.9) |",
+            "| `share` |  | `null` means all. (number, ≤ 0.9) |",
             "| `count` | `3` | How many. |",
             "| `keys` | required | The keys. (list) |",
         ]

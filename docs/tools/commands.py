@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import re
 from collections import Counter
 from collections.abc import Iterator
 
@@ -13,6 +14,26 @@ from rashomon.harness.cli.main import COMMAND_GROUPS, main
 from rashomon.harness.report.markdown import markdown_table
 
 _MIN_SHARING_COMMANDS = 3
+_USUAL_EXIT_CODES = tuple(f"Exit codes: 0 {meaning}" for meaning in ("as expected", "valid", "passed", "all bugs"))
+
+# The commands that another page explains. Their sections link to it instead of repeating the help text.
+_GUIDES = {
+    "explore": "how-to/explore.md",
+    "shrink": "how-to/shrink-and-replay.md",
+    "replay": "how-to/shrink-and-replay.md#replay-a-run",
+    "check-client": "how-to/write-a-client.md#check-the-client",
+    "isolation": "how-to/test-a-database.md",
+    "maelstrom test": "tutorial/write-a-node.md",
+    "serve": "how-to/debug-a-failed-run.md#browse-search-and-compare-results",
+    "compare": "how-to/write-a-scenario.md#compare-two-protocols-on-the-same-scenario",
+    "check": "how-to/check-a-history.md",
+    "demo": "tutorial/first-run.md",
+    "cost": "course/wide-area.md",
+    "availability": "course/availability.md",
+}
+
+# The commands that study Rashomon's own protocols. Their options are left to `--help`.
+_WITHOUT_OPTIONS = ("selftest", "cost", "availability")
 
 
 def command_overview() -> str:
@@ -58,14 +79,14 @@ def _section(context: click.Context, links_by_row: dict[tuple[str, str], str]) -
     yield f"## `{context.command_path}`"
     if (usage := context.command.collect_usage_pieces(context)) != ["[OPTIONS]"]:
         yield code_block([" ".join([context.command_path, *usage])])
-    for paragraph in inspect.cleandoc(context.command.help or "").split("\n\n"):
-        if not paragraph.startswith(("Example", "\b")):  # in a help text, \b marks the lines of the examples
-            yield escape(paragraph)
+    yield from map(escape, _help_paragraphs(context, usage))
     own_rows = []
     names_by_link: dict[str, list[str]] = {}
     for row in _option_rows(context):
         if row in links_by_row:
-            names_by_link.setdefault(links_by_row[row], []).append(row[0])
+            names_by_link.setdefault(links_by_row[row], []).append(
+                re.sub(r"(?<!,) [^-].*", "`", row[0])
+            )  # without the value
         else:
             own_rows.append(row)
             links_by_row[row] = f"As for [`{context.info_name}`](#{context.command_path.replace(' ', '-')})"
@@ -74,7 +95,28 @@ def _section(context: click.Context, links_by_row: dict[tuple[str, str], str]) -
     yield " ".join(f"{link}: {', '.join(names)}." for link, names in names_by_link.items())
 
 
+def _help_paragraphs(context: click.Context, usage: list[str]) -> Iterator[str]:
+    """Yield the help text. A command with a guide keeps its summary, its arguments and its own exit codes."""
+    summary, *paragraphs = inspect.cleandoc(context.command.help or "").split("\n\n")
+    guide = _GUIDES.get(_name(context))
+    yield summary + (f" See [the guide](../{guide})." if guide else "")
+    arguments = re.findall(r"[A-Z]{3,}", " ".join(usage))
+    for paragraph in paragraphs:
+        if paragraph.startswith(("Example", "\b", *_USUAL_EXIT_CODES)):  # \b marks the lines of the examples
+            continue
+        if not guide or paragraph.startswith("Exit codes") or any(word in paragraph for word in arguments):
+            yield paragraph
+    if _name(context) in _WITHOUT_OPTIONS:
+        yield "`--help` lists the options."
+
+
+def _name(context: click.Context) -> str:
+    return context.command_path.removeprefix("rashomon ")
+
+
 def _option_rows(context: click.Context) -> list[tuple[str, str]]:
+    if _name(context) in _WITHOUT_OPTIONS:
+        return []
     records = [option.get_help_record(context) for option in context.command.params if isinstance(option, click.Option)]
     return [(f"`{record[0]}`", _option_help(record[1])) for record in records if record]
 

@@ -22,7 +22,8 @@ from rashomon.harness.report.markdown import markdown_table
 _TYPE_NAMES = {bool: "boolean", int: "integer", float: "number", str: "string", type(None): "null"}
 _BOUNDS = {"ge": "≥", "gt": ">", "le": "≤", "lt": "<"}
 _SANITY_BOUND = 1000
-_UNTYPED_DEFAULTS = ("", "`null`", "required")
+_UNTYPED_DEFAULTS = ("", "required")
+_UNITS_BY_SUFFIX = {"seconds": "seconds", "ms": "milliseconds"}
 
 
 def escape(text: str) -> str:
@@ -50,6 +51,10 @@ def from_docstring(docstring: str | None) -> str:
     they are.
     """
     return "\n\n".join(_blocks(inspect.cleandoc(docstring or "").splitlines()))
+
+
+def first_paragraph(text: str) -> str:
+    return text.partition("\n\n")[0]
 
 
 def _blocks(lines: list[str]) -> Iterator[str]:
@@ -126,9 +131,14 @@ def option_rows(model: type[BaseModel], described_by: type[BaseModel] | None = N
         if not description:
             raise ValueError(f"{model.__module__}.{model.__qualname__}.{name} needs a Field(description=...)")
         default, description = _default(field), sentence(description)
+        if unit := _UNITS_BY_SUFFIX.get(name.rpartition("_")[2]):  # the name already says it
+            description = re.sub(rf", in {unit}(?=[.:;,])", "", description)
         kind = type_name(field.annotation).removesuffix(" or null")
         choices = re.findall(r"`[^`]+`", kind)
-        is_evident = all(choice in description for choice in choices) if choices else default not in _UNTYPED_DEFAULTS
+        if choices:
+            is_evident = all(choice in description for choice in choices)
+        else:
+            is_evident = default not in _UNTYPED_DEFAULTS or bool(unit) or "such as `" in description
         if facts := [*([] if is_evident or not kind else [kind]), *_bounds(field)]:
             description += f" ({', '.join(facts)})"
         rows.append(OptionRow(field.alias or name, default, description))
@@ -172,7 +182,7 @@ def _default(field: FieldInfo) -> str:
         return "required"
     default = field.get_default(call_default_factory=True)
     items = default if isinstance(default, list | tuple) and not hasattr(default, "_fields") else [default]
-    if not all(isinstance(item, str | int | float | dict | None) for item in items) or default in ("", [], (), {}):
+    if not all(isinstance(item, str | int | float | dict) for item in items) or default in ("", [], (), {}):
         return ""
     if isinstance(default, float):
         return f"`{default:.10g}`"

@@ -8,7 +8,15 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any
 
-from docs.tools.markdown import OptionRow, from_docstring, option_rows, options_table, rows_table, sentence
+from docs.tools.markdown import (
+    OptionRow,
+    first_paragraph,
+    from_docstring,
+    option_rows,
+    options_table,
+    rows_table,
+    sentence,
+)
 from rashomon.harness.report.markdown import markdown_table
 from rashomon.harness.studies.cost import FUNCTIONS, Variant, formula, measure_cost, variants_of
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
@@ -17,6 +25,7 @@ from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import Registry
 
 _MIN_SHARING_PARTS = 3
+_COMMON_CHECKERS = ("availability", "faults")
 _SHARED_LINK = "[Shared options](#shared-options)"
 _TARGET_LIST = re.compile(r": `one` \(chosen at random\), .*, such as `spare`")
 
@@ -30,9 +39,11 @@ def sections(
     registry: Registry,
     facts: Callable[[Any], Iterable[str]] = lambda kind: (),
     general: Collection[str] = (),
-    paragraphs: int | None = None,
+    brief: Collection[str] = (),
 ) -> str:
-    """Format a section for each built-in part, with its facts, the first `paragraphs` of its docstring, and its options.
+    """Format a section for each built-in part, with its facts, its docstring and its options.
+
+    The parts in `brief` get only the first paragraph of their docstring.
 
     Each option is described once: under "Shared options", or in the section of the first part that has it. Other sections
     link there, and give their own default. The options in `general` count as shared although their wording varies.
@@ -41,7 +52,8 @@ def sections(
     blocks: list[str] = []
     for name in registry.paths:
         kind = registry[name]
-        blocks += [f"## `{name}`", *facts(kind), *from_docstring(kind.__doc__).split("\n\n")[:paragraphs]]
+        text = from_docstring(kind.__doc__)
+        blocks += [f"## `{name}`", *facts(kind), first_paragraph(text) if name in brief else text]
         own_rows = []
         defaults_by_link: dict[str, list[str]] = {}
         for row in _rows(kind):
@@ -102,23 +114,18 @@ def words_table(heading: str, meanings: Mapping[str, str]) -> str:
 
 
 def systems_table() -> str:
-    """Format the built-in system descriptions, with the defaults of their options."""
+    """Format the built-in system descriptions, with their first sentence and the defaults of their options."""
     rows = []
     for path in sorted(BUILTIN_SYSTEMS_DIRECTORY.glob("*.yaml")):
         description = load_external_system(str(path)).description
         options = ", ".join(f"`{name}: {json.dumps(default)}`" for name, default in description.options.items())
-        rows.append((f"`{path.stem}`", sentence(description.description), options))
+        rows.append((f"`{path.stem}`", sentence(description.description.partition(". ")[0]), options))
     return markdown_table(("System", "Description", "Options and defaults"), rows)
-
-
-def machines_table(registry: Registry) -> str:
-    rows = [(f"`{name}`", _names(registry[name].functions)) for name in registry.paths]
-    return markdown_table(("State machine", "Functions"), rows)
 
 
 def workload_facts(workload: Any) -> Iterator[str]:
     machine = f"State machine: `{workload.machine}`. " if workload.machine else ""
-    yield f"{machine}Checkers: {_names(workload.checkers)}."
+    yield f"{machine}Checkers: {_names(name for name in workload.checkers if name not in _COMMON_CHECKERS)}."
 
 
 def model_facts(model: Any) -> Iterator[str]:

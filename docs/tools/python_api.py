@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 import rashomon
-from docs.tools.markdown import attributes, class_definition, code_block, from_docstring
+from docs.tools.markdown import attributes, class_definition, code_block, first_paragraph, from_docstring
 
 # Each exported name with the members that users call or implement. Members that only Rashomon uses are left out, so that
 # adding a hook to a base class does not add to the stable API.
@@ -57,7 +57,6 @@ SECTIONS = {
         "Request": "operation",
         "Outcome": "ok fail info",
         "Status": "role leader term log_index commit_index digest members",
-        "ProtocolTraits": "trigger_messages trigger_records option_values",
         "Invariants": "messages violated setup on_start on_record on_message on_reply",
     },
     "State machines": {
@@ -73,16 +72,24 @@ SECTIONS = {
     "Workloads": {"Workload": "Options plan bind observe is_read final_operations"},
     "Faults": {
         "Fault": "Options inject verify heal verify_healed",
-        "FaultContext": "",
         "Injection": "fault number targets description links details",
         "Evidence": "effective detail",
     },
 }  # fmt: skip
 
+# The classes and members that get only the first paragraph of their docstring, mostly because a guide explains them.
+BRIEF = frozenset({
+    "CampaignResults.assert_as_expected", "CampaignResults.client_bugs", "RunResult", "ClusterResult.assert_valid",
+    "Recorder", "CheckResult.assert_valid", "Finding.sentence", "Finding.minimal", "Limits", "Model.problem", "Protocol",
+    "Protocol.on_change", "Io", "Io.state_changed", "Request", "Status", "Invariants", "Machine", "Machine.problem", "System",
+    "Workload", "Fault",
+})  # fmt: skip
+
 # The exported names that the page only lists.
 SUPPORTING = (
     "CheckerOptions", "CheckOptions", "ProtocolOptions", "ProtocolVariant", "SystemOptions", "RequestId", "WorkloadOptions",
-    "WorkloadTraits", "FaultOptions", "FaultTraits", "TargetIsolation", "Link", "Condition", "Mode",
+    "ProtocolTraits", "WorkloadTraits", "FaultOptions", "FaultContext", "FaultTraits", "TargetIsolation", "Link", "Condition",
+    "Mode",
 )  # fmt: skip
 
 
@@ -108,18 +115,23 @@ def describe(value: Any, members: Sequence[str]) -> Iterator[str]:
         yield from_docstring(ast.get_docstring(definition))
         return
     kind = class_definition(value)
-    yield from_docstring(ast.get_docstring(kind))
-    items = {name: _item(_declaration(statement), text) for name, statement, text in attributes(value)}
+    yield _text(kind.name, ast.get_docstring(kind))
+    items = {name: (_declaration(statement), text) for name, statement, text in attributes(value)}
     for method in kind.body:
         if isinstance(method, ast.FunctionDef) and (docstring := ast.get_docstring(method)):
-            items[method.name] = _item(_signature(method), docstring)
+            items[method.name] = _signature(method), docstring
     if missing := set(members) - set(items):
         raise ValueError(f"{kind.name} has no documented member {', '.join(sorted(missing))}")
-    yield "\n\n".join(items[name] for name in members)
+    yield "\n\n".join(_item(items[name][0], _text(f"{kind.name}.{name}", items[name][1])) for name in members)
 
 
-def _item(declaration: str, docstring: str) -> str:
-    return f"- `{declaration}`: {textwrap.indent(from_docstring(docstring), '    ').lstrip()}"
+def _text(name: str, docstring: str | None) -> str:
+    text = from_docstring(docstring)
+    return first_paragraph(text) if name in BRIEF else text
+
+
+def _item(declaration: str, text: str) -> str:
+    return f"- `{declaration}`: {textwrap.indent(text, '    ').lstrip()}"
 
 
 def _declaration(statement: ast.AnnAssign | ast.Assign) -> str:
