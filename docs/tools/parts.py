@@ -13,7 +13,6 @@ from docs.tools.markdown import (
     first_paragraph,
     from_docstring,
     option_rows,
-    options_table,
     rows_table,
     sentence,
 )
@@ -26,6 +25,13 @@ from rashomon.node.registry import Registry
 
 _MIN_SHARING_PARTS = 3
 _COMMON_CHECKERS = ("availability", "faults")
+
+# The options that tune a protocol's storage and batching, or the values of a workload. They are left to `rashomon list`.
+_TUNING_OPTIONS = frozenset({
+    "batch", "compact_every", "snapshot_every", "window",
+    "auctions", "function", "highest_bid", "largest", "near_values", "read_all", "resting_writes", "skew", "wrong_release",
+})  # fmt: skip
+
 _SHARED_LINK = "[Shared options](#shared-options)"
 _TARGET_LIST = re.compile(r": `one` \(chosen at random\), .*, such as `spare`")
 
@@ -89,12 +95,15 @@ def _shared_options(registry: Registry, general: Collection[str]) -> list[tuple[
 
 def _rows(kind: Any) -> list[OptionRow]:
     options = getattr(kind, "Options", None)
-    rows = option_rows(options) if options else []
+    rows = [row for row in option_rows(options) if row.name not in _TUNING_OPTIONS] if options else []
     return [row._replace(description=_TARGET_LIST.sub(": see [Targets](#targets)", row.description)) for row in rows]
 
 
-def checker_sections(registry: Registry, detailed: Iterable[str]) -> str:
-    """Format a table of all checkers, and a section for each checker that has options or is named in `detailed`."""
+def checker_sections(registry: Registry, detailed: Iterable[str], brief: Collection[str] = ()) -> str:
+    """Format a table of all checkers, and a section for each checker that has options or is named in `detailed`.
+
+    The checkers in `brief` get only the first paragraph of their docstring.
+    """
     names = sorted({*detailed, *(name for name in registry.paths if _rows(registry[name]))})
     rows = [
         (f"[`{name}`](#{name})" if name in names else f"`{name}`", sentence(registry[name].question))
@@ -103,7 +112,8 @@ def checker_sections(registry: Registry, detailed: Iterable[str]) -> str:
     blocks = [markdown_table(("Checker", "Question"), rows)]
     for name in names:
         kind = registry[name]
-        blocks += [f"## `{name}`", from_docstring(kind.__doc__), options_table(kind.Options) if kind.Options else ""]
+        text = from_docstring(kind.__doc__)
+        blocks += [f"## `{name}`", first_paragraph(text) if name in brief else text, rows_table(_rows(kind))]
     return "\n\n".join(filter(None, blocks))
 
 
@@ -129,7 +139,8 @@ def workload_facts(workload: Any) -> Iterator[str]:
 
 
 def model_facts(model: Any) -> Iterator[str]:
-    yield words_table("Operation", model.functions)
+    if "\n| function |" not in from_docstring(model.__doc__):  # some models have a more detailed table
+        yield words_table("Operation", model.functions)
 
 
 def protocol_facts(protocol: Any) -> Iterator[str]:
