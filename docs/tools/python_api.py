@@ -81,7 +81,8 @@ SECTIONS = {
 BRIEF = frozenset({
     "CampaignResults.assert_as_expected", "CampaignResults.client_bugs", "RunResult", "ClusterResult.assert_valid",
     "Recorder", "CheckResult.assert_valid", "Finding.sentence", "Finding.minimal", "Limits", "Model.problem", "Protocol",
-    "Protocol.on_change", "Io", "Io.state_changed", "Request", "Status", "Invariants", "Machine", "Machine.problem", "System",
+    "Protocol.on_change", "Io", "Io.state_changed", "Request", "Status", "Outcome", "Protocol.status",
+    "Invariants", "Machine", "Machine.problem", "System",
     "Workload", "Fault",
 })  # fmt: skip
 
