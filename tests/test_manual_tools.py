@@ -45,9 +45,14 @@ def test_a_shared_option_is_described_once_and_each_part_has_its_own_default() -
     page = parts.shared_options(FAULTS) + parts.sections(FAULTS)
     assert page.count("| `links` |") == 1
     defaults_by_fault = {section.split("`")[0]: section for section in page.split("## `")}
-    assert "`target: all`, `links: replicas`" in defaults_by_fault["latency"]
-    assert "`target: one`, `links: replicas`" in defaults_by_fault["slow"]
+    assert "`target: all`, `from`, `to`, `links: replicas`" in defaults_by_fault["latency"]
+    assert "`target: one`, `from`, `to`, `links: replicas`" in defaults_by_fault["slow"]
     assert "As in [`restart`](#restart): `rolling: true`" in defaults_by_fault["upgrade"]
+
+
+def test_a_brief_part_has_only_the_first_paragraph_of_its_docstring() -> None:
+    assert "fsync" in parts.sections(FAULTS).split("## `kill`")[1].split("| Option")[0]
+    assert "fsync" not in parts.sections(FAULTS, brief=["kill"]).split("## `kill`")[1].split("| Option")[0]
 
 
 class Base:

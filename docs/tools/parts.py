@@ -68,7 +68,8 @@ def sections(
             if row.description.startswith("The weight of "):
                 link = "[Weights](#shared-options)"
             if link:
-                defaults_by_link.setdefault(link, []).append(f"`{row.name}: {row.default.strip('`')}`")
+                default = row.default and f": {row.default.strip('`')}"
+                defaults_by_link.setdefault(link, []).append(f"`{row.name}{default}`")
             else:
                 own_rows.append(row)
                 links_by_meaning[meaning] = f"As in [`{name}`](#{name})"
