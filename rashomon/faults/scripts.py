@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Generator, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass, field
 from typing import Protocol
 
 from pydantic import Field
@@ -32,6 +32,12 @@ class ScriptResult:
     output: str
     """The last lines that the script printed."""
     is_interrupted: bool = False
+    text: str = field(default="", repr=False, compare=False)
+    """The last 64 KB of the output, unchanged. It can contain secrets."""
+
+    def as_json(self) -> dict[str, object]:
+        """Return the fields that may be stored."""
+        return {"exit_code": self.exit_code, "output": self.output, "is_interrupted": self.is_interrupted}
 
     def __str__(self) -> str:
         killed = "was interrupted" if self.is_interrupted else "did not end in time"
@@ -170,7 +176,7 @@ class ScriptFault(Fault):
         return Evidence(
             codes == {expected_code} if codes <= {0, _EXIT_NO} else None,
             "; ".join(f"`verify` on {replica} {result}" for replica, result in results.items()),
-            [{"replica": replica, **asdict(result)} for replica, result in results.items()],
+            [{"replica": replica, **result.as_json()} for replica, result in results.items()],
         )
 
     def _run(

@@ -9,6 +9,7 @@ from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import Checker, CheckOptions, ExpectedOperation, Limits, run_checker
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.run.assertions import Assertions
 from rashomon.harness.checkers.run.client_errors import ClientErrors
 from rashomon.harness.checkers.run.conditions import Conditions
 from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
@@ -42,7 +43,8 @@ def checker_names(spec: RunSpec) -> tuple[str, ...]:
     names = tuple(spec.checks.checkers) or default_checkers(spec)
     has_external_client = not spec.cluster_kind.is_simulated and spec.system.name not in PROTOCOLS.paths
     always = (Liveness.name, ClientErrors.name) if has_external_client else (Liveness.name,)
-    names = (*names, *(name for name in always if name not in names))
+    asserted = (Assertions.name,) if spec.checks.assertions else ()
+    names = (*names, *(name for name in (*asserted, *always) if name not in names))
     return (*(name for name in names if name != REQUIREMENTS), REQUIREMENTS) if spec.require else names
 
 
@@ -78,6 +80,7 @@ def check_options(spec: RunSpec, limits: Limits | None = None) -> CheckOptions:
         scenario=None if spec.scenario is None else expected_operations(spec.scenario),
         recovery_seconds=spec.recovery_seconds,
         require=spec.require,
+        assertions=spec.checks.assertions or (),
         is_read=workload.is_read,
         client_timeout_seconds=spec.clients.timeout_seconds,
         clients_are_pinned=spec.clients.mode == "pinned",

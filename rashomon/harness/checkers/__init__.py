@@ -7,6 +7,7 @@ from rashomon.node.registry import Registry
 CHECKERS = Registry(
     "checker",
     {
+        "assertions": "rashomon.harness.checkers.run.assertions:Assertions",
         "availability": "rashomon.harness.checkers.run.availability:Availability",
         "bank": "rashomon.harness.checkers.bank:Bank",
         "causal": "rashomon.harness.checkers.causal:Causal",

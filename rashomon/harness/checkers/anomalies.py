@@ -97,6 +97,7 @@ OTHER_ANOMALIES: tuple[str, ...] = (
     # The state after healing
     "unreadable key",
     "replica behind",
+    "failed assertion",
     # Limits under `require`
     "slow failover",
     "long outage",
@@ -106,8 +107,8 @@ OTHER_ANOMALIES: tuple[str, ...] = (
     "too many messages",
     "slow propagation",
 )
-"""The names of further anomalies, which rule models and the `isolation`, `bank`, `liveness`, `conditions` and
-`requirements` checkers report.
+"""The names of further anomalies, which rule models and the `isolation`, `bank`, `liveness`, `conditions`,
+`assertions` and `requirements` checkers report.
 
 A campaign can list any of these names under `expect`.
 """

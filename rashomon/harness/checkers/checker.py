@@ -156,6 +156,8 @@ class CheckOptions:
     """Whether a function that was tried must succeed once, however rarely it was tried."""
     verifies_recovery: bool = False
     """Whether the history must record that the system works again, and that its data was seen on the replicas."""
+    assertions: Sequence[str] = ()
+    """The names of the assertions whose outcomes the history must record, used by the `assertions` checker."""
 
 
 class CheckerTraits(NamedTuple):

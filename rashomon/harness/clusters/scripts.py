@@ -99,7 +99,7 @@ class ClusterScripts:
                 if is_interruptible and self.interrupt.is_set():
                     return ScriptResult(None, process.output(), is_interrupted=True)
                 yield _POLL_SECONDS
-            return ScriptResult(code, process.output())
+            return ScriptResult(code, process.output(), text=process.text())
 
     @contextmanager
     def _unique(self, name: str) -> Iterator[str]:

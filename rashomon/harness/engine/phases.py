@@ -6,6 +6,7 @@
     probe          the clients stop, and a new client tests whether the system works again (`probe_client.py`)
     quiet period   only for eventually consistent workloads: the replicas get time to converge
     final reads    new clients read the data that the cluster has kept (`final_reads.py`)
+    assertions     the commands under `assertions` in a system description (`assertions.py`)
 
 If the cluster does not recover, the final reads are skipped or tried only briefly. A run that is interrupted or stopped
 early ends after the healing phase. A scenario also ends there, because it lists all its reads itself. A shrunk scenario
@@ -62,7 +63,7 @@ class ProgressDisplay(Protocol):
         """Show that a phase begins.
 
         `name` is `setting up`, `working`, `healing`, `recovering`, `quiet period`, `final reads`, `repeating final reads`,
-        `stopping`, `checking` or `reporting`.
+        `assertions`, `stopping`, `checking` or `reporting`.
         """
 
     def tick(self, outcomes: Mapping[str, int], faults: Sequence[str], seconds_left: float) -> None:
@@ -210,6 +211,9 @@ class Phases:
             self._stay_quiet()
         if recovered and not self._must_end():
             self._run_final_reads()
+        if self._spec.checks.assertions and (recovered or self._spec.scenario) and not self._must_end():
+            show_phase(self._progress, "assertions")
+            self._scripts.check_assertions(self._spec, self._unhealed, self._tick)
         self._stop_monitoring()
         if self._history.error:
             raise RunFailed(self._history.error)

@@ -1,22 +1,25 @@
-"""Runs a system's `recover` and `ready` scripts at their points in a run, and keeps their failures from counting against
-the system.
+"""Runs a system's scripts at their points in a run. A failure of `recover` or `ready` does not count against the system.
 
-    working       `recover`, whenever the last active fault has been healed
-    recovering    begins when `recover` has succeeded after the last fault
-    final reads   `ready`, before the first read
+working       `recover`, whenever the last active fault has been healed
+recovering    begins when `recover` has succeeded after the last fault
+final reads   `ready`, before the first read
+assertions    after the final reads (`assertions.py`)
 """
 
 from __future__ import annotations
 
-from collections.abc import Generator
+from collections.abc import Generator, Sequence
 from contextlib import closing
 
 from rashomon.faults.cluster import Cluster
 from rashomon.faults.scripts import scripts_of
 from rashomon.harness.checkers.run.liveness import SCRIPT_FAILED, UNREAD, observation
+from rashomon.harness.engine.assertions import check_assertions
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.runtime import History, TaskRuntime, Tick
 from rashomon.harness.errors import RunFailed
+from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.system import System
 from rashomon.harness.workloads.client_process import Task, Wait
 
 _POLL_SECONDS = 0.1
@@ -27,6 +30,7 @@ class ScriptSteps:
     """The steps of one run that involve scripts. They do nothing if the system and the faults have no scripts."""
 
     def __init__(self, cluster: Cluster, nemesis: Nemesis, history: History, runtime: TaskRuntime) -> None:
+        self._cluster = cluster
         self._scripts = scripts_of(cluster)
         self._nemesis = nemesis
         self._history = history
@@ -63,9 +67,26 @@ class ScriptSteps:
             self._tasks.start("ready", self._follow(self._scripts.repeat("ready")))
         return self._finish("the final reads were skipped", tick)
 
-    def _finish(self, consequence: str, tick: Tick) -> bool:
+    def check_assertions(self, spec: RunSpec, unhealed: Sequence[str], tick: Tick) -> None:
+        """Run the assertions that `spec` names. `unhealed` has a message for each fault that could not be healed."""
+        system: System | None = getattr(self._cluster, "system", None)
+        if self._scripts is None or system is None:
+            return
+        names = spec.checks.assertions or ()
+        assertions = {name: assertion for name, assertion in system.assertions.items() if name in names}
+        down = [f"{name} was not running" for name in self._cluster.replicas if self._cluster.state(name) != "up"]
+        doubt = f"not everything was healed: {unhealed[0]}" if unhealed else "".join(down[:1])
+        self._tasks.start(
+            "assertions", check_assertions(assertions, self._scripts, self._history, spec.recovery_seconds, doubt)
+        )
+        self._wait(tick)
+
+    def _wait(self, tick: Tick) -> None:
         while self._tasks.running() and tick(0.0):
             self._tasks.join(_POLL_SECONDS)
+
+    def _finish(self, consequence: str, tick: Tick) -> bool:
+        self._wait(tick)
         if self._problem and not self._runtime.interrupted:
             self._history.append(observation(UNREAD, f"{consequence}, because {self._problem}"))
         return not self._problem

@@ -6,6 +6,7 @@ systems: []  # set by the command
 replicas: 1
 duration_seconds: 14
 recovery_seconds: 10
+checks: {assertions: []}  # they say nothing about the client
 clients: {concurrency: 20, timeout_seconds: 1}
 faults:
   broken connections:  # between these faults, operations must succeed

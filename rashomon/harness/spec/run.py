@@ -375,12 +375,16 @@ class ClientsSpec(ExtensibleSpec):
 class ChecksSpec(ExtensibleSpec):
     """The checkers that verify a run, with their options and resource limits."""
 
-    added = ("options",)
+    added = ("options", "assertions")
 
     checkers: list[str] = Field(
         default_factory=list,
         description="The checkers to run; `rashomon list checkers` shows their names. The default is the workload's checkers, "
         "plus `invariants` on a simulated cluster. `liveness` always runs, and so does `client` for an external system.",
+    )
+    assertions: list[str] | None = Field(
+        default=None,
+        description="The names of the assertions in the system description that are checked. The default is all of them.",
     )
     time_limit_seconds: float = Field(
         default=60.0,

@@ -11,6 +11,7 @@ from typing import Annotated, Any
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, ValidationError, field_validator, model_validator
 
 from rashomon.harness.checkers.isolation.models import MODEL_OF
+from rashomon.harness.systems.assertion import Assertion
 from rashomon.harness.systems.replica_kinds import ReplicaKind as ReplicaKind
 from rashomon.harness.systems.replica_kinds import ReplicaKinds, Scripts
 from rashomon.harness.systems.survived_faults import parse_survived_faults
@@ -21,6 +22,7 @@ _PLACEHOLDER_SCRIPT = re.compile(r"(exec +)?(sleep +[\w.]+|tail +-f +/dev/null)"
 """Matches a script that only waits, such as `exec sleep infinity`."""
 _MODEL_METHODS = ("model_dump", "model_validate")
 """The prefixes that pydantic does not allow in the name of a field."""
+_ONLY_FOR_STARTED = ("prepare", "assemble", "user", "assertions")
 _ADDRESS = re.compile(r"([\w.-]+|\[[\w.:%]+\])(:\d{1,5})?")
 HTTP_ARGUMENTS = ("key", "value", "old", "new")
 _OPERATIONS_WITHOUT_KEY = ("role", "echo", "generate")
@@ -275,6 +277,11 @@ class Description(BaseModel):
         description="A shell script for the operator's step after an outage, such as rejoining a member. It runs like "
         "`assemble`, whenever the last active fault has been healed. Not allowed with `compose` or `addresses`.",
     )
+    assertions: dict[str, Assertion] = Field(
+        default={},
+        description="Commands by name that must print a certain output after the recovery. Each is repeated until it does, "
+        "or until `recovery_seconds` end. Not allowed with `addresses`.",
+    )
     survives: list[Any] = Field(
         default=[],
         description="The faults that `rashomon explore` should try in addition to its defaults, as in "
@@ -405,7 +412,7 @@ class Description(BaseModel):
             raise ValueError("`prepare` and `user` cannot be used with `compose`: configure this in the compose file")
         if wrong := [address for address in self.addresses if not _ADDRESS.fullmatch(address)]:
             raise ValueError(f"{wrong[0]!r} is not a valid address: write host:port, such as db1:2379 or [::1]:2379")
-        if self.addresses and (useless := [key for key in ("prepare", "assemble", "user") if getattr(self, key)]):
+        if self.addresses and (useless := [key for key in _ONLY_FOR_STARTED if getattr(self, key)]):
             raise ValueError(f"`{useless[0]}` is for replicas that Rashomon starts, not for `addresses`: remove it")
         return self
 

@@ -43,6 +43,7 @@ from rashomon.harness.checkers.isolation.settings import level_of_setting
 from rashomon.harness.errors import BadInput
 from rashomon.harness.files import PACKAGE_DIRECTORY
 from rashomon.harness.spec.run import RunSpec, assign_parts
+from rashomon.harness.systems.assertion import problem_of_assertions
 from rashomon.harness.systems.client_class import ClientClass
 from rashomon.harness.systems.client_interface import ClientInterface
 from rashomon.harness.systems.description import (
@@ -128,12 +129,17 @@ class ExternalSystem(System):
         return "local", replicas or self.replicas or len(self.parts) or 3
 
     def with_defaults(self, case: RunSpec) -> RunSpec:
+        if self.description.assertions and case.checks.assertions is None:
+            checks = case.checks.model_copy(update={"assertions": list(self.description.assertions)})
+            case = case.model_copy(update={"checks": checks})
         if case.parts or case.replicas != sum(self.default_parts.values()):
             return case
         return case.model_copy(update={"parts": dict(self.default_parts)})
 
     def problem_of_case(self, case: RunSpec) -> str | None:
         description = self.description
+        if problem := problem_of_assertions(description.assertions, case, self.path.name, bool(description.compose)):
+            return problem
         return problem_of_kinds(description.kinds, case, self.path.name) if description.starts_replicas else None
 
     def problem_of_upgrade(self, changes: Mapping[str, Any]) -> str | None:

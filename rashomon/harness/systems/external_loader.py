@@ -84,6 +84,7 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     members["changes_members"] = bool(description.run) and {"members", "join", "leave"} <= (methods or frozenset())
     members["has_program_clocks"] = members["records_syncs"] = members["can_be_watched"] = description.starts_replicas
     members["runs_scripts"], members["cluster_scripts"] = description.starts_replicas, description.cluster_scripts
+    members["assertions"] = description.assertions
     members["survived_faults"] = parse_survived_faults(description.survives)
     members["is_embedded"] = description.is_embedded
     members["needs_docker"] = bool(description.compose)

@@ -29,6 +29,7 @@ from pydantic import BaseModel, ConfigDict
 from rashomon.faults.cluster import ClockReading, ClusterError, Ping, WipeResult
 from rashomon.faults.traits import FaultTraits
 from rashomon.harness.spec.run import MAX_REPLICAS, RunSpec
+from rashomon.harness.systems.assertion import Assertion
 from rashomon.harness.systems.client import Client
 from rashomon.harness.systems.client_interface import ClientInterface
 from rashomon.harness.systems.place import PING_SECONDS, Connect, RunClients
@@ -113,6 +114,8 @@ class System(ABC):
     """Whether the replicas have a directory and a network namespace in which the user's shell scripts can run."""
     cluster_scripts: ClassVar[Mapping[str, str]] = {}
     """The shell scripts `setup`, `ready` and `recover` by name, as in a system description. They need `runs_scripts`."""
+    assertions: ClassVar[Mapping[str, Assertion]] = {}
+    """The commands by name that must print a certain output after the recovery. They need `runs_scripts`."""
     has_clocks: ClassVar[bool] = False
     """Whether the system implements `set_clock` and `clock`, which clock skew faults need."""
     has_program_clocks: ClassVar[bool] = False

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from rashomon.harness.checkers.anomalies import IGNORED_ON_MISSING_KEY
 from rashomon.harness.checkers.result import Finding
+from rashomon.harness.checkers.run.assertions import FAILED_ASSERTION
 from rashomon.harness.checkers.run.error_counts import READING_FUNCTIONS
 from rashomon.harness.checkers.run.liveness import CRASHED, NO_PROGRESS
 from rashomon.harness.history.operations import TRANSACTION
@@ -118,6 +119,7 @@ _QUESTIONS = (
     _ClientQuestion("failed write seen", _NOT_DONE, _NOT_DONE),
     _ClientQuestion(NO_PROGRESS, "does `close` end the connection, and `connect` open a new one?", ""),
     _ClientQuestion(CRASHED, "", ""),
+    _ClientQuestion(FAILED_ASSERTION, "", ""),
 )
 _QUESTION_BY_ANOMALY = {anomaly: question for question in _QUESTIONS for anomaly in question.anomalies.split(", ")}
 _TRANSACTION_QUESTION = (

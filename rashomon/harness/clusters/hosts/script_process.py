@@ -28,10 +28,14 @@ class ScriptProcess:
 
     def output(self) -> str:
         """Return the last lines that this execution has printed, with secrets redacted."""
+        return last_output_of(redact(self.text()), _QUOTED_LINES)
+
+    def text(self) -> str:
+        """Return the end of what this execution has printed, unchanged."""
         try:
             with self._log.open("rb") as log:
                 log.seek(max(self._log_start, self._log.stat().st_size - _OUTPUT_BYTES))
-                return last_output_of(redact(log.read(_OUTPUT_BYTES).decode("utf-8", "replace")), _QUOTED_LINES)
+                return log.read(_OUTPUT_BYTES).decode("utf-8", "replace")
         except OSError:
             return ""
 

@@ -1,0 +1,58 @@
+"""The `assertions` checker, which reports the outcomes of the assertions in a system description.
+
+A run records the last attempt of each assertion in its history::
+
+    {"type": "info", "process": "harness", "f": "assertion", "assertion": "<name>", "verdict": "violation", "value": "<why>"}
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from rashomon.harness.checkers.checker import Checker, CheckOptions
+from rashomon.harness.checkers.result import CheckResult, Finding, Verdict
+from rashomon.harness.checkers.text.finding_text import first_line
+from rashomon.harness.history.events import HARNESS, Event
+from rashomon.harness.text import counted
+
+FAILED_ASSERTION = "failed assertion"
+_ASSERTION = "assertion"
+
+
+class Assertions(Checker):
+    """Checks that each assertion of the system description printed its expected output after the recovery.
+
+    If a command could not run, or the run ended before its assertions, the verdict is `unknown`.
+    """
+
+    name = "assertions"
+    question = "Did the commands under `assertions` in the system description print what they should?"
+
+    def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
+        if not options.assertions:
+            return CheckResult(self.name, "unknown", "the system has no `assertions`: add some, or remove this checker")
+        recorded = {
+            event.get(_ASSERTION): event
+            for event in history
+            if event.get("process") == HARNESS and event.get("f") == _ASSERTION
+        }
+        findings, doubts = list[Finding](), list[str]()
+        for name in options.assertions:
+            if (event := recorded.get(name)) is None:
+                doubts.append(f'the run ended before the assertion "{name}" was checked')
+            elif event.get("verdict") == "violation":
+                findings.append(Finding(self.name, FAILED_ASSERTION, str(event.get("value")), prefix_end=event["time"]))
+            elif event.get("verdict") != "valid":
+                doubts.append(str(event.get("value")))
+        if findings:
+            return CheckResult(self.name, "violation", first_line(findings[0].sentence), findings)
+        if doubts:
+            return CheckResult(self.name, "unknown", doubts[0])
+        return CheckResult(
+            self.name, "valid", f"{counted(len(options.assertions), 'assertion')} held after the recovery"
+        )
+
+
+def assertion_event(name: str, verdict: Verdict, text: str) -> Event:
+    """Return the history event that records the outcome of an assertion."""
+    return {"type": "info", "process": HARNESS, "f": _ASSERTION, _ASSERTION: name, "verdict": verdict, "value": text}

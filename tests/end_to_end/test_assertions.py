@@ -1,0 +1,31 @@
+"""Assertions on real replicas. A later check of the run's directory gives the verdict of the run."""
+
+from __future__ import annotations
+
+import pytest
+from click.testing import CliRunner
+
+from rashomon.harness.cli.main import main
+from tests.end_to_end.test_scripts import execute
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize(
+    ("script", "verdict", "code", "shown"),
+    [
+        ("echo 0", "valid", 0, "1 assertion held"),
+        ("cat name", "violation", 1, 'printed "n2" instead of "0"'),
+        ("no-such-program", "unknown", 2, "no-such-program: not found"),
+    ],
+)
+def test_the_outcome_is_stored(tmp_path, script, verdict, code, shown):
+    replicas = 2 if verdict == "violation" else 1  # the replicas of this server share nothing, so two are never valid
+    assertions = {"nothing is unpaid": {"service": f"n{replicas}", "run": script, "output": "0"}}
+    scripts = {"prepare": "echo $ME > name", "assertions": assertions}
+    clients = {"concurrency": 2, "rate_per_second": 20, "idle": replicas > 1}
+    result = execute(tmp_path, scripts, replicas=replicas, faults="none", clients=clients, recovery_seconds=3)
+    assert result.verdict == verdict, result.reason
+    again = CliRunner().invoke(main, ["check", str(result.directory)])
+    assert again.exit_code == code, again.output
+    assert shown in " ".join(again.output.split())

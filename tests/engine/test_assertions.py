@@ -1,0 +1,155 @@
+"""The assertions of a system description: their schema, and the verdict that each kind of command gets."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from pathlib import Path
+
+import pytest
+from inline_snapshot import snapshot
+
+from rashomon.faults.cluster import ClusterError
+from rashomon.faults.scripts import ScriptResult
+from rashomon.harness.campaign.load import load_campaign
+from rashomon.harness.checkers.checker import CheckOptions
+from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.run.assertions import Assertions
+from rashomon.harness.engine.assertions import check_assertions
+from rashomon.harness.errors import BadInput
+from rashomon.harness.systems.assertion import Assertion
+
+HTTP = {"port": 80, "operations": {"read": {"request": "GET /{key}", "result": ""}}}
+HTTP["operations"]["write"] = {"request": "PUT /{key}", "body": "{value}"}
+
+
+class Shell:
+    """Runs scripts in a directory, with both streams in one log, as a host does."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+
+    def run_on(self, replica, script, seconds, *, is_interruptible):
+        streams = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+        ended = subprocess.run(["sh", "-euc", script], cwd=self.directory, text=True, check=False, **streams)
+        return ScriptResult(ended.returncode, "", text=ended.stdout)
+
+
+class Events(list):
+    def append(self, event):
+        super().append({**event, "time": 0})
+
+
+def checked(scripts, run: str, output: str = "0", seconds: float = 0, doubt: str = "") -> CheckResult:
+    history = Events()
+    for _ in check_assertions({"paid": Assertion(run=run, output=output)}, scripts, history, seconds, doubt):
+        pass
+    return Assertions().check(history, CheckOptions(assertions=["paid"]))
+
+
+@pytest.mark.parametrize(
+    ("run", "output", "verdict"),
+    [
+        ("echo 0", "0", "valid"),
+        ("printf '  0'", "0\n", "valid"),
+        ("echo 'Warning: a password on the command line' >&2; echo 0", "0", "valid"),
+        ("echo 'a%s'; echo \"it's\"", "a%s\nit's", "valid"),
+        ("grep -c x /dev/null", "0", "valid"),
+        ("grep x /dev/null", "", "valid"),
+        ("cat", "", "valid"),
+        ("echo 10", "0", "violation"),
+        ("true", "0", "violation"),
+        ("echo 0 >&2", "0", "violation"),
+        ("echo error", "", "violation"),
+        ("no-such-program", "", "unknown"),
+        ("no-such-program | wc -l", "0", "unknown"),
+        ("cat missing | wc -l", "3", "unknown"),
+        ("echo 'cannot connect'; exit 1", "0", "unknown"),
+        ("echo 0; exit 2", "0", "unknown"),
+        ("echo 'unbalanced", "0", "unknown"),
+        ("echo $UNSET_VARIABLE", "", "unknown"),
+        ("kill -9 $$", "", "unknown"),
+    ],
+)
+def test_only_a_command_that_ran_can_prove_anything(tmp_path, run, output, verdict):
+    assert checked(Shell(tmp_path), run, output).verdict == verdict
+
+
+def test_a_violation_shows_the_output_on_one_line(tmp_path):
+    (finding,) = checked(Shell(tmp_path), "echo 17; echo 18").findings
+    assert finding.sentence == snapshot("""\
+The assertion "paid" failed.
+After 0 s of attempts, its command in n1 printed "17\\n18" instead of "0".\
+""")
+    (finding,) = checked(Shell(tmp_path), "seq 100000").findings
+    assert len(finding.sentence) < 500
+
+
+def test_an_error_is_quoted(tmp_path):
+    result = checked(Shell(tmp_path), "echo 'ERROR: no table unpaid' >&2; exit 1")
+    assert result.sentence == snapshot(
+        'the assertion "paid" could not be checked in n1: its command exited with code 1 (ERROR: no table unpaid); fix it in the system description'
+    )
+
+
+def test_an_assertion_is_repeated_until_it_holds(tmp_path):
+    script = "echo >> attempts; test $(wc -l < attempts) -gt 1; wc -l < attempts"
+    assert checked(Shell(tmp_path), script, "3", seconds=600).verdict == "valid"
+
+
+def test_a_missing_program_is_tried_once(tmp_path):
+    assert checked(Shell(tmp_path), "echo >> attempts; no-such-program", seconds=600).verdict == "unknown"
+    assert (tmp_path / "attempts").read_text() == "\n"
+
+
+def test_a_fault_that_remains_excuses_a_failure(tmp_path):
+    assert checked(Shell(tmp_path), "echo 1", doubt="n2 was not running").verdict == "unknown"
+
+
+@pytest.mark.parametrize(
+    "result",
+    [
+        ScriptResult(None, ""),
+        ScriptResult(None, "", is_interrupted=True),
+        ScriptResult(1, ""),
+        ClusterError("the container no longer exists"),
+    ],
+)
+def test_a_script_that_did_not_finish_proves_nothing(result):
+    class Broken:
+        def run_on(self, *arguments, **options):
+            if isinstance(result, Exception):
+                raise result
+            return result
+
+    assert checked(Broken(), "true", "").verdict == "unknown"
+
+
+def load(directory: Path, assertion: dict, start: dict | None = None, **campaign):
+    description = {**(start or {"run": "exec server"}), "http": HTTP, "assertions": {"paid": assertion}}
+    (directory / "shop.yaml").write_text(json.dumps(description))
+    (directory / "plan.yaml").write_text(json.dumps({"systems": "shop.yaml", "faults": "none", **campaign}))
+    (case,) = load_campaign(directory / "plan.yaml")
+    return case
+
+
+def test_a_case_names_its_assertions(tmp_path):
+    assert load(tmp_path, {"run": "true", "output": 0}).checks.assertions == ["paid"]
+    assert load(tmp_path, {"run": "true", "output": 0}, checks={"assertions": []}).checks.assertions == []
+
+
+@pytest.mark.parametrize(
+    ("changes", "keys", "message"),
+    [
+        ({"output": True}, {}, snapshot("`output` must be text")),
+        ({"ouput": "0"}, {}, snapshot("unknown key 'ouput'")),
+        ({"run": " "}, {}, snapshot("`run` is empty")),
+        ({"service": "n4"}, {"replicas": 3}, snapshot("the assertion \"paid\" has an unknown replica 'n4'")),
+        ({}, {"checks": {"assertions": ["payd"]}}, snapshot("unknown assertion 'payd'")),
+        ({}, {"start": {"addresses": ["localhost:80"]}}, snapshot("`assertions` is for replicas that Rashomon starts")),
+    ],
+)
+def test_mistakes_are_rejected_before_anything_starts(tmp_path, changes, keys, message):
+    with pytest.raises(BadInput) as error:
+        load(tmp_path, {"run": "true", "output": "0", **changes}, **keys)
+    assert message in str(error.value)
