@@ -18,9 +18,8 @@ from rashomon.harness.invariants.partitioned import (
     PartitionedInvariants,
 )
 from rashomon.node.machines.transactions import Transactions
-from rashomon.node.protocols.partitioned.options import PartitionedOptions
 from rashomon.node.protocols.partitioned.placement import share_of
-from rashomon.node.protocols.partitioned.protocol import Partitioned
+from rashomon.node.protocols.partitioned.protocol import Partitioned, PartitionedOptions
 
 GROUPS = {"map": ["n1"], "group 1": ["n2"], "group 2": ["n3"]}
 GROUP_1_KEY, GROUP_2_KEY = "a", "b"

@@ -25,9 +25,8 @@ from rashomon.harness.home.times import LocalClock
 from rashomon.harness.report.compare import comparison_page
 from rashomon.harness.report.compared_run import read_compared_run
 from rashomon.harness.report.index import COMPARISON
-from rashomon.harness.report.navigation import with_navigation
 from rashomon.harness.report.page import report_page
-from rashomon.harness.report.render import scripts
+from rashomon.harness.report.render import scripts, with_navigation
 from rashomon.harness.report.run_directory import is_run_directory, read_run_directory
 from rashomon.harness.report.server import find_path, make_app
 

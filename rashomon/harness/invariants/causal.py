@@ -14,6 +14,7 @@ from typing import Any
 
 from rashomon.harness.invariants.ballots import NO_BALLOT, Ballot, as_ballot
 from rashomon.harness.invariants.invariants import Invariants
+from rashomon.harness.invariants.quorum import describe_version
 from rashomon.harness.invariants.replicated_log import describe
 from rashomon.node.protocol import Outcome, Record, Request
 from rashomon.node.protocols.causal import ALL_CAUSES, CAUSES_FIRST, NEVER_LESS, ONE_UPDATE
@@ -111,7 +112,3 @@ class CausalInvariants(Invariants):
                 f"It returned {describe(outcome.result)}."
             )
             self.violated(HIGHEST, sentence, replica)
-
-
-def describe_version(version: Ballot) -> str:
-    return f"version {version[0]}.{version[1]}"

@@ -15,8 +15,8 @@ from pathlib import Path
 from rashomon.harness.files import write_atomically
 from rashomon.harness.report.index import index_page, run_directories
 from rashomon.harness.report.junit import case_of_run, write_junit_file
-from rashomon.harness.report.navigation import with_campaign_link
 from rashomon.harness.report.page import report_page
+from rashomon.harness.report.render import with_campaign_link
 from rashomon.harness.report.run_directory import read_run_directory
 from rashomon.harness.run_result import RunResult
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
 
 from rashomon.harness.checkers.text.finding_text import first_line
@@ -15,7 +16,7 @@ from rashomon.harness.report.narration.overview import narrate_overview
 from rashomon.harness.report.run_directory import RunDirectory, read_run_directory
 from rashomon.harness.report.summary import for_display, reason_lines
 from rashomon.harness.report.text import format_date, format_time, name_with_options, plain_text
-from rashomon.harness.report.trace_file import find_protocol, read_first_steps
+from rashomon.harness.report.trace_file import find_protocol, stream_steps
 from rashomon.harness.run_result import RunResult
 
 _MAX_STEPS = 100_000
@@ -56,7 +57,7 @@ def read_compared_run(directory: Path) -> ComparedRun:
     result, causes, system = for_display(run.results), read_causes(run), run.results.system
     warnings = [*run.problems, *["The run was interrupted."] * result.interrupted]
     operations = read_completed_operations(run.events)
-    steps = read_first_steps(directory, _MAX_STEPS) if len(operations) <= _MAX_TRACED_OPERATIONS else []
+    steps = list(islice(stream_steps(directory), _MAX_STEPS)) if len(operations) <= _MAX_TRACED_OPERATIONS else []
     if steps and steps[0]["time"] > 0:
         warnings.append("Messages between replicas are not shown, because the start of the trace was not kept.")
         steps = []

@@ -25,9 +25,9 @@ from rashomon.harness.report.fault_timeline import RoleInterval, read_roles, rep
 from rashomon.harness.report.finding_picture import FindingView, read_findings
 from rashomon.harness.report.narration.point import CheckedPoint
 from rashomon.harness.report.operations import DisplayedOperation, last_time, read_operations
-from rashomon.harness.report.persisted_write import stored_before_reply
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.text import as_dictionary, as_integer, as_sentences
+from rashomon.harness.report.trace_file import stored_before_reply
 from rashomon.harness.run_result import RunResult
 from rashomon.harness.text import capitalize
 

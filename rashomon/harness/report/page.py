@@ -6,9 +6,11 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import groupby
 from pathlib import Path
 from typing import Any
 
+from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.client_errors import ClientErrors
 from rashomon.harness.checkers.run.requirements.assessment import REQUIREMENTS
 from rashomon.harness.checkers.text.client_advice import question_of_client
@@ -19,7 +21,8 @@ from rashomon.harness.report.finding_picture import FindingView, read_findings
 from rashomon.harness.report.headline import headline, read_causes, why_lost
 from rashomon.harness.report.log_lines import Entry, merge_with_events, read_log_lines
 from rashomon.harness.report.log_summary import warning_sentences
-from rashomon.harness.report.narration.story import read_story
+from rashomon.harness.report.narration.narrator import VIOLATION_PREFIX
+from rashomon.harness.report.narration.story import Story, read_story, story_of_finding
 from rashomon.harness.report.operations import DisplayedOperation, read_operations
 from rashomon.harness.report.page_data import page_data, script_json, time_axis_data
 from rashomon.harness.report.page_header import (
@@ -29,14 +32,13 @@ from rashomon.harness.report.page_header import (
     lead_lines,
     loss_line,
     page_warnings,
+    setup_rows,
     strongest_model,
 )
-from rashomon.harness.report.page_messages import finding_diagrams, narrative
-from rashomon.harness.report.page_settings import setup_rows
-from rashomon.harness.report.page_tables import availability_statistics, check_rows, error_rows, recovery_rows
+from rashomon.harness.report.page_tables import availability_statistics, recovery_rows
 from rashomon.harness.report.render import policy, render, scripts, style
 from rashomon.harness.report.run_directory import RunDirectory
-from rashomon.harness.report.sequence_diagram import lay_out
+from rashomon.harness.report.sequence_diagram import Diagram, lay_out
 from rashomon.harness.report.summary import (
     describe_unexpected,
     for_display,
@@ -60,6 +62,8 @@ _PASSED_CHECK = "The client passed its check. If you still suspect it:"
 
 MAX_OPERATIONS = 200_000
 """The maximum number of operations in a report. More would slow the browser down, so a longer run is shown only in part."""
+_TIME_COLUMN_WIDTH = 8
+"""The width of the time at the beginning of a line of `story.txt`."""
 
 
 def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tuple[str, RunResult]:
@@ -125,7 +129,7 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         has_roles=bool(intervals),
         has_operations=bool(operations),
         shown_operations=len(operations),
-        checks=check_rows(run.results),
+        checks=run.results.checks,
         availability=availability_statistics(run.results),
         recoveries=recovery_rows(run.results),
         notes=notes,
@@ -135,12 +139,12 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         chronicle=merge_with_events(log.lines, _events(faults, findings)),
         spec_text=run.spec_text,
         versions=({"proxy": run.results.proxy} if run.results.proxy else {}) | run.results.versions,
-        errors=error_rows(run.results),
+        errors=run.results.client_errors,
         by_function={f: counts.by_outcome() for f, counts in run.results.operations.by_function.items()},
         has_timeline=bool(operations or faults or intervals),
         story=story,
         messages=story and lay_out(story),
-        finding_diagrams=finding_diagrams(run.results.findings[: len(findings)], faults),
+        finding_diagrams=_finding_diagrams(run.results.findings[: len(findings)], faults),
         narrative=narrative(run, story),
     )
     return html, result
@@ -226,4 +230,27 @@ def _key_counts(data: dict[str, Any]) -> list[tuple[str, int]]:
     return [
         (data["texts"]["key"][index], counts[index])
         for index in sorted(range(len(counts)), key=lambda index: index not in highlighted)
+    ]
+
+
+def _finding_diagrams(findings: Sequence[Finding], faults: Sequence[RecordedInjection]) -> list[Diagram | None]:
+    """Return the diagram of the messages behind each finding, or None for a finding without such messages."""
+    stories = (story_of_finding(finding, faults) for finding in findings)
+    return [lay_out(story) if story else None for story in stories]
+
+
+def narrative(run: RunDirectory, story: Story | None) -> list[str]:
+    """Return the run's events as text: the steps that `rashomon shrink` saved, or else the story of a scenario.
+
+    Among saved steps with the same time, a violated invariant is moved to the end, because one of the other steps caused
+    it.
+    """
+    try:
+        lines = (run.path / "story.txt").read_text("utf-8", errors="replace").splitlines()
+    except OSError:
+        rows = story.text_rows() if story is not None and story.is_whole_run else []
+        return [f"{row.first.time_ns / 1e9:8.3f}  {story.text(row)}" for row in rows if story is not None]
+    simultaneous = groupby(lines, key=lambda line: line[:_TIME_COLUMN_WIDTH])
+    return [
+        line for _, steps in simultaneous for line in sorted(steps, key=lambda line: f"  {VIOLATION_PREFIX}" in line)
     ]

@@ -1,11 +1,10 @@
-"""Prepares the tables of a report: checkers, errors and availability."""
+"""Prepares the tables of a report: availability and recovery."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from typing import Any
 
-from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.report.text import (
     as_dictionaries,
     as_integer,
@@ -25,58 +24,6 @@ _SHOWN_ELSEWHERE = {
     "progress",
     "seconds",
 }
-
-
-@dataclass(frozen=True)
-class CheckRow:
-    """The result of one checker, formatted for display."""
-
-    checker: str
-    verdict: str
-    sentence: str
-    statistics: dict[str, Any]
-
-
-def _check_sentence(check: CheckResult) -> str:
-    """Return the summary of a check. Some checkers use the text of a finding, which the report has already shown."""
-    if any(finding.sentence == check.sentence for finding in check.findings):
-        return "see the proof above"
-    return plain_text(check.sentence or "No summary was recorded.", 2000)
-
-
-def check_rows(result: RunResult) -> list[CheckRow]:
-    return [
-        CheckRow(
-            checker=plain_text(check.checker, 60),
-            verdict=check.verdict,
-            sentence=_check_sentence(check),
-            statistics=check.statistics,
-        )
-        for check in result.checks
-    ]
-
-
-@dataclass(frozen=True)
-class ErrorRow:
-    """One kind of error for one type of operation, with its count, formatted for display."""
-
-    count: int
-    f: str
-    text: str
-    is_mistake: bool
-
-
-def error_rows(result: RunResult) -> list[ErrorRow]:
-    """Return the kinds of errors that operations ended with, most frequent first. Old results do not record any."""
-    return [
-        ErrorRow(
-            count=error.count,
-            f=plain_text(error.f, 60),
-            text=plain_text(error.text),
-            is_mistake=error.is_mistake,
-        )
-        for error in result.client_errors
-    ]
 
 
 def availability_statistics(result: RunResult) -> dict[str, Any]:

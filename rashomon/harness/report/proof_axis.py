@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
+from rashomon.harness.checkers.run.downtime import merge
 from rashomon.harness.report.text import format_seconds
 
 _BREAK_FACTOR = 5  # an idle period is omitted if it is this many times as long as everything else
@@ -48,8 +49,8 @@ class TimeAxis:
 
     def __init__(self, spans: Sequence[tuple[int, int]]) -> None:
         """Create an axis that shows these time spans, each given by its beginning and its end."""
-        busy = _merge(spans)
-        groups = _merge(busy, _longest_linear_gap(busy))
+        busy = merge(spans)
+        groups = merge(busy, _longest_linear_gap(busy))
         linear_duration = sum(ended - began for began, ended in groups)
         margin = max(linear_duration * 0.08, 200_000)
         self.intervals = [(began - margin, ended + margin) for began, ended in groups]
@@ -148,17 +149,6 @@ def _extent(tick: Tick, axis_px: int) -> tuple[float, float]:
     width = (len(tick.label) + 1) * _LETTER_PX
     left = min(max(tick.position / 100 * axis_px - width / 2, 0), axis_px - width)
     return left, left + width
-
-
-def _merge(spans: Sequence[tuple[float, float]], gap: float = 0) -> list[tuple[float, float]]:
-    """Sort time spans, and merge spans that are at most `gap` apart."""
-    merged: list[tuple[float, float]] = []
-    for began, ended in sorted(spans):
-        if merged and began - merged[-1][1] <= gap:
-            merged[-1] = (merged[-1][0], max(merged[-1][1], ended))
-        else:
-            merged.append((began, ended))
-    return merged
 
 
 def _longest_linear_gap(busy: Sequence[tuple[float, float]]) -> float:

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import json
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -61,21 +60,41 @@ def read_step_file(path: Path, until_ns: int | None = None, limit: int = MAX_STE
     return RecordedSteps(steps, is_whole=len(steps) < limit and not (steps and steps[0]["what"] == DROPPED))
 
 
-def read_steps(directory: Path, until_ns: int | None = None) -> Sequence[Step] | None:
-    """Return the last steps of the run's trace, up to `until_ns`; None if it has no trace."""
-    recorded = read_step_file(directory / TRACE_FILE, until_ns, LAST_STEPS)
+def read_steps(directory: Path) -> Sequence[Step] | None:
+    """Return the last steps of the run's trace, or None if it has no trace."""
+    recorded = read_step_file(directory / TRACE_FILE, limit=LAST_STEPS)
     return None if recorded is None else recorded.steps
-
-
-def read_first_steps(directory: Path, count: int) -> list[Step]:
-    """Return at most `count` steps from the start of the run's trace. The list is empty if the run has no trace."""
-    return list(islice(stream_steps(directory), count))
 
 
 def stream_steps(directory: Path) -> Iterator[Step]:
     """Yield the steps of the run's trace up to the first damage, without keeping them in memory."""
     with suppress(OSError), (directory / TRACE_FILE).open(encoding="utf-8", errors="replace") as file:
         yield from iter(lambda: _parse_step(file.readline()), None)
+
+
+def stored_before_reply(steps: Iterable[Mapping[str, Any]], f: str, key: str | None, value: str) -> tuple[str, ...]:
+    """Return the replicas that synced a journal record between an operation's request and its reply.
+
+    `f`, `key` and `value` (as JSON text) identify the operation. The result is empty if another request arrived in
+    between, because the records could then belong to that request.
+    """
+    stored: list[str] = []
+    unsynced: set[str] = set()
+    requested = False
+    for step in steps:
+        if step["what"] == "request":
+            if requested:
+                return ()
+            operation = step["operation"]
+            signature = (operation["f"], operation["key"], value_text(operation.get("value")))
+            requested = signature == (f, key, value)
+        elif requested and step["what"] == "append":
+            unsynced.add(step["replica"])
+        elif requested and step["what"] == "sync" and step["replica"] in unsynced:
+            stored.append(step["replica"])
+        elif requested and step["what"] == "reply":
+            return tuple(dict.fromkeys(stored))
+    return ()
 
 
 def _parse_step(line: str) -> Step | None:

@@ -12,8 +12,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from rashomon.harness.errors import RunFailed
-from rashomon.harness.runs.known_commands import remember_command, remember_scripts
-from rashomon.harness.runs.known_databases import remember_database
+from rashomon.harness.runs.known_commands import remember_command, remember_database, remember_scripts
 from rashomon.harness.sources import files_of_system, source_of
 from rashomon.harness.spec.run import RunSpec
 

@@ -1,4 +1,5 @@
-"""Remembers the programs and scripts that this user has tested, so that a run from someone else cannot choose what to execute.
+"""Remembers the programs, scripts and database URLs that this user has tested, so that a run from someone else cannot
+choose what to execute, or where to send the password in PGPASSWORD.
 
 A hash of the program would not be enough, because `run.yaml` could name a harmless file such as /bin/sh, with any arguments.
 """
@@ -12,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.harness.database_url import is_database_url
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.spec.run import RunSpec
 
@@ -20,12 +22,12 @@ def remember_command(command: Sequence[str]) -> None:
     """Record that the user has run a case with this command line. Does nothing if it is empty."""
     if command:
         with suppress(OSError, ClusterError):  # a replay then asks for --trust
-            _marker(command).touch()
+            _marker("known-commands", json.dumps(list(command))).touch()
 
 
 def is_unknown_command(command: Sequence[str]) -> bool:
     """Return whether this is a command line that the user has not tested on this machine."""
-    return bool(command) and not _marker(command).exists()
+    return bool(command) and not _marker("known-commands", json.dumps(list(command))).exists()
 
 
 def remember_scripts(spec: RunSpec) -> None:
@@ -47,9 +49,21 @@ def _script_keys(spec: RunSpec) -> dict[str, list[str]]:
     return {str(script): ["", spec.system.name, str(script)] for script in scripts if script}
 
 
-def _marker(command: Sequence[str]) -> Path:
+def remember_database(system: str) -> None:
+    """Record that the user has run a case against `system`. Does nothing unless `system` is a database URL."""
+    if is_database_url(system):
+        with suppress(OSError, ClusterError):  # a replay then asks for --trust
+            _marker("known-databases", system).touch()
+
+
+def is_unknown_database(system: str) -> bool:
+    """Return whether `system` is a database URL that this user has not tested on this machine."""
+    return is_database_url(system) and not _marker("known-databases", system).exists()
+
+
+def _marker(kind: str, text: str) -> Path:
     from rashomon.harness.clusters.records import state_directory  # unavailable on Windows, which can only simulate
 
-    directory = state_directory() / "known-commands"
+    directory = state_directory() / kind
     directory.mkdir(exist_ok=True)
-    return directory / hashlib.sha256(json.dumps(list(command)).encode()).hexdigest()
+    return directory / hashlib.sha256(text.encode("utf-8", "replace")).hexdigest()

@@ -28,8 +28,7 @@ from rashomon.harness.files import reject_links
 from rashomon.harness.history.events import FINAL_READS, HARNESS, NEMESIS, WORK_OVER, BadHistory, Event, read_history
 from rashomon.harness.runs.compare_simulated import Label, compare_simulated
 from rashomon.harness.runs.earlier_formats import ADDED_KEYS, translate_spec
-from rashomon.harness.runs.known_commands import is_unknown_command, unknown_script
-from rashomon.harness.runs.known_databases import is_unknown_database
+from rashomon.harness.runs.known_commands import is_unknown_command, is_unknown_database, unknown_script
 from rashomon.harness.sources import hash_command, source_of
 from rashomon.harness.spec.run import FORMAT, CodeFile, RunSpec
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY

@@ -22,8 +22,8 @@ from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
 from rashomon.harness.history.operations import HistoryOperation, pair_events
 from rashomon.harness.history.values import canonical
-from rashomon.harness.report.persisted_write import stored_before_reply
 from rashomon.harness.report.text import value_text
+from rashomon.harness.report.trace_file import stored_before_reply
 from rashomon.harness.simulator.run import simulate
 from rashomon.harness.simulator.trace import Step
 from rashomon.harness.spec.run import RunSpec, ScenarioFault

@@ -13,7 +13,7 @@ Like Elle, it builds Adya's dependency graph and looks for the cycles that each 
     requirement, settings                           the level that the user or a database setting requires
     lost_writes                                     find lost writes, independently of the level
     level_checker, proofs, sentences, report        compute the verdict and its proof
-    findings, lost_write_findings, summary          build the findings and the summary of the levels that hold
+    findings                                        build the findings
     excerpts, witnesses                             find the transactions that make a proof self-contained
     of_runs                                         the checker class for runs
     durability                                      compare the acknowledged writes of a run with its final reads

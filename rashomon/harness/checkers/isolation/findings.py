@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from rashomon.harness.checkers.isolation.cycles import CycleEdge
 from rashomon.harness.checkers.isolation.level_checker import LevelChecker
+from rashomon.harness.checkers.isolation.lost_writes import LostWrite
 from rashomon.harness.checkers.isolation.proofs import IsolationProof
 from rashomon.harness.checkers.isolation.sentences import (
     TransactionNames,
@@ -15,13 +16,15 @@ from rashomon.harness.checkers.isolation.sentences import (
     explain_proof,
     explain_witnesses,
     proof_name,
+    show_key,
 )
-from rashomon.harness.checkers.isolation.transactions import FAIL, INFO, OK, TransactionHistory
+from rashomon.harness.checkers.isolation.transactions import FAIL, INFO, NOWHERE, OK, TransactionHistory
 from rashomon.harness.checkers.result import Finding
-from rashomon.harness.checkers.text.describe import round_times
+from rashomon.harness.checkers.text.describe import round_times, seen
 
 NAME: Final = "isolation"
 OUTCOME_NAMES: Final = {OK: "ok", INFO: "info", FAIL: "fail"}
+LOST_WRITE: Final = "lost write"
 
 
 def finding_from_proof(checker: LevelChecker, proof: IsolationProof) -> Finding:
@@ -37,6 +40,41 @@ def finding_from_proof(checker: LevelChecker, proof: IsolationProof) -> Finding:
     transactions = [*proof.transactions(history), *proof.other_writers]
     finding = make_finding(history, name, sentence, names, transactions, proof.cycle)
     return replace(finding, minimal=proof.is_minimal)
+
+
+def finding_from_lost_write(checker: LevelChecker, lost: LostWrite) -> Finding:
+    """Return a finding that shows the lost write, the read that missed it, and the write that the read saw instead."""
+    history = checker.history
+    names = TransactionNames(history)
+    writer, reader = (int(history.step_transaction[step]) for step in (lost.write, lost.read))
+    f, key, value = history.as_written(lost.write)
+    verb = "appended" if f == "append" else "wrote"
+    lines = [
+        "An acknowledged write was lost.",
+        f"{names(writer)} {verb} {seen(value)} to {show_key(key)} and was acknowledged.",
+    ]
+    other = None if lost.other_write == NOWHERE else int(history.step_transaction[lost.other_write])
+    other_value = "" if other is None else seen(history.as_written(lost.other_write)[2])
+    if lost.pattern == "skipped append":
+        assert other is not None
+        lines.append(f"{names(other)} was called after that, and appended {other_value}.")
+        lines.append(f"{names(reader)} read a list that contains {other_value} but not {seen(value)}.")
+        key_number = history.step_key[lost.write]
+        elements = history.element_value[history.first_element[key_number] : history.first_element[key_number + 1]]
+        if history.step_value[lost.write] in elements:
+            lines.append(f"Other reads found {seen(value)} only after {other_value} in the list.")
+    else:
+        result = seen(history.as_written(lost.read)[2])
+        lines.append(f"{names(reader)}, a later transaction of the same process, read {result}.")
+        if other is not None:
+            older = f"That value is older: {names(other)} had written it"
+            witness = None if lost.earlier_read == NOWHERE else int(history.step_transaction[lost.earlier_read])
+            evidence = "" if witness is None else f", and {names(witness)} had read it,"
+            lines.append(f"{older}{evidence} before the write of {seen(value)}.")
+        lines.append(f"No read found {seen(value)} from then on.")
+    sentence = "\n".join(lines)
+    mentioned = list(names.numbers)
+    return make_finding(history, LOST_WRITE, sentence, names, [*mentioned, *checker.other_writers(mentioned)])
 
 
 def make_finding(

@@ -42,7 +42,6 @@ READ_NULL: Final = 4
 READ_UNKNOWN: Final = 5
 """The kind of a read step whose result is unknown, because its transaction failed or has an unknown outcome."""
 
-READ_KINDS: Final = (READ_LIST, READ_VALUE, READ_NULL, READ_UNKNOWN)
 
 NOWHERE: Final = -1
 """The index that stands for a step, transaction or list element that does not exist."""

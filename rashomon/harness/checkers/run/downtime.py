@@ -19,6 +19,7 @@ from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import accumulate, islice, pairwise
+from typing import TypeVar
 
 from rashomon.harness.checkers.checker import CheckOptions
 from rashomon.harness.checkers.run.calls import ClientCall, read_calls
@@ -30,6 +31,7 @@ PAUSE_NS = 1_000_000_000
 _MAX_TARGETS_LISTED = 3
 
 Span = tuple[int, int]
+_Time = TypeVar("_Time", bound=float)
 
 
 @dataclass(frozen=True)
@@ -209,9 +211,9 @@ def calls_around_faults(
     return calls
 
 
-def merge(spans: Iterable[Span], max_gap: int = 0) -> list[Span]:
+def merge(spans: Iterable[tuple[_Time, _Time]], max_gap: float = 0) -> list[tuple[_Time, _Time]]:
     """Return the union of time spans in ascending order. Gaps of up to `max_gap` are filled."""
-    merged: list[Span] = []
+    merged: list[tuple[_Time, _Time]] = []
     for begin, end in sorted(spans):
         if merged and begin - merged[-1][1] <= max_gap:
             merged[-1] = merged[-1][0], max(merged[-1][1], end)

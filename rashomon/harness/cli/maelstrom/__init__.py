@@ -6,7 +6,6 @@ settings.py      `MaelstromSettings`, the parsed options of one test
 translation.py   from the settings to a campaign
 nemesis.py       from `--nemesis` to the campaign's faults
 challenges.py    the Gossip Glomers challenges, with their command lines and goals
-execution.py     saves the campaign and runs it
+execution.py     saves the campaign, runs it, and prints logs and messages during a run
 shrinking.py     shrinks a run with a violation
-live_log.py      prints logs and messages during a run
 """

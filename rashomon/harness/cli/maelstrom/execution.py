@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import logging
 import shlex
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -16,7 +18,6 @@ from rashomon.harness.campaign.load import parse_campaign
 from rashomon.harness.campaign.requirements import check_requirements
 from rashomon.harness.cli.campaign import run_campaign
 from rashomon.harness.cli.json_output import JsonFields
-from rashomon.harness.cli.maelstrom.live_log import printing_live
 from rashomon.harness.cli.options import interruptible
 from rashomon.harness.cli.terminal import console, print_plain
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_VIOLATION, BadInput
@@ -25,11 +26,13 @@ from rashomon.harness.history.values import visible
 from rashomon.harness.report.run_directory import read_results
 from rashomon.harness.runs.campaign_junit import record_load_error, starting
 from rashomon.harness.runs.directories import campaign_directory, check_results_writable
+from rashomon.harness.runs.programs import is_recorded_run
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.yaml_document import DocumentError
 
 CAMPAIGN_FILE = "campaign.yaml"
 _FILE_HEADER = "# The next `rashomon maelstrom` command of this kind replaces this file. Copy it before you edit it.\n"
+_LOGGER_PREFIX = "rashomon.programs."
 
 
 @dataclass(frozen=True)
@@ -71,7 +74,7 @@ class Execution:
         if (self.log_stderr or self.log_net_send or self.log_net_recv) and sys.stderr.isatty():
             out.is_interactive = False  # redrawing the progress bar below each line would slow the run down
         with interruptible() as interrupt:
-            with printing_live(self.log_stderr, self.log_net_send, self.log_net_recv):
+            with _printing_live(self.log_stderr, self.log_net_send, self.log_net_recv):
                 code = run_campaign(cases, self.results, interrupt, fields=fields, stops_at_unexpected=True, out=out)
             print_plain(out, f"As a campaign: rashomon run {shlex.quote(str(path))}")
             fields["shrunk"] = None
@@ -89,3 +92,31 @@ def _load(campaign: Mapping[str, Any], path: Path) -> list[RunSpec]:
         return parse_campaign(campaign, path)
     except DocumentError as error:
         raise BadInput(str(error.problem)) from error
+
+
+class _StandardError(logging.Handler):
+    """Writes each line to standard error, after a word for its kind."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._stream = sys.stderr  # during a run, the progress bar redirects `sys.stderr` to standard output
+
+    def emit(self, record: logging.LogRecord) -> None:
+        with suppress(OSError):  # a closed pipe must not end the run
+            self._stream.write(f"{record.name.removeprefix(_LOGGER_PREFIX):<6} {visible(record.getMessage())}\n")
+
+
+@contextmanager
+def _printing_live(stderr: bool, sent: bool, delivered: bool) -> Iterator[None]:
+    """Within the block, print the selected kinds of lines to standard error as they occur."""
+    handler = _StandardError()
+    handler.addFilter(lambda record: is_recorded_run.get())
+    with ExitStack() as stack:
+        for name, is_selected in {"stderr": stderr, "send": sent, "recv": delivered}.items():
+            if is_selected:
+                logger = logging.getLogger(_LOGGER_PREFIX + name)
+                stack.callback(logger.setLevel, logger.level)
+                stack.callback(logger.removeHandler, handler)
+                logger.setLevel(logging.DEBUG)
+                logger.addHandler(handler)
+        yield

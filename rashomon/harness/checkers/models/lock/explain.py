@@ -21,6 +21,7 @@ from rashomon.harness.checkers.linearizable.explain.prefixes import interval_of,
 from rashomon.harness.checkers.linearizable.explain.sentences import any_model
 from rashomon.harness.checkers.linearizable.explain.sentences.violation import Explanation, Violation
 from rashomon.harness.checkers.models.lock.model import ReentrantLock, holder_of
+from rashomon.harness.checkers.models.lock.terms import is_number
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.shared.wording import format_finding, timeline
 from rashomon.harness.checkers.text.describe import REENTRANT_LOCK, called, via, what, who
@@ -122,10 +123,6 @@ def _holds_between(since: int, until: int, operations: Sequence[HistoryOperation
     return sorted([*others, *(operation for hold in kept for operation in hold)], key=lambda operation: operation.began)
 
 
-def _is_token(result: object) -> bool:
-    return isinstance(result, int | float) and not isinstance(result, bool)
-
-
 def _wrong_token(violation: Violation) -> Explanation | None:
     """Explain a fencing token that is not greater than an earlier token.
 
@@ -134,7 +131,7 @@ def _wrong_token(violation: Violation) -> Explanation | None:
     released = _released_holds(violation)
     known = {operation.index: operation for operation in (*violation.core, *released)}
     with_tokens = [
-        operation for operation in known.values() if operation.f == "acquire" and _is_token(operation.result)
+        operation for operation in known.values() if operation.f == "acquire" and is_number(operation.result)
     ]
     explanations = (
         _compare_tokens(early, late, released.get(early))
@@ -145,7 +142,7 @@ def _wrong_token(violation: Violation) -> Explanation | None:
     if explanation is None:
         return None
     without_tokens = [
-        replace(operation, result=True) if _is_token(operation.result) else operation for operation in violation.known
+        replace(operation, result=True) if is_number(operation.result) else operation for operation in violation.known
     ]
     is_violation = is_contradiction(violation.core, without_tokens, violation.model, violation.budget)
     return explanation if is_violation is False else None
@@ -206,7 +203,7 @@ def _did(operation: HistoryOperation) -> str:
         return f"{who(operation)}'s {operation.f}{_owner(operation)}{via(operation)} was rejected"
     else:
         verb = f"{operation.f}d"
-    token = f" with token {show(operation.result)}" if _is_token(operation.result) else ""
+    token = f" with token {show(operation.result)}" if is_number(operation.result) else ""
     return f"{who(operation)} {verb} the lock{_owner(operation)}{token}{via(operation)}"
 
 
