@@ -10,21 +10,17 @@ from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload, choose
 from rashomon.harness.workloads.odd_values import LARGE
 from rashomon.harness.workloads.workload import WorkloadTraits
 from rashomon.node.machine import Operation
+from rashomon.node.option_types import Count
 
 _WEIGHTS = {"register": 2.0, "open": 2.0, "bid": 5.0, "close": 1.0, "look": 2.0}
 
 
 class AuctionOptions(KeyedOptions):
-    operations_per_key: int = Field(
-        default=40,
-        ge=1,
-        le=1_000_000_000,
-        description="The number of operations after which a client moves on to a new auction house (key).",
+    operations_per_key: Count = Field(
+        default=40, description="The number of operations after which a client moves on to a new auction house (key)."
     )
     auctions: int = Field(default=4, ge=1, le=1_000, description="The maximum number of auctions in one auction house.")
-    highest_bid: int = Field(
-        default=1_000, ge=1, le=1_000_000_000, description="Bids are chosen at random between 1 and this amount."
-    )
+    highest_bid: Count = Field(default=1_000, description="Bids are chosen at random between 1 and this amount.")
 
 
 class Auction(KeyedWorkload):

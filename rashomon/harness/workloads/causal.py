@@ -13,6 +13,7 @@ from rashomon.harness.history.operations import pair_events
 from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload, choose_by_weight
 from rashomon.harness.workloads.workload import WorkloadTraits
 from rashomon.node.machine import Operation
+from rashomon.node.option_types import PositiveWeight, Weight
 
 
 class CausalWorkloadOptions(KeyedOptions):
@@ -25,11 +26,9 @@ class CausalWorkloadOptions(KeyedOptions):
         le=1_000,
         description="The number of keys that a group of clients uses at the same time. Each operation picks one at random.",
     )
-    read: float = Field(
-        default=12.0, ge=0, le=1e6, description="The weight of reads in the operation mix, relative to `write`."
-    )
-    write: float = Field(
-        default=1.0, gt=0, le=1e6, description="The weight of writes in the operation mix, relative to `read`."
+    read: Weight = Field(default=12.0, description="The weight of reads in the operation mix, relative to `write`.")
+    write: PositiveWeight = Field(
+        default=1.0, description="The weight of writes in the operation mix, relative to `read`."
     )
 
 

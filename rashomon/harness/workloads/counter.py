@@ -8,28 +8,19 @@ from rashomon.harness.workloads.keyed import BUSY_KEYS, KeyedOptions, KeyedWorkl
 from rashomon.harness.workloads.odd_values import LARGE
 from rashomon.harness.workloads.workload import WorkloadTraits
 from rashomon.node.machine import Operation
+from rashomon.node.option_types import Count, OperationsPerKey, PositiveWeight, Weight
 
 _ODD_UNITS = (LARGE + 1, -LARGE - 1, 2**31, -1)
 
 
 class CounterOptions(KeyedOptions):
-    operations_per_key: int = Field(
-        default=50,
-        ge=1,
-        le=1_000_000_000,
-        description="The number of operations after which a client moves on to a new key.",
+    operations_per_key: OperationsPerKey = 50
+    add: PositiveWeight = Field(
+        default=2.0, description="The weight of `add` in the operation mix, relative to `read`."
     )
-    add: float = Field(
-        default=2.0, gt=0, le=1e6, description="The weight of `add` in the operation mix, relative to `read`."
-    )
-    read: float = Field(
-        default=1.0, ge=0, le=1e6, description="The weight of reads in the operation mix, relative to `add`."
-    )
-    largest: int = Field(
-        default=1,
-        ge=1,
-        le=1_000_000_000,
-        description="The largest increment. Each `add` uses a random amount between 1 and this number.",
+    read: Weight = Field(default=1.0, description="The weight of reads in the operation mix, relative to `add`.")
+    largest: Count = Field(
+        default=1, description="The largest increment. Each `add` uses a random amount between 1 and this number."
     )
 
 

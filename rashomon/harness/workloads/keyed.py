@@ -43,6 +43,7 @@ from rashomon.harness.workloads.odd_values import EMPTY_VALUES, near_values, odd
 from rashomon.harness.workloads.pacing import client_of, generation
 from rashomon.harness.workloads.workload import FinalOperation, Workload, WorkloadOptions
 from rashomon.node.machine import Operation
+from rashomon.node.option_types import OperationsPerKey, Share
 
 _VALUES_PER_PROCESS = 1_000_000
 _OPERATIONS_PER_ROUND = 10  # operations per client in a round; a group visits one resting key per round
@@ -64,12 +65,7 @@ class KeyedOptions(WorkloadOptions):
         description="The approximate number of clients that share a key. More clients per key cause more contention, and make "
         "the history harder to check.",
     )
-    operations_per_key: int = Field(
-        default=100,
-        ge=1,
-        le=1_000_000_000,
-        description="The number of operations after which a client moves on to a new key.",
-    )
+    operations_per_key: OperationsPerKey = 100
     final_reads_per_key: int = Field(
         default=_FINAL_READS_PER_KEY,
         ge=0,
@@ -84,18 +80,14 @@ class KeyedOptions(WorkloadOptions):
         description="The number of keys that are read first after all faults are healed. Up to 100 times as many keys with "
         "acknowledged changes are read afterwards.",
     )
-    odd_values: float = Field(
+    odd_values: Share = Field(
         default=0.1,
-        ge=0,
-        le=1,
         description="The fraction (0 to 1) of written values that are edge cases, such as Unicode strings, nested JSON and "
         'integers above 2^53. Any fraction above 0 also enables empty values such as `0` and `""`. For external systems, '
         "the default is 0.",
     )
-    near_values: float = Field(
+    near_values: Share = Field(
         default=0.0,
-        ge=0,
-        le=1,
         description="The fraction (0 to 1) of written values that are similar to other values of the same key: equal, off by "
         "one, or an object with a renamed or missing field. Such values find sloppy comparisons.",
     )

@@ -12,6 +12,7 @@ from rashomon.harness.checkers.models.lock.terms import MAX_LEASE_SECONDS, MIN_L
 from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload
 from rashomon.harness.workloads.workload import FinalOperation, Memory, WorkloadTraits
 from rashomon.node.machine import Operation
+from rashomon.node.option_types import Count, Share
 
 _FINAL_OWNER = "nobody"
 """The lock owner that the final operations use. No client process has this name."""
@@ -20,16 +21,11 @@ _MODEL_WITH_TERMS = "rashomon.harness.checkers.models.lock.leases:LeasedLock"
 
 
 class LockOptions(KeyedOptions):
-    operations_per_key: int = Field(
-        default=20,
-        ge=1,
-        le=1_000_000_000,
-        description="The number of operations after which a client moves on to a new lock.",
+    operations_per_key: Count = Field(
+        default=20, description="The number of operations after which a client moves on to a new lock."
     )
-    wrong_release: float = Field(
+    wrong_release: Share = Field(
         default=0.05,
-        ge=0,
-        le=1,
         description="The probability (0 to 1) that a client tries to release a lock that it does not hold, instead of trying "
         "to acquire it. The system must reject such a release.",
     )

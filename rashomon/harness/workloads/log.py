@@ -7,21 +7,17 @@ from pydantic import Field
 from rashomon.harness.workloads.keyed import BUSY_KEYS, KeyedOptions, KeyedWorkload, choose_by_weight
 from rashomon.harness.workloads.workload import WorkloadTraits
 from rashomon.node.machine import Operation
+from rashomon.node.option_types import Count, PositiveWeight, Weight
 
 
 class LogOptions(KeyedOptions):
-    operations_per_key: int = Field(
-        default=30,
-        ge=1,
-        le=1_000_000_000,
-        description="The number of operations after which a client moves on to a new log.",
+    operations_per_key: Count = Field(
+        default=30, description="The number of operations after which a client moves on to a new log."
     )
-    append: float = Field(
-        default=2.0, gt=0, le=1e6, description="The weight of appends in the operation mix, relative to `read`."
+    append: PositiveWeight = Field(
+        default=2.0, description="The weight of appends in the operation mix, relative to `read`."
     )
-    read: float = Field(
-        default=1.0, ge=0, le=1e6, description="The weight of reads in the operation mix, relative to `append`."
-    )
+    read: Weight = Field(default=1.0, description="The weight of reads in the operation mix, relative to `append`.")
 
 
 class Log(KeyedWorkload):

@@ -10,30 +10,23 @@ from pydantic import Field
 from rashomon.harness.workloads.keyed import BUSY_KEYS, NEAR_VALUES, KeyedOptions, KeyedWorkload, choose_by_weight
 from rashomon.harness.workloads.workload import Memory, WorkloadTraits
 from rashomon.node.machine import Operation
+from rashomon.node.option_types import Count, PositiveWeight, Weight
 
 _MAX_REMEMBERED = 10
 """A client remembers only this many of the latest unread messages that it has seen in a mailbox."""
 
 
 class MailboxOptions(KeyedOptions):
-    operations_per_key: int = Field(
-        default=30,
-        ge=1,
-        le=1_000_000_000,
-        description="The number of operations after which a client moves on to a new mailbox.",
+    operations_per_key: Count = Field(
+        default=30, description="The number of operations after which a client moves on to a new mailbox."
     )
-    send: float = Field(
-        default=3.0,
-        gt=0,
-        le=1e6,
-        description="The weight of sending a message in the operation mix, relative to `mark` and `list`.",
+    send: PositiveWeight = Field(
+        default=3.0, description="The weight of sending a message in the operation mix, relative to `mark` and `list`."
     )
-    mark: float = Field(
-        default=2.0, ge=0, le=1e6, description="The weight of marking a message as read, relative to `send` and `list`."
+    mark: Weight = Field(
+        default=2.0, description="The weight of marking a message as read, relative to `send` and `list`."
     )
-    list: float = Field(
-        default=3.0, ge=0, le=1e6, description="The weight of listing a mailbox, relative to `send` and `mark`."
-    )
+    list: Weight = Field(default=3.0, description="The weight of listing a mailbox, relative to `send` and `mark`.")
 
 
 class Mailbox(KeyedWorkload):

@@ -9,6 +9,7 @@ from pydantic import Field
 from rashomon.harness.workloads.keyed import BUSY_KEYS, NEAR_VALUES, KeyedOptions, KeyedWorkload, choose_by_weight
 from rashomon.harness.workloads.workload import WorkloadTraits
 from rashomon.node.machine import Operation
+from rashomon.node.option_types import PositiveWeight, Weight
 
 
 class QueueOptions(KeyedOptions):
@@ -25,11 +26,11 @@ class QueueOptions(KeyedOptions):
         le=10_000,
         description="The number of queues that are drained first. Up to 100 times as many are drained afterwards.",
     )
-    enqueue: float = Field(
-        default=5.0, gt=0, le=1e6, description="The weight of enqueues in the operation mix, relative to `dequeue`."
+    enqueue: PositiveWeight = Field(
+        default=5.0, description="The weight of enqueues in the operation mix, relative to `dequeue`."
     )
-    dequeue: float = Field(
-        default=6.0, ge=0, le=1e6, description="The weight of dequeues in the operation mix, relative to `enqueue`."
+    dequeue: Weight = Field(
+        default=6.0, description="The weight of dequeues in the operation mix, relative to `enqueue`."
     )
 
 

@@ -33,6 +33,7 @@ from rashomon.harness.workloads.odd_values import look_alike, near_value
 from rashomon.harness.workloads.pacing import client_of
 from rashomon.harness.workloads.workload import Memory, WorkloadTraits
 from rashomon.node.machine import Operation
+from rashomon.node.option_types import Share, Weight
 
 NEVER_WRITTEN = 999_999
 """The expected value of a compare-and-set that must fail. It is a plain integer, so that every system can store and
@@ -44,38 +45,26 @@ _MISSING_KEY_FACTOR = 5
 class RegisterOptions(KeyedOptions):
     values_in_older_runs: ClassVar[Mapping[str, Any]] = {"failing_cas": 0.0}
 
-    read: float = Field(
-        default=5.0,
-        ge=0,
-        le=1e6,
-        description="The weight of reads in the operation mix, relative to `write` and `cas`.",
+    read: Weight = Field(
+        default=5.0, description="The weight of reads in the operation mix, relative to `write` and `cas`."
     )
-    write: float = Field(
-        default=3.0,
-        ge=0,
-        le=1e6,
-        description="The weight of writes in the operation mix, relative to `read` and `cas`.",
+    write: Weight = Field(
+        default=3.0, description="The weight of writes in the operation mix, relative to `read` and `cas`."
     )
-    cas: float = Field(
+    cas: Weight = Field(
         default=2.0,
-        ge=0,
-        le=1e6,
         description="The weight of compare-and-set operations in the operation mix, relative to `read` and `write`. Use 0 for "
         "a system without compare-and-set.",
     )
-    failing_cas: float = Field(
+    failing_cas: Share = Field(
         default=0.1,
-        ge=0,
-        le=1,
         description="The fraction (0 to 1) of compare-and-sets that must fail, because they expect 999999, which no client "
         "writes. The fraction is five times as large on keys that may not exist yet, so the client's `cas` must return false "
         "for a missing key. A system that applies such an operation shows the anomaly `value from nowhere`. 0 disables "
         "these operations.",
     )
-    readers: float = Field(
+    readers: Share = Field(
         default=0.0,
-        ge=0,
-        le=1,
         description="The fraction (0 to 1) of clients that only read. They find stale reads on a partitioned replica while "
         "the writing clients are blocked. At least one client per key still writes.",
     )

@@ -11,41 +11,27 @@ from rashomon.harness.workloads.keyed import BUSY_KEYS, NEAR_VALUES, KeyedOption
 from rashomon.harness.workloads.odd_values import look_alike, near_value
 from rashomon.harness.workloads.workload import Memory, WorkloadTraits
 from rashomon.node.machine import Operation
+from rashomon.node.option_types import Count, PositiveWeight, Weight
 
 _MAX_REMEMBERED = 20
 """A client remembers only this many of the latest elements that it has seen in a set."""
 
 
 class SetOptions(KeyedOptions):
-    operations_per_key: int = Field(
-        default=40,
-        ge=1,
-        le=1_000_000_000,
-        description="The number of operations after which a client moves on to a new set.",
+    operations_per_key: Count = Field(
+        default=40, description="The number of operations after which a client moves on to a new set."
     )
-    add: float = Field(
-        default=4.0,
-        gt=0,
-        le=1e6,
-        description="The weight of adding an element, relative to `remove`, `contains` and `read`.",
+    add: PositiveWeight = Field(
+        default=4.0, description="The weight of adding an element, relative to `remove`, `contains` and `read`."
     )
-    remove: float = Field(
-        default=1.0,
-        ge=0,
-        le=1e6,
-        description="The weight of removing an element, relative to `add`, `contains` and `read`.",
+    remove: Weight = Field(
+        default=1.0, description="The weight of removing an element, relative to `add`, `contains` and `read`."
     )
-    contains: float = Field(
-        default=3.0,
-        ge=0,
-        le=1e6,
-        description="The weight of looking up one element, relative to `add`, `remove` and `read`.",
+    contains: Weight = Field(
+        default=3.0, description="The weight of looking up one element, relative to `add`, `remove` and `read`."
     )
-    read: float = Field(
-        default=2.0,
-        ge=0,
-        le=1e6,
-        description="The weight of reading the whole set, relative to `add`, `remove` and `contains`.",
+    read: Weight = Field(
+        default=2.0, description="The weight of reading the whole set, relative to `add`, `remove` and `contains`."
     )
 
 

@@ -43,6 +43,7 @@ from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.workloads.workload import FinalOperation, Memory, Workload, WorkloadOptions, WorkloadTraits
 from rashomon.node.machine import Operation
+from rashomon.node.option_types import Share
 
 Step = list[Any]
 
@@ -88,10 +89,8 @@ class TransactionOptions(WorkloadOptions):
     read_only: float = Field(
         default=0.3, ge=0, le=0.95, description="The fraction (0 to 0.95) of transactions that are read-only."
     )
-    read_all: float = Field(
+    read_all: Share = Field(
         default=0.5,
-        ge=0,
-        le=1,
         description="The fraction (0 to 1) of read-only transactions that read all keys in use, instead of a random subset. "
         f"It applies only if `keys` is at most {_MAX_READ_KEYS}. In the `bank` workload, they always read all keys.",
     )
@@ -313,17 +312,13 @@ class RwRegister(TransactionWorkload):
     class Options(TransactionOptions):
         values_in_older_runs: ClassVar[Mapping[str, Any]] = {"resting_writes": 0.0}
 
-        resting_writes: float = Field(
+        resting_writes: Share = Field(
             default=0.5,
-            ge=0,
-            le=1,
             description="The fraction (0 to 1) of writing transactions that also write a fresh key that is never overwritten. "
             "The final reads of these keys reveal lost writes.",
         )
-        blind_writes: float = Field(
+        blind_writes: Share = Field(
             default=0.0,
-            ge=0,
-            le=1,
             description="The fraction (0 to 1) of writes that are not preceded by a read of the same key in their "
             "transaction. The value that a blind write replaced is unknown, so the checker may be unable to decide a long run.",
         )

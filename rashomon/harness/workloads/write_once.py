@@ -7,20 +7,14 @@ from pydantic import Field
 from rashomon.harness.workloads.keyed import NEAR_VALUES, KeyedOptions, KeyedWorkload, choose_by_weight
 from rashomon.harness.workloads.workload import WorkloadTraits
 from rashomon.node.machine import Operation
+from rashomon.node.option_types import OperationsPerKey, PositiveWeight, Weight
 
 
 class WriteOnceOptions(KeyedOptions):
-    operations_per_key: int = Field(
-        default=6,
-        ge=1,
-        le=1_000_000_000,
-        description="The number of operations after which a client moves on to a new key.",
-    )
-    read: float = Field(
-        default=1.0, ge=0, le=1e6, description="The weight of reads in the operation mix, relative to `write`."
-    )
-    write: float = Field(
-        default=1.0, gt=0, le=1e6, description="The weight of writes in the operation mix, relative to `read`."
+    operations_per_key: OperationsPerKey = 6
+    read: Weight = Field(default=1.0, description="The weight of reads in the operation mix, relative to `write`.")
+    write: PositiveWeight = Field(
+        default=1.0, description="The weight of writes in the operation mix, relative to `read`."
     )
 
 

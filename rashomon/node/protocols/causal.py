@@ -71,6 +71,7 @@ from pydantic import Field
 
 from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed, is_state_compared
+from rashomon.node.option_types import CompactionInterval, Seconds
 from rashomon.node.protocol import Io, Message, Outcome, ProtocolOptions, Record, Request, Status, replica_number
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
 from rashomon.node.traits import ProtocolTraits
@@ -100,26 +101,17 @@ update that all buffered updates depend on could be dropped on every attempt.
 class CausalOptions(ProtocolOptions):
     promise_depends_on = frozenset()
 
-    heartbeat_seconds: float = Field(
+    heartbeat_seconds: Seconds = Field(
         default=0.15,
-        gt=0,
-        le=86_400,
         description="The interval between heartbeats, in seconds. A heartbeat carries the sender's version vector, so that "
         "peers can resend the updates that it lacks.",
     )
-    spread_seconds: float = Field(
+    spread_seconds: Seconds = Field(
         default=0.1,
-        gt=0,
-        le=86_400,
         description="The interval at which a replica sends its new updates to all other replicas, in seconds. A longer "
         "interval increases replication lag.",
     )
-    compact_every: int = Field(
-        default=2_000,
-        ge=1,
-        le=1_000_000_000,
-        description="The number of journal records after which a replica compacts its journal into a snapshot.",
-    )
+    compact_every: CompactionInterval = 2_000
 
 
 class Update(NamedTuple):

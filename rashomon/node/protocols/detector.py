@@ -6,22 +6,18 @@ from typing import Self
 
 from pydantic import Field, model_validator
 
+from rashomon.node.option_types import Seconds
 from rashomon.node.protocol import Io, ProtocolOptions
 
 
 class DetectorOptions(ProtocolOptions):
     """The options shared by all protocols that use the heartbeat failure detector."""
 
-    heartbeat_seconds: float = Field(
-        default=0.15,
-        gt=0,
-        le=86_400,
-        description="The interval at which a replica sends heartbeats to the other replicas, in seconds.",
+    heartbeat_seconds: Seconds = Field(
+        default=0.15, description="The interval at which a replica sends heartbeats to the other replicas, in seconds."
     )
-    failure_timeout_seconds: float = Field(
+    failure_timeout_seconds: Seconds = Field(
         default=0.75,
-        gt=0,
-        le=86_400,
         description="The failure detector's timeout, in seconds. A replica that has been silent for this long is suspected "
         "to have crashed. Must be larger than `heartbeat_seconds`.",
     )

@@ -72,6 +72,7 @@ from typing import NamedTuple, Self
 from pydantic import Field, model_validator
 
 from rashomon.node.machine import Machine
+from rashomon.node.option_types import MaxDrift, Seconds
 from rashomon.node.protocol import Io, Message, Outcome, Record, Request, Status
 from rashomon.node.protocols.raft import Raft, RaftOptions
 from rashomon.node.traits import ProtocolTraits
@@ -80,28 +81,18 @@ from rashomon.node.traits import ProtocolTraits
 class LeasedPrimaryOptions(RaftOptions):
     promise_depends_on = frozenset({"max_drift"})
 
-    election_seconds: float = Field(
+    election_seconds: Seconds = Field(
         default=0.4,
-        gt=0,
-        le=86_400,
         description="The minimum election timeout, in seconds. A backup that hears no primary starts an election after a "
         "random time between this value and twice this value, but not before the lease that it granted has "
         "expired. Must be larger than `heartbeat_seconds`.",
     )
-    lease_seconds: float = Field(
+    lease_seconds: Seconds = Field(
         default=1.0,
-        gt=0,
-        le=86_400,
         description="The length of the primary's lease, in seconds, during which it serves reads without contacting the "
         "backups. A longer lease makes failover slower. Must be larger than `heartbeat_seconds`.",
     )
-    max_drift: float = Field(
-        default=0.1,
-        ge=0,
-        lt=1,
-        description="The maximum clock drift that leases tolerate, as a fraction: 0.1 allows each clock to run 10% fast or "
-        "slow. More drift, or a clock jump, can cause stale reads.",
-    )
+    max_drift: MaxDrift = 0.1
 
     @model_validator(mode="after")
     def _check_lease_length(self) -> Self:

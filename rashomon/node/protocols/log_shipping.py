@@ -50,6 +50,7 @@ from typing import Any, Self
 from pydantic import Field, model_validator
 
 from rashomon.node.machine import Machine
+from rashomon.node.option_types import Seconds
 from rashomon.node.protocol import Io, Message, Record, Status
 from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.protocols.primary_backup import PrimaryBackup, PrimaryBackupOptions, View
@@ -66,11 +67,8 @@ class LogShippingOptions(PrimaryBackupOptions):
         description="Whether backups are cold standbys, which only store the log and replay it at failover. If false, they "
         "are hot standbys, which execute the log in the background.",
     )
-    apply_seconds: float = Field(
-        default=0.1,
-        gt=0,
-        le=86_400,
-        description="The interval at which a hot standby executes the new updates in its log, in seconds.",
+    apply_seconds: Seconds = Field(
+        default=0.1, description="The interval at which a hot standby executes the new updates in its log, in seconds."
     )
 
     @model_validator(mode="after")

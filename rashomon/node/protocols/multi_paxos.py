@@ -106,6 +106,7 @@ from pydantic import Field
 
 from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed, Observation, is_state_compared
+from rashomon.node.option_types import Count, Seconds
 from rashomon.node.protocol import Io, Message, Outcome, Protocol, Record, Request, Status, replica_number
 from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.protocols.detector import Detector, DetectorOptions
@@ -142,24 +143,18 @@ SAME_CLIENTS = "replicas that have applied as much remember the same of their cl
 class MultiPaxosOptions(DetectorOptions):
     promise_depends_on = frozenset()
 
-    retry_seconds: float = Field(
+    retry_seconds: Seconds = Field(
         default=0.25,
-        gt=0,
-        le=86_400,
         description="How long a replica waits for a response before it retransmits a message, in seconds. It also scales "
         "the random backoff between competing leaders.",
     )
-    answer_seconds: float = Field(
+    answer_seconds: Seconds = Field(
         default=10.0,
-        gt=0,
-        le=86_400,
         description="The server-side request timeout, in seconds. If a request is not committed by then, the client is told "
         "that its outcome is unknown. The same limit applies to membership changes.",
     )
-    snapshot_every: int = Field(
+    snapshot_every: Count = Field(
         default=1_000,
-        ge=1,
-        le=1_000_000_000,
         description="The number of applied slots after which a replica compacts its journal into a snapshot.",
     )
     window: int = Field(

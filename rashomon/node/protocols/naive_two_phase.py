@@ -60,6 +60,7 @@ from pydantic import Field
 
 from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed
+from rashomon.node.option_types import CompactionInterval, Seconds
 from rashomon.node.protocol import Io, Message, Outcome, Record, Request, Status, replica_number
 from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.protocols.detector import Detector, DetectorOptions
@@ -81,19 +82,12 @@ class NaiveTwoPhaseOptions(DetectorOptions):
         "`all`, every replica coordinates the requests that it receives, which can lose writes even without "
         "faults.",
     )
-    answer_seconds: float = Field(
+    answer_seconds: Seconds = Field(
         default=10.0,
-        gt=0,
-        le=86_400,
         description="The server-side request timeout, in seconds. If a request is not committed by then, the client is told "
         "that its outcome is unknown.",
     )
-    compact_every: int = Field(
-        default=2_000,
-        ge=1,
-        le=1_000_000_000,
-        description="The number of journal records after which a replica compacts its journal into a snapshot.",
-    )
+    compact_every: CompactionInterval = 2_000
 
 
 @dataclass

@@ -75,6 +75,7 @@ from pydantic import Field
 
 from rashomon.node.machine import Machine
 from rashomon.node.observations import Exclusive
+from rashomon.node.option_types import CompactionInterval, Seconds
 from rashomon.node.protocol import Io, Message, Outcome, ProtocolOptions, Record, Request, Status, replica_number
 from rashomon.node.protocols.paxos_state import Agreement as Agreement
 from rashomon.node.protocols.paxos_state import Command as Command
@@ -96,10 +97,8 @@ OWN_NUMBER = "a proposal number belongs to one incarnation of one replica"
 class PaxosOptions(ProtocolOptions):
     promise_depends_on = frozenset({"back_off"})
 
-    retry_seconds: float = Field(
+    retry_seconds: Seconds = Field(
         default=0.25,
-        gt=0,
-        le=86_400,
         description="How long a proposer waits for responses from a majority before it retries with a higher proposal "
         "number, in seconds. With `back_off`, this timeout doubles after each of the first three timeouts.",
     )
@@ -108,19 +107,12 @@ class PaxosOptions(ProtocolOptions):
         description="Whether a rejected proposer waits for a random, growing time before it retries. Set this to false to "
         "see dueling proposers (livelock).",
     )
-    answer_seconds: float = Field(
+    answer_seconds: Seconds = Field(
         default=10.0,
-        gt=0,
-        le=86_400,
         description="The server-side request timeout, in seconds. If a request is not committed by then, the client is told "
         "that its outcome is unknown.",
     )
-    snapshot_every: int = Field(
-        default=5_000,
-        ge=1,
-        le=1_000_000_000,
-        description="The number of journal records after which a replica compacts its journal into a snapshot.",
-    )
+    snapshot_every: CompactionInterval = 5_000
 
 
 class Paxos(RecordCountingProtocol):

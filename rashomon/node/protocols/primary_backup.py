@@ -128,6 +128,7 @@ from rashomon.node.observations import (
     Observations,
     is_state_compared,
 )
+from rashomon.node.option_types import CompactionInterval, Seconds
 from rashomon.node.protocol import Io, Message, Outcome, Record, Request, Status, replica_number
 from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.protocols.detector import Detector, DetectorOptions
@@ -168,19 +169,12 @@ class PrimaryBackupOptions(DetectorOptions):
         description="Which replicas serve reads. With `primary`, only the primary does. With `any`, backups also serve "
         "reads as hot standbys, which allows stale reads.",
     )
-    replication_interval_seconds: float = Field(
+    replication_interval_seconds: Seconds = Field(
         default=0.1,
-        gt=0,
-        le=86_400,
         description="The interval at which the primary sends the updates that it has already acknowledged, in seconds. "
         "Applies to `replication: async` and to weakly durable operations.",
     )
-    compact_every: int = Field(
-        default=2_000,
-        ge=1,
-        le=1_000_000_000,
-        description="The number of journal records after which a replica compacts its journal into a snapshot.",
-    )
+    compact_every: CompactionInterval = 2_000
 
 
 class View(NamedTuple):

@@ -64,6 +64,7 @@ from typing import Any
 from pydantic import Field
 
 from rashomon.node.machine import Machine, Operation
+from rashomon.node.option_types import CompactionInterval, Seconds
 from rashomon.node.protocol import Io, Message, Outcome, ProtocolOptions, Record, Request, Status, replica_number
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
 from rashomon.node.traits import ProtocolTraits
@@ -98,25 +99,15 @@ class QuorumOptions(ProtocolOptions):
         description="The write quorum W: the number of replicas that must have a write on disk before it is acknowledged. 0 "
         "means a majority.",
     )
-    retry_seconds: float = Field(
-        default=0.25,
-        gt=0,
-        le=86_400,
-        description="How long a replica waits for a response before it retransmits a message, in seconds.",
+    retry_seconds: Seconds = Field(
+        default=0.25, description="How long a replica waits for a response before it retransmits a message, in seconds."
     )
-    answer_seconds: float = Field(
+    answer_seconds: Seconds = Field(
         default=10.0,
-        gt=0,
-        le=86_400,
         description="The server-side request timeout, in seconds. If no quorum has responded by then, the client is told "
         "that the outcome is unknown.",
     )
-    snapshot_every: int = Field(
-        default=5_000,
-        ge=1,
-        le=1_000_000_000,
-        description="The number of journal records after which a replica compacts its journal into a snapshot.",
-    )
+    snapshot_every: CompactionInterval = 5_000
 
 
 @dataclass(frozen=True)

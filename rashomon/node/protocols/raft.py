@@ -144,6 +144,7 @@ from pydantic import Field, model_validator
 
 from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed, Observation, is_state_compared
+from rashomon.node.option_types import Count, Seconds
 from rashomon.node.protocol import Io, Message, Outcome, ProtocolOptions, Record, Request, Status
 from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.protocols.pending import PendingRequests
@@ -167,35 +168,27 @@ UNDECIDED_LIMIT = 10_000
 class RaftOptions(ProtocolOptions):
     promise_depends_on = frozenset()
 
-    heartbeat_seconds: float = Field(
-        default=0.1, gt=0, le=86_400, description="The interval at which the leader sends heartbeats, in seconds."
+    heartbeat_seconds: Seconds = Field(
+        default=0.1, description="The interval at which the leader sends heartbeats, in seconds."
     )
-    election_seconds: float = Field(
+    election_seconds: Seconds = Field(
         default=0.6,
-        gt=0,
-        le=86_400,
         description="The minimum election timeout, in seconds, which determines the failover time. A follower that hears no "
         "leader starts an election after a random time between this value and twice this value. A leader "
         "resigns if no majority has responded for this long. Must be larger than `heartbeat_seconds`.",
     )
-    retry_seconds: float = Field(
+    retry_seconds: Seconds = Field(
         default=0.25,
-        gt=0,
-        le=86_400,
         description="How long the leader waits for a follower to acknowledge log entries before it retransmits them, in "
         "seconds.",
     )
-    answer_seconds: float = Field(
+    answer_seconds: Seconds = Field(
         default=10.0,
-        gt=0,
-        le=86_400,
         description="The server-side request timeout, in seconds. If a request is not committed by then, the client is told "
         "that its outcome is unknown. The same limit applies to membership changes.",
     )
-    snapshot_every: int = Field(
+    snapshot_every: Count = Field(
         default=1_000,
-        ge=1,
-        le=1_000_000_000,
         description="The number of applied log entries after which a replica compacts its journal into a snapshot.",
     )
     batch: int = Field(

@@ -69,6 +69,7 @@ from pydantic import Field
 
 from rashomon.node.machine import Machine, Operation
 from rashomon.node.observations import Agreed, is_state_compared
+from rashomon.node.option_types import CompactionInterval, Seconds
 from rashomon.node.protocol import SERVER, SPARE, Io, Message, Outcome, Record, Request, Status
 from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.protocols.detector import Detector, DetectorOptions
@@ -99,16 +100,12 @@ class ReadOnlyReplicasOptions(DetectorOptions):
         "periodically sends them its updates. With `pull`, "
         "a copy fetches each result from the origin and caches it for `ttl_seconds`.",
     )
-    push_seconds: float = Field(
+    push_seconds: Seconds = Field(
         default=0.1,
-        gt=0,
-        le=86_400,
         description="With `spread: push`, the interval at which the origin sends new updates to the copies, in seconds.",
     )
-    ttl_seconds: float = Field(
+    ttl_seconds: Seconds = Field(
         default=0.5,
-        gt=0,
-        le=86_400,
         description="With `spread: pull`, the time to live (TTL) of a cached result, in seconds. It limits how stale a read "
         "can be, unless `serve_stale` is set.",
     )
@@ -123,33 +120,22 @@ class ReadOnlyReplicasOptions(DetectorOptions):
         "keeps each client on one copy for `dns_seconds`. `nearest` uses the replica with the shortest round "
         "trip. `none` uses the replica that received the read.",
     )
-    dns_seconds: float = Field(
+    dns_seconds: Seconds = Field(
         default=2.0,
-        gt=0,
-        le=86_400,
         description="With `balancer: dns`, how long a client stays with the same copy, even if that copy has crashed, in "
         "seconds.",
     )
-    retry_seconds: float = Field(
+    retry_seconds: Seconds = Field(
         default=0.25,
-        gt=0,
-        le=86_400,
         description="How long a replica waits for the response to a forwarded request before it retries, in seconds. A read "
         "may be retried on another copy.",
     )
-    answer_seconds: float = Field(
+    answer_seconds: Seconds = Field(
         default=5.0,
-        gt=0,
-        le=86_400,
         description="The server-side request timeout, in seconds. After this time a read fails, and a write is reported as "
         "having an unknown outcome.",
     )
-    compact_every: int = Field(
-        default=2_000,
-        ge=1,
-        le=1_000_000_000,
-        description="The number of journal records after which a replica compacts its journal into a snapshot.",
-    )
+    compact_every: CompactionInterval = 2_000
 
 
 class PeerRequest(NamedTuple):

@@ -70,6 +70,7 @@ from pydantic import Field, model_validator
 
 from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed, is_state_compared
+from rashomon.node.option_types import CompactionInterval, Seconds
 from rashomon.node.protocol import Io, Message, Outcome, ProtocolOptions, Record, Request, Status
 from rashomon.node.protocols.client_table import ClientTable
 from rashomon.node.protocols.record_counting import RecordCountingProtocol
@@ -87,26 +88,17 @@ QUEUE_LIMIT = 1_000
 class TwoPhaseCommitOptions(ProtocolOptions):
     promise_depends_on = frozenset()
 
-    retry_seconds: float = Field(
+    retry_seconds: Seconds = Field(
         default=0.15,
-        gt=0,
-        le=86_400,
         description="The interval at which the leader resends `prepare`, and an in-doubt replica asks for the decision, in "
         "seconds.",
     )
-    vote_seconds: float = Field(
+    vote_seconds: Seconds = Field(
         default=0.6,
-        gt=0,
-        le=86_400,
         description="How long the leader waits for all votes before it aborts a transaction, in seconds. A read at an "
         "in-doubt replica fails after the same time. Must be larger than `retry_seconds`.",
     )
-    compact_every: int = Field(
-        default=2_000,
-        ge=1,
-        le=1_000_000_000,
-        description="The number of journal records after which a replica compacts its journal into a snapshot.",
-    )
+    compact_every: CompactionInterval = 2_000
 
     @model_validator(mode="after")
     def _check_vote_timeout(self) -> Self:

@@ -11,19 +11,17 @@ from rashomon.faults.randomness import random_share_for
 from rashomon.harness.workloads.keyed import KeyedOptions, KeyedWorkload, choose_by_weight
 from rashomon.harness.workloads.workload import Memory, WorkloadTraits
 from rashomon.node.machine import Operation
+from rashomon.node.option_types import PositiveWeight, Share, Weight
 
 _WEIGHT = "The weight of {} in the operation mix."
 
 
 class LinearizableKeyValueOptions(KeyedOptions):
-    read: float = Field(default=3.0, ge=0, le=1e6, description=_WEIGHT.format("reads"))
-    write: float = Field(default=1.0, gt=0, le=1e6, description=_WEIGHT.format("writes"))
-    cas: float = Field(default=2.0, ge=0, le=1e6, description=_WEIGHT.format("compare-and-set operations"))
-    odd_values: float = Field(
-        default=0.0,
-        ge=0,
-        le=1,
-        description="The fraction (0 to 1) of written values that are edge cases, as in `register`.",
+    read: Weight = Field(default=3.0, description=_WEIGHT.format("reads"))
+    write: PositiveWeight = Field(default=1.0, description=_WEIGHT.format("writes"))
+    cas: Weight = Field(default=2.0, description=_WEIGHT.format("compare-and-set operations"))
+    odd_values: Share = Field(
+        default=0.0, description="The fraction (0 to 1) of written values that are edge cases, as in `register`."
     )
     values: int = Field(
         default=5, ge=2, le=1_000_000_000, description="The number of different values. They are the integers from 0."

@@ -6,6 +6,7 @@ from typing import Literal, Self
 
 from pydantic import Field, model_validator
 
+from rashomon.node.option_types import Count, MaxDrift, Seconds
 from rashomon.node.protocols.detector import DetectorOptions
 from rashomon.node.protocols.multi_paxos import MultiPaxosOptions
 
@@ -41,44 +42,27 @@ class CachedOptions(DetectorOptions):
         "the same kind (`server` or `cache` in the campaign's `replicas`), and a commit waits for a majority of that "
         "kind. `replicated` requires `cache: write-back` and `server: leased`.",
     )
-    lease_seconds: float = Field(
+    lease_seconds: Seconds = Field(
         default=1.5,
-        gt=0,
-        le=86_400,
         description="The length of the server's lease, in seconds. The caches' leases end no later than the server's, so "
         "this also bounds how long a crashed cache blocks its items. Must be more than twice "
         "`heartbeat_seconds`.",
     )
-    max_drift: float = Field(
-        default=0.1,
-        ge=0,
-        lt=1,
-        description="The maximum clock drift that leases tolerate, as a fraction: 0.1 allows each clock to run 10% fast or "
-        "slow. More drift, or a clock jump, can cause stale reads.",
-    )
-    wait_seconds: float = Field(
+    max_drift: MaxDrift = 0.1
+    wait_seconds: Seconds = Field(
         default=1.0,
-        gt=0,
-        le=86_400,
         description="How long a transaction may wait at the server for other caches before it fails, in seconds.",
     )
-    answer_seconds: float = Field(
+    answer_seconds: Seconds = Field(
         default=1.5,
-        gt=0,
-        le=86_400,
         description="The timeout of a transaction in its cache, in seconds. After this time the transaction fails, or its "
         "outcome is reported as unknown if its commit is already in progress.",
     )
-    retry_seconds: float = Field(
-        default=0.25,
-        gt=0,
-        le=86_400,
-        description="How long a replica waits for a response before it retransmits a message, in seconds.",
+    retry_seconds: Seconds = Field(
+        default=0.25, description="How long a replica waits for a response before it retransmits a message, in seconds."
     )
-    snapshot_every: int = Field(
+    snapshot_every: Count = Field(
         default=1_000,
-        ge=1,
-        le=1_000_000_000,
         description="The number of Multi-Paxos slots after which a server compacts its journal into a snapshot.",
     )
 

@@ -46,44 +46,31 @@ from typing import Any
 from pydantic import Field
 
 from rashomon.node.machine import Machine, Operation
+from rashomon.node.option_types import Count, MaxDrift, Seconds
 from rashomon.node.protocol import Io, Message, Outcome, Protocol, ProtocolOptions, Record, Request, Status
 
 
 class NamedPrimaryOptions(ProtocolOptions):
     promise_depends_on = frozenset({"max_drift"})
 
-    lease_seconds: float = Field(
+    lease_seconds: Seconds = Field(
         default=1.0,
-        gt=0,
-        le=86_400,
         description="The length of a primary's lease from the `map` group, in seconds, during which it serves reads "
         "locally. A longer lease makes failover slower.",
     )
-    max_drift: float = Field(
-        default=0.1,
-        ge=0,
-        lt=1,
-        description="The maximum clock drift that leases tolerate, as a fraction: 0.1 allows each clock to run 10% fast or "
-        "slow. More drift, or a clock jump, can cause stale reads.",
-    )
-    failure_timeout_seconds: float = Field(
+    max_drift: MaxDrift = 0.1
+    failure_timeout_seconds: Seconds = Field(
         default=0.6,
-        gt=0,
-        le=86_400,
         description="The failure detector's timeout, in seconds. A member that has been silent for this long is excluded "
         "from the group's next view.",
     )
-    retry_seconds: float = Field(
+    retry_seconds: Seconds = Field(
         default=0.15,
-        gt=0,
-        le=86_400,
         description="The interval at which a replica sends heartbeats, renews its lease and retransmits messages, in "
         "seconds.",
     )
-    snapshot_every: int = Field(
+    snapshot_every: Count = Field(
         default=1_000,
-        ge=1,
-        le=1_000_000_000,
         description="The number of log entries after which a replica compacts its journal into a snapshot.",
     )
 

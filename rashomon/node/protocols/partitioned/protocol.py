@@ -90,6 +90,7 @@ from pydantic import Field, model_validator
 
 from rashomon.node.machine import Machine
 from rashomon.node.observations import Agreed, Observation
+from rashomon.node.option_types import Seconds
 from rashomon.node.protocol import Io, Message, Protocol, ProtocolOptions, Record, Request, Status
 from rashomon.node.protocols.group import Group, GroupHost
 from rashomon.node.protocols.multi_paxos import MultiPaxos
@@ -177,30 +178,22 @@ class PartitionedOptions(ProtocolOptions):
         description="The interval at which a range of keys is moved to another group (rebalancing), in seconds. 0 disables "
         "moves.",
     )
-    lock_seconds: float = Field(
+    lock_seconds: Seconds = Field(
         default=0.5,
-        gt=0,
-        le=86_400,
         description="The lock timeout, in seconds. A transaction fails if it waits this long in a group for another "
         "transaction's locks.",
     )
-    vote_seconds: float = Field(
+    vote_seconds: Seconds = Field(
         default=2.0,
-        gt=0,
-        le=86_400,
         description="How long the coordinator waits for a group's vote before it aborts the transaction, in seconds.",
     )
-    retry_seconds: float = Field(
+    retry_seconds: Seconds = Field(
         default=0.25,
-        gt=0,
-        le=86_400,
         description="How long a replica waits for the response to a command before it tries another member of the group, in "
         "seconds.",
     )
-    answer_seconds: float = Field(
+    answer_seconds: Seconds = Field(
         default=10.0,
-        gt=0,
-        le=86_400,
         description="The server-side timeout of a transaction, in seconds. After this time the client is told that the "
         "outcome is unknown, or that the transaction failed if no group has accepted it.",
     )
