@@ -35,7 +35,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from rashomon import check
 from rashomon.harness.checkers.checker import Limits
-from rashomon.harness.checkers.isolation.reading import read_file
+from rashomon.harness.checkers.isolation.recorder import read_file
 from rashomon.harness.checkers.isolation.report import check_transactions
 from rashomon.harness.history.formats import open_history
 from tests.support.register_transactions import register_history, with_stale_read, with_write_skew

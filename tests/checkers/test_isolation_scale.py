@@ -13,7 +13,7 @@ from rashomon import check
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.isolation.level_checker import LevelChecker, check_all_models
 from rashomon.harness.checkers.isolation.models import MODEL_OF
-from rashomon.harness.checkers.isolation.reading import read_list
+from rashomon.harness.checkers.isolation.recorder import read_list
 from rashomon.harness.checkers.isolation.versions import VersionOrders
 from rashomon.harness.checkers.limits import Budget, Stopped
 from tests.support.isolation_thresholds import randomize_thresholds

@@ -23,7 +23,7 @@ from rashomon.harness.checkers.isolation.models import (
     strongest,
     weakest,
 )
-from rashomon.harness.checkers.isolation.reading import read_list
+from rashomon.harness.checkers.isolation.recorder import read_list
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.history.values import canonical
 from tests.support.isolation_levels import (

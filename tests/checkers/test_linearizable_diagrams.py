@@ -9,7 +9,7 @@ import pytest
 
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.linearizable.decide import decide
+from rashomon.harness.checkers.linearizable.algorithms import decide
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.history.operations import HistoryOperation, set_positions_by_time
 from tests.support import ROOT

@@ -10,8 +10,7 @@ import pytest
 
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget, Stopped
-from rashomon.harness.checkers.linearizable.algorithms import FastAlgorithm, algorithms_of
-from rashomon.harness.checkers.linearizable.decide import decide
+from rashomon.harness.checkers.linearizable.algorithms import FastAlgorithm, algorithms_of, decide
 from rashomon.harness.checkers.linearizable.decision import Decision
 from rashomon.harness.checkers.linearizable.linearization import find_linearization, verify_linearization
 from rashomon.harness.checkers.linearizable.search import SearchProgress, search_any, take_turns

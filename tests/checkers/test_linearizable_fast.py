@@ -12,7 +12,7 @@ from inline_snapshot import snapshot
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable import Linearizable
-from rashomon.harness.checkers.linearizable.decide import decide, decide_fast
+from rashomon.harness.checkers.linearizable.algorithms import decide, decide_fast
 from rashomon.harness.checkers.models.counter import Counter as Counting
 from rashomon.harness.checkers.models.kv import KeyValue
 from rashomon.harness.checkers.models.lock import Lock

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget
 from rashomon.harness.checkers.linearizable import Linearizable
-from rashomon.harness.checkers.linearizable.decide import decide
+from rashomon.harness.checkers.linearizable.algorithms import decide
 from rashomon.harness.checkers.linearizable.linearization import find_linearization, verify_linearization
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, set_positions_by_time

@@ -10,7 +10,7 @@ import pytest
 
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.linearizable.decide import decide
+from rashomon.harness.checkers.linearizable.algorithms import decide
 from rashomon.harness.checkers.linearizable.linearization import verify_linearization
 from rashomon.harness.checkers.linearizable.search import search_any, take_turns
 from rashomon.harness.checkers.models.kv import KeyValue

@@ -10,7 +10,7 @@ from inline_snapshot import snapshot
 from rashomon import check
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.isolation.lost_writes import LostWrites
-from rashomon.harness.checkers.isolation.reading import read_list
+from rashomon.harness.checkers.isolation.recorder import read_list
 from rashomon.harness.checkers.limits import Budget
 from tests.support.snapshots import wording
 from tests.support.soundness import history_count

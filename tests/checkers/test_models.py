@@ -11,7 +11,7 @@ from inline_snapshot import snapshot
 
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.linearizable.decide import decide
+from rashomon.harness.checkers.linearizable.algorithms import decide
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.models.model import Model
 from rashomon.harness.checkers.models.register import Register

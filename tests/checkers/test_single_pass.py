@@ -11,7 +11,7 @@ from inline_snapshot import snapshot
 from rashomon.harness.checkers import CHECKERS
 from rashomon.harness.checkers.checker import CheckOptions, Limits
 from rashomon.harness.checkers.limits import Budget
-from rashomon.harness.checkers.linearizable.decide import decide
+from rashomon.harness.checkers.linearizable.algorithms import decide
 from rashomon.harness.checkers.models import MODELS
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.history.events import Event

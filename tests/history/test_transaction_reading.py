@@ -15,7 +15,7 @@ from inline_snapshot import snapshot
 from rashomon import BadInput, check
 from rashomon.harness.checkers.checker import Limits
 from rashomon.harness.checkers.isolation import check_list
-from rashomon.harness.checkers.isolation.reading import read_file
+from rashomon.harness.checkers.isolation.recorder import read_file
 from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.history.formats import open_history
 from rashomon.harness.history.formats.python import record_from

@@ -21,6 +21,7 @@ from rashomon.harness.report.compare import ComparedRun, RunComparison, compare_
 from rashomon.harness.report.index import COMPARISON
 from rashomon.harness.runs.directories import make_run_directory
 from rashomon.harness.runs.run import NoProgress, run
+from rashomon.harness.text import capitalize
 
 _SIDES = ("Left run", "Right run")
 _MIN_SIDE_BY_SIDE_WIDTH = 80
@@ -85,7 +86,7 @@ def compare_systems(
         run(case, directory, NoProgress(), interrupt)
     assert cases[0].scenario is not None
     title = cases[0].scenario.name
-    _compare(out, directories, directories[0].parent / COMPARISON, f"{title[:1].upper()}{title[1:]}")
+    _compare(out, directories, directories[0].parent / COMPARISON, capitalize(title))
     write_index(directories[0].parent)
 
 

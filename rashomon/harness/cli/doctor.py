@@ -17,6 +17,7 @@ from rashomon.faults.cluster_kinds import CLUSTER_KINDS
 from rashomon.harness.cli.options import results_option, usable_cores
 from rashomon.harness.cli.terminal import console, plain_table
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED
+from rashomon.harness.text import counted
 
 _GIB = 1024**3
 _MIN_DISK_BYTES = 1 * _GIB
@@ -85,7 +86,7 @@ def examine(cluster: str, results: Path) -> Iterator[Prerequisite]:
 def _processors_and_memory() -> Prerequisite:
     cores = usable_cores()
     free = _free_memory()
-    detail = f"{cores} processor core{'s' * (cores != 1)}"
+    detail = counted(cores, "processor core")
     if free is None:
         return Prerequisite("memory", True, f"{detail}; the free memory is unknown")
     detail += f", {free / _GIB:.1f} GiB of memory free"

@@ -14,15 +14,14 @@ from rashomon.harness.run_result import RunResult
 _HIGH_QUANTILES = {0.95: "p95", 0.99: "p99", 1.0: "max"}
 
 
-class FigureText(NamedTuple):
-    """One figure for people to read."""
+class KeyFigure(NamedTuple):
+    """A key figure at the top of a report, such as the longest outage. `hint` is the tooltip that explains it."""
 
     name: str
     value: str
-    """The number that people compare, with its unit."""
-    details: str
-    """Related numbers."""
-    meaning: str
+    hint: str = ""
+    details: str = ""
+    """Related numbers, which are shown below the value."""
 
 
 @dataclass(frozen=True)
@@ -50,12 +49,12 @@ class MaelstromFigures:
             figures |= {"stable-count": stability.stable, "stale-count": stability.stale, "lost-count": stability.lost}
         return figures
 
-    def texts(self) -> Iterator[FigureText]:
-        yield FigureText(
+    def texts(self) -> Iterator[KeyFigure]:
+        yield KeyFigure(
             "msgs-per-op",
             f"{self.per_operation.servers:,.2f}",
-            f"between servers ({self.messages.servers:,} messages); {self.per_operation.total:,.2f} with those of clients",
             "the messages between nodes, and between nodes and services, divided by all operations",
+            f"between servers ({self.messages.servers:,} messages); {self.per_operation.total:,.2f} with those of clients",
         )
         if self.stability is not None and 0.5 in (latencies := self.stability.latencies_ms):
             others = [
@@ -64,11 +63,11 @@ class MaelstromFigures:
                 if quantile in latencies
             ]
             lost = f"; not counting {self.stability.lost:,} lost" if self.stability.lost else ""
-            yield FigureText(
+            yield KeyFigure(
                 "stable-latencies",
                 f"{latencies[0.5]:,.0f} ms",
-                f"median; {', '.join(others)}{lost}",
                 "the time from when an element was first acknowledged or read until the last read that lacked it",
+                f"median; {', '.join(others)}{lost}",
             )
 
 

@@ -21,12 +21,12 @@ from rashomon.harness.report.finding_picture import FindingView, read_findings
 from rashomon.harness.report.headline import headline, read_causes, why_lost
 from rashomon.harness.report.log_lines import Entry, merge_with_events, read_log_lines
 from rashomon.harness.report.log_summary import warning_sentences
+from rashomon.harness.report.maelstrom_figures import maelstrom_figures
 from rashomon.harness.report.narration.narrator import VIOLATION_PREFIX
 from rashomon.harness.report.narration.story import Story, read_story, story_of_finding
 from rashomon.harness.report.operations import DisplayedOperation, read_operations
 from rashomon.harness.report.page_data import page_data, script_json, time_axis_data
 from rashomon.harness.report.page_header import (
-    efficiency_figures,
     file_figures,
     key_figures,
     lead_lines,
@@ -115,7 +115,7 @@ def report_page(run: RunDirectory, max_operations: int = MAX_OPERATIONS) -> tupl
         accidents=causes.group_by_cause(),
         figures=[
             *strongest_model(run.results),
-            *efficiency_figures(run.results),
+            *(efficiency.texts() if (efficiency := maelstrom_figures(run.results)) else ()),
             *(key_figures(result) if run.is_run else file_figures(run)),
         ],
         setup=setup_rows(run.results, faults),

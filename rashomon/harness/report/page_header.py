@@ -11,7 +11,7 @@ from pydantic_core import PydanticUndefined, to_jsonable_python
 from rashomon.harness.checkers.text.finding_lines import is_same_sentence
 from rashomon.harness.history.faults import RecordedInjection
 from rashomon.harness.report.finding_picture import FindingView
-from rashomon.harness.report.maelstrom_figures import maelstrom_figures
+from rashomon.harness.report.maelstrom_figures import KeyFigure
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.summary import (
     failover_time,
@@ -34,17 +34,6 @@ from rashomon.harness.text import capitalize
 from rashomon.harness.workloads import WORKLOADS
 from rashomon.node.protocols import PROTOCOLS
 from rashomon.node.registry import RENAMED, Registry
-
-
-@dataclass(frozen=True)
-class KeyFigure:
-    """A key figure at the top of a report, such as the longest outage. `hint` is the tooltip that explains it."""
-
-    name: str
-    value: str
-    hint: str = ""
-    details: str = ""
-    """Related numbers, which are shown below the value."""
 
 
 def lead_lines(result: RunResult, findings: Sequence[FindingView], why: str) -> list[str]:
@@ -84,12 +73,6 @@ def strongest_model(result: RunResult) -> list[KeyFigure]:
             "the strongest consistency model (linearizable, sequential or causal) that the history was proved to satisfy",
         )
     ]
-
-
-def efficiency_figures(result: RunResult) -> list[KeyFigure]:
-    """Return the messages per operation and the stable latencies. Empty unless the replicas are programs."""
-    figures = maelstrom_figures(result)
-    return [KeyFigure(text.name, text.value, text.meaning, text.details) for text in figures.texts()] if figures else []
 
 
 def key_figures(run: RunResult) -> list[KeyFigure]:

@@ -12,6 +12,7 @@ from rashomon.harness.errors import UnexpectedVerdict
 from rashomon.harness.history.values import visible
 from rashomon.harness.report.summary import describe_unexpected
 from rashomon.harness.run_result import RunResult
+from rashomon.harness.text import counted
 
 _MAX_SHOWN_OPERATIONS = 12
 
@@ -93,4 +94,4 @@ def _first_finding(run: RunResult) -> Iterator[str]:
     if (hidden := len(finding.operations) - _MAX_SHOWN_OPERATIONS) > 0:
         yield f"  (and {hidden:,} more in the report)"
     if (more := run.findings_total - 1) > 0:
-        yield f"({more:,} more {'finding' if more == 1 else 'findings'} in the report)"
+        yield f"({counted(more, 'more finding')} in the report)"

@@ -22,6 +22,7 @@ from rashomon.harness.checkers.run.fault_evidence import describe_failed_healing
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.faults import RecordedInjection, find_injections
+from rashomon.harness.text import counted
 
 _SHORT_FAULT_SECONDS = 1.0
 """A fault shorter than this is not reported as an outage, because no operation may have had time to succeed."""
@@ -41,7 +42,7 @@ def summarize_evidence(
     `CRASH`, `LEADER`) that the run exercised without an injection.
     """
     injections = find_injections(events)
-    total = f"{len(successes):,} ok operation{'s' * (len(successes) != 1)}"
+    total = counted(len(successes), "ok operation")
     if not injections:
         return f"{total}; no fault was injected"
     verified = [injection for injection in injections if injection.proof == "verified"]

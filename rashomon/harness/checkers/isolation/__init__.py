@@ -2,7 +2,7 @@
 
 Like Elle, it builds Adya's dependency graph and looks for the cycles that each level forbids. The modules are:
 
-    reading, recorder                               load a file or a list into integer arrays (`transactions`)
+    recorder                                        load a file or a list into integer arrays (`transactions`)
     writers, lists, registers                       find the write of each value that was read
     contradictions                                  find the anomalies that are not cycles
     edges, versions, dependencies, graphs           build the dependency graph

@@ -33,7 +33,7 @@ def check_file(
     `report` is called periodically with the number of events read so far. `initial` is the initial value of the
     registers. If `whole` is false, a last line that may be truncated is ignored.
     """
-    from rashomon.harness.checkers.isolation.reading import read_file
+    from rashomon.harness.checkers.isolation.recorder import read_file
 
     return _check(read_file(reader, report, whole, initial), model, limits, initial)
 
@@ -50,7 +50,7 @@ def check_list(
     If `is_run` is true, findings identify a transaction by its process and time. Otherwise they use its position in the
     list.
     """
-    from rashomon.harness.checkers.isolation.reading import read_list, transactions_from
+    from rashomon.harness.checkers.isolation.recorder import read_list, transactions_from
 
     transactions = (
         transactions_from(history, initial)

@@ -8,12 +8,15 @@ from __future__ import annotations
 
 from array import array
 from collections import Counter
-from collections.abc import Hashable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
+from itertools import chain, islice
+from operator import attrgetter
 from typing import Any
 
 import numpy as np
-from msgspec import MsgspecError
+from msgspec import MsgspecError, structs
 from msgspec.json import encode
 
 from rashomon.harness.checkers.isolation.transactions import (
@@ -32,8 +35,13 @@ from rashomon.harness.checkers.isolation.transactions import (
     TransactionHistory,
     integer_code,
 )
+from rashomon.harness.errors import BadInput
 from rashomon.harness.history.events import BadHistory
+from rashomon.harness.history.formats import HistoryReader
+from rashomon.harness.history.formats.python import record_from
+from rashomon.harness.history.formats.rows import is_operation
 from rashomon.harness.history.formats.transactions import describe_missing_steps
+from rashomon.harness.history.gc_pause import garbage_collection_paused
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations
 from rashomon.harness.history.values import PLAIN_TYPES, canonical, is_too_deep, json_value, show, show_steps
 
@@ -364,3 +372,55 @@ def _parse_step(step: Any, is_committed: bool) -> tuple[int, Any, Any, int | Non
     if version is not None and type(version) is not int:
         raise BadHistory(f"the version in the step {show(step)} is not an integer")
     return _KINDS[f.lower()], name, value, version
+
+
+def read_file(
+    reader: HistoryReader, report: Callable[[int], None], whole: bool = True, initial: Any = None
+) -> TransactionHistory:
+    """Read the transactions in a file. `initial` is the initial value of registers. See `HistoryReader.read` for the rest."""
+    recorder = TransactionCollector()
+    with garbage_collection_paused():
+        record = reader.read(report, whole, recorder)
+        _require_steps(recorder, str(reader.path), initial)
+        return recorder.finish(record, "line" if record.lines else "operation" if reader.has_intervals else "event")
+
+
+def read_list(
+    items: Iterable[Mapping[str, Any] | HistoryOperation], is_run: bool = False, initial: Any = None
+) -> TransactionHistory:
+    """Read the transactions in a list of operations or events. Raises `BadInput` if the list is malformed.
+
+    If `is_run` is true, timestamps may be out of order, and findings identify transactions by process and time.
+    """
+    rest = iter(items)
+    first = list(islice(rest, 1))
+    recorder = TransactionCollector()
+    with garbage_collection_paused():
+        record = record_from(chain(first, rest), recorder, "any" if is_run else "sorted")
+    if is_run:
+        return recorder.finish(record, "")
+    _require_steps(recorder, "the history", initial)
+    has_events = any(isinstance(item, Mapping) and not is_operation(item) for item in first)
+    return recorder.finish(record, "event" if has_events else "operation")
+
+
+def transactions_from(record: PairedOperations, initial: Any = None) -> TransactionHistory:
+    """Return the transactions among operations that are already paired, numbered in the order of their invocations."""
+    recorder = TransactionCollector()
+    for number, operation in enumerate(sorted([*record.operations, *record.failed], key=attrgetter("began"))):
+        try:
+            recorder.add(structs.replace(operation), number)
+        except BadHistory as error:
+            raise BadInput(f"operation {number} of the history: {error}") from error
+    _require_steps(recorder, "the history", initial)
+    return recorder.finish(replace(record, lines=()), "operation")
+
+
+def _require_steps(recorder: TransactionCollector, name: str, initial: Any) -> None:
+    """Raise `BadInput` if the history lacks steps on which the verdict depends."""
+    if recorder.are_all_committed_empty:
+        raise BadInput(f"{name}: no committed transaction has a step, so there is nothing to check: record their steps")
+    try:
+        recorder.resolve_unrecorded_writes(initial)
+    except BadHistory as error:
+        raise BadInput(f"{name}: {error}") from error

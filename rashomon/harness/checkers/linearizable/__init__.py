@@ -8,9 +8,8 @@ because a history is linearizable if and only if the history of each key is (Her
     checker          the entry point, which takes a history and returns a result
     scheduler        assigns keys to processes, and divides the time and memory among them
     processes        the pool of worker processes that check keys
-    decide           checks one key, with a fast algorithm of the model if one applies, and otherwise with a search
     decision         the results and exceptions of the algorithms
-    algorithms       the steps that a model can override
+    algorithms       checks one key, with a fast algorithm if one applies and otherwise with a search
     search           the generic search for any model, exponential in the number of concurrent operations
     abstraction      lets a model merge equivalent states during the search
     linearization    finds and verifies a linearization of a valid history

@@ -1,4 +1,4 @@
-"""Defines `ModelAlgorithms`, which checks and linearizes the history of one key. A model can override steps for speed.
+"""Checks and linearizes the history of one key. A model can override the steps of `ModelAlgorithms` for speed.
 
 `ModelTraits.algorithms` names a model's subclass.
 
@@ -80,6 +80,32 @@ def algorithms_of(model: Model) -> ModelAlgorithms[Any]:
     path = traits_of(model).algorithms
     algorithms: type[ModelAlgorithms[Any]] = ModelAlgorithms if path is None else load_part(path)
     return algorithms(model)
+
+
+def decide(
+    operations: Sequence[HistoryOperation], model: Model, budget: Budget, progress: SearchProgress | None = None
+) -> PartitionResult:
+    """Decide whether the history of one key is linearizable. Tries a fast algorithm first, and then a search.
+
+    `operations` contains the operations of one `model.partition` in order of invocation. It must exclude failed
+    operations and operations for which `model.problem` reports a problem. Raises `Stopped` when the budget is
+    exhausted.
+    """
+    return decide_fast(operations, model, budget) or decide_by_search(
+        operations, model, budget, progress or SearchProgress()
+    )
+
+
+def decide_fast(operations: Sequence[HistoryOperation], model: Model, budget: Budget) -> PartitionResult | None:
+    """Check linearizability with the model's fast algorithm. Returns None if no fast algorithm applies."""
+    return algorithms_of(model).decide_fast(operations, budget)
+
+
+def decide_by_search(
+    operations: Sequence[HistoryOperation], model: Model, budget: Budget, progress: SearchProgress
+) -> PartitionResult:
+    """Check a history by search, after `decide_fast` returned None. Takes the same arguments as `decide`."""
+    return algorithms_of(model).decide_by_search(operations, budget, progress)
 
 
 def search_both_ways(

@@ -25,7 +25,7 @@ from typing import Literal
 
 from rashomon.harness.checkers.checker import CheckProgress, Limits
 from rashomon.harness.checkers.limits import Budget, Stopped
-from rashomon.harness.checkers.linearizable.decide import decide_by_search, decide_fast
+from rashomon.harness.checkers.linearizable.algorithms import decide_by_search, decide_fast
 from rashomon.harness.checkers.linearizable.decision import PartitionResult
 from rashomon.harness.checkers.linearizable.search import SearchProgress
 from rashomon.harness.checkers.models.model import Model

@@ -16,6 +16,7 @@ from rashomon.harness.checkers.text.describe import returned, via, who
 from rashomon.harness.history.events import Event
 from rashomon.harness.history.operations import NEVER, HistoryOperation, PairedOperations, end_of
 from rashomon.harness.history.values import describe_unexpected_value, show
+from rashomon.harness.text import counted
 
 
 class BankAccounts(RuleModel):
@@ -72,9 +73,7 @@ class BankAccounts(RuleModel):
         result = summarize_totals(
             looks, wrong, findings, {"negative balances": negative}, subject="reads of the accounts"
         )
-        remark = (
-            f"; {negative:,} {'read' if negative == 1 else 'reads'} saw a negative balance, which this model allows"
-        )
+        remark = f"; {counted(negative, 'read')} saw a negative balance, which this model allows"
         return replace(result, sentence=result.sentence + remark) if negative else result
 
     def _expected_total(

@@ -1,8 +1,7 @@
 """`rashomon maelstrom`, which accepts Maelstrom's command lines and runs them as ordinary campaigns.
 
 commands.py      the subcommands `test`, `challenge` and `serve`
-flags.py         the options of the subcommands, and the detection of typographic dashes
-settings.py      `MaelstromSettings`, the parsed options of one test
+flags.py         the options of the subcommands, their parsed `MaelstromSettings`, and the detection of typographic dashes
 translation.py   from the settings to a campaign
 nemesis.py       from `--nemesis` to the campaign's faults
 challenges.py    the Gossip Glomers challenges, with their command lines and goals

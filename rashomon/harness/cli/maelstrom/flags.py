@@ -6,15 +6,14 @@ import math
 import re
 import unicodedata
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import fields
+from dataclasses import dataclass, fields
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 import click
 
 from rashomon.harness.cli.json_output import json_option
 from rashomon.harness.cli.maelstrom.nemesis import VARIANTS_BY_FAULT
-from rashomon.harness.cli.maelstrom.settings import ClientCount, MaelstromSettings
 from rashomon.harness.cli.options import results_option, verbose_option
 from rashomon.harness.errors import BadInput
 from rashomon.harness.spec.run import MAX_PROGRAM_REPLICAS
@@ -40,6 +39,47 @@ _IGNORED_OPTIONS = {
 """Maps each option that Maelstrom inherits from Jepsen, and that has no meaning here, to whether it is a flag without a
 value and to the reason.
 """
+
+
+class ClientCount(NamedTuple):
+    """The value of `--concurrency`: a number of clients, either in total (`10`) or for each node (`2n`)."""
+
+    clients: int
+    is_per_node: bool
+
+    def total(self, nodes: int) -> int:
+        return self.clients * nodes if self.is_per_node else self.clients
+
+
+@dataclass(frozen=True)
+class MaelstromSettings:
+    """What to test. Each field is the option of the same name, and None stands for an option that was not given."""
+
+    workload: str
+    nodes: tuple[str, ...]
+    """The names of the nodes, from `--node-count`, or else from `--nodes-file`, `--nodes` and `--node`."""
+    time_limit: float
+    rate: float
+    concurrency: ClientCount
+    latency: float
+    latency_dist: str
+    topology: str
+    nemesis: tuple[str, ...]
+    nemesis_interval: float
+    availability: float | None
+    consistency_models: tuple[str, ...] | None
+    key_count: int | None
+    max_txn_length: int | None
+    max_writes_per_key: int | None
+    quiet_seconds: float | None
+    clock: str
+
+
+class NodeProgram(NamedTuple):
+    """The program that each node runs."""
+
+    path: str
+    arguments: tuple[str, ...]
 
 
 class DashCheckingCommand(click.Command):

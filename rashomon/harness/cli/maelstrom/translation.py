@@ -8,8 +8,8 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from rashomon.harness.cli.maelstrom.flags import MaelstromSettings, NodeProgram
 from rashomon.harness.cli.maelstrom.nemesis import VARIANTS_BY_FAULT, campaign_faults, usable_variants
-from rashomon.harness.cli.maelstrom.settings import MaelstromSettings, NodeProgram
 from rashomon.harness.errors import BadInput
 from rashomon.harness.sources import MAELSTROM, source_of
 from rashomon.harness.systems.maelstrom.clients import CLIENTS

@@ -33,6 +33,7 @@ from rashomon.harness.explore.real.playbook import REACTIONS
 from rashomon.harness.explore.real.reduce import smaller_versions
 from rashomon.harness.explore.real.subject import Entry, Subject, load_entry, why_impossible
 from rashomon.harness.explore.real.trigger_events import MAX_TRIGGER_EVENTS, TriggerKey, is_from_harness
+from rashomon.harness.text import counted
 
 REPETITIONS = 4
 SHAPES_PER_TRIGGER = 6
@@ -147,7 +148,7 @@ class RealFinding(BaseModel):
     def reproduction(self) -> str:
         """A phrase that says how often the finding has recurred."""
         showed, tried = len(self.best.showed), self.best.tried
-        return f"reproduced in {showed} of {tried} run{'s' * (tried != 1)}" if tried else "not repeated yet"
+        return f"reproduced in {showed} of {counted(tried, 'run')}" if tried else "not repeated yet"
 
     @property
     def is_reduced(self) -> bool:

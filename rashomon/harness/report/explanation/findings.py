@@ -17,9 +17,9 @@ from rashomon.harness.report.explanation.missing_update import MissingUpdate, un
 from rashomon.harness.report.explanation.proof_messages import end_ns, written_values
 from rashomon.harness.report.explanation.store_accesses import StoreAccesses
 from rashomon.harness.report.explanation.traffic import SentMessage, TracedCause, Traffic
+from rashomon.harness.report.narration.events import proof_events
 from rashomon.harness.report.narration.folding import fold_events, shorten
 from rashomon.harness.report.narration.narrator import ProgramNarrator
-from rashomon.harness.report.narration.proof import proof_events
 from rashomon.harness.report.text import plain_text
 from rashomon.harness.simulator.trace import Step
 

@@ -16,7 +16,7 @@ from rashomon.harness.report.explanation.element_fields import ElementFields
 from rashomon.harness.report.explanation.traffic import SentMessage, TracedCause, Traffic, seconds
 from rashomon.harness.report.fault_timeline import replica_order
 from rashomon.harness.report.narration.bodies import payload
-from rashomon.harness.text import list_names
+from rashomon.harness.text import counted, list_names
 
 _MAX_ATTEMPTS = 6
 
@@ -67,7 +67,7 @@ class MissingUpdate:
         )
         attempts = [message for message in sent if (message.source, message.target) == (self.origin, self.node)]
         if attempts:
-            count = f"{len(attempts):,} message{'s' * (len(attempts) > 1)}"
+            count = counted(len(attempts), "message")
             summary += f": {self.origin} sent {self.node} {count}, and {_describe_fates(self.traffic, attempts)}"
         return TracedCause(f"{summary}.", _first_and_last(attempts))
 

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from rashomon.harness.checkers.result import Finding
+from rashomon.harness.checkers.result import Finding, TracedMessage
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import HARNESS, NEMESIS, Event
@@ -24,6 +24,7 @@ from rashomon.harness.report.narration.relevance import (
     is_send_between_replicas,
     without_start_logs,
 )
+from rashomon.harness.report.text import as_integer
 from rashomon.harness.spec.run import ScenarioSpec
 
 _MAX_FINDINGS = 3
@@ -282,3 +283,36 @@ def finding_events(findings: Iterable[Finding], narrator: Narrator) -> Iterator[
     for finding in timed[:_MAX_FINDINGS]:
         headline = split_finding(finding.checker, finding.anomaly, finding.sentence).headline
         yield StoryEvent(narrator.finding(finding.prefix_end or 0, headline))
+
+
+def proof_events(
+    finding: Finding, messages: Sequence[TracedMessage], faults: Iterable[RecordedInjection], narrator: Narrator
+) -> list[StoryEvent]:
+    """Return the events of a finding in time order."""
+    events = list(operation_events(_history_of(finding), None, narrator, 0, None))
+    for message in messages:
+        delivery = Delivery(message.target, message.fate, message.late_ns, message.arrival)
+        events.append(message_event(message.time, message.source, message.body, delivery))
+    relevant = [fault for fault in faults if _is_relevant(fault, events, messages)]
+    last_ns = max((event.time_ns for event in events), default=0)
+    changes = [event for event in fault_events(relevant, (), None, narrator) if event.time_ns <= last_ns]
+    return in_order([*changes, *events])
+
+
+def _history_of(finding: Finding) -> Iterator[Event]:
+    for operation in finding.operations:
+        yield {**operation, "type": "invoke", "time": as_integer(operation.get("call"))}
+        yield {**operation, "time": as_integer(operation.get("return"))}
+
+
+def _is_relevant(fault: RecordedInjection, events: Sequence[StoryEvent], messages: Sequence[TracedMessage]) -> bool:
+    """Return whether a fault dropped a message, was active at an event of a node that it hit, or killed that node later."""
+    if any(message.dropped_by == fault.number for message in messages):
+        return True
+    replicas = fault.replicas
+    kills = recorded_fault_traits(fault.fault).target_state == "down"
+    return any(
+        (kills or fault.began <= event.time_ns) and (fault.ended is None or event.time_ns <= fault.ended)
+        for event in events
+        if event.line.replica in replicas or (event.delivery is not None and event.delivery.peer in replicas)
+    )

@@ -32,6 +32,7 @@ from rashomon.harness.report.narration.events import (
     in_order,
     log_event,
     operation_events,
+    proof_events,
     retry_events,
     role_events,
     step_events,
@@ -39,7 +40,6 @@ from rashomon.harness.report.narration.events import (
 from rashomon.harness.report.narration.folding import StoryRow, fold_events, shorten
 from rashomon.harness.report.narration.narrator import CLIENT, Narrator, ProgramNarrator
 from rashomon.harness.report.narration.point import CheckedPoint, PointEvidence, check_against_run
-from rashomon.harness.report.narration.proof import proof_events
 from rashomon.harness.report.narration.responses import with_responses
 from rashomon.harness.report.run_directory import RunDirectory
 from rashomon.harness.report.text import as_dictionary, as_integer, plain_text

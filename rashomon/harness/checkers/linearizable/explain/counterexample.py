@@ -19,7 +19,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from rashomon.harness.checkers.limits import Budget, Stopped
-from rashomon.harness.checkers.linearizable.decide import decide
+from rashomon.harness.checkers.linearizable.algorithms import decide
 from rashomon.harness.checkers.linearizable.decision import PartitionResult
 from rashomon.harness.checkers.linearizable.explain.explainer import explainer_of
 from rashomon.harness.checkers.linearizable.explain.prefixes import prefix_until, return_of, unfinished

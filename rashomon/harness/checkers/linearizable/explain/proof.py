@@ -16,7 +16,7 @@ from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from rashomon.harness.checkers.limits import Budget, Stopped
-from rashomon.harness.checkers.linearizable.decide import decide
+from rashomon.harness.checkers.linearizable.algorithms import decide
 from rashomon.harness.checkers.linearizable.decision import PartitionResult
 from rashomon.harness.checkers.linearizable.explain.core import find_smallest
 from rashomon.harness.checkers.linearizable.explain.explainer import MAX_REPORTED_OPERATIONS, explainer_of
