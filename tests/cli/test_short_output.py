@@ -12,6 +12,7 @@ from click.testing import CliRunner
 from inline_snapshot import snapshot
 
 from rashomon.harness.campaign.case_names import without_shared_parts
+from rashomon.harness.checkers.result import CheckResult, Finding
 from rashomon.harness.cli.main import main
 from rashomon.harness.cli.terminal import abbreviate_case, console
 from rashomon.harness.cli.verdict import print_verdict
@@ -259,6 +260,41 @@ def test_what_weakens_a_verdict_is_printed_by_default(capsys: pytest.CaptureFixt
     note: n0 crashed (and 4 similar notes)
     note: the final reads leave out 2 of 9 keys
 """)
+
+
+def test_a_long_proof_is_cut_unless_verbose(capsys: pytest.CaptureFixture[str]) -> None:
+    Path("report.html").touch()
+
+    def printed(steps: int, notes: int = 0, verbose: bool = False) -> str:
+        proof = [f"T{number} must precede T{number + 1}." for number in range(1, steps + 1)]
+        proof[1] += " The reason for this step is so long that it continues in a second row of the terminal."
+        finding = Finding("isolation", "G2", "\n".join(["The transactions form a cycle.", *proof]))
+        checks = [CheckResult("isolation", "violation", "a summary", [finding])]
+        remarks = [f"remark {letter}" for letter in "abcdefgh"[:notes]]
+        result = RunResult(Path(), verdict="violation", checks=checks, findings_total=1, notes=remarks)
+        print_verdict(console(), result, verbose=verbose)
+        return capsys.readouterr().out
+
+    assert printed(20, notes=1) == snapshot("""\
+  violation (expected: valid): 1 finding
+    G2: The transactions form a cycle.
+      T1 must precede T2.
+      T2 must precede T3. The reason for this step is so long that it continues in a second row of
+        the terminal.
+      T3 must precede T4.
+      T4 must precede T5.
+      T5 must precede T6.
+      ... (the rest is in the report, and shown with -v)
+    note: remark a
+    report: report.html
+""")
+    assert all(f"T{number} must precede" in printed(20, verbose=True) for number in range(1, 21))
+    for steps in range(2, 12):
+        for notes in range(9):
+            output = printed(steps, notes)
+            assert output.count("\n") <= 11, output  # the title of the case is the twelfth row
+            assert ("the rest is in the report" in output) == (steps + notes > 7), output
+            assert "T2 must precede" in output and output.endswith("report: report.html\n")
 
 
 def test_two_warnings_about_outages_share_a_line() -> None:

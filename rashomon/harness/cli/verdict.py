@@ -9,16 +9,25 @@ from __future__ import annotations
 import re
 import shlex
 from collections import Counter
+from dataclasses import replace
 
 from rich.console import Console
 from rich.markup import escape
+from rich.text import Text
 
 from rashomon.harness.checkers.linearizable.checker import without_other_outcomes
 from rashomon.harness.checkers.result import Finding
 from rashomon.harness.checkers.run.fault_evidence import FaultsChecker
 from rashomon.harness.checkers.text.finding_lines import split_finding
 from rashomon.harness.cli.story import print_explanation, print_point, print_story
-from rashomon.harness.cli.terminal import VERDICT_STYLE, print_finding, print_indented, print_plain, without_asides
+from rashomon.harness.cli.terminal import (
+    VERDICT_STYLE,
+    print_finding,
+    print_indented,
+    print_plain,
+    without_asides,
+    wraps_lines,
+)
 from rashomon.harness.history.faults import Proof, RecordedInjection
 from rashomon.harness.report.log_summary import warning_sentences
 from rashomon.harness.report.maelstrom_figures import maelstrom_figures
@@ -33,6 +42,10 @@ from rashomon.harness.text import counted, list_first
 
 _MAX_FIRST_FINDINGS = 3
 _MAX_FAULT_NUMBERS = 3
+_MAX_ROWS = 11
+"""A case with a violation gets 12 rows of the terminal, and its title takes the first."""
+_MIN_PROOF_LINES = 3
+_REST_OMITTED = "... (the rest is in the report, and shown with -v)"
 _INDENT = "    "
 _MISS_BY_PROOF: dict[Proof, str] = {
     "ineffective": "had no effect",
@@ -48,11 +61,41 @@ def print_verdict(
 
     `story` is the story of the run's scenario. Unless `whole_story` is set, only the events of its point are printed.
     """
+    proof_lines = None
+    if result.findings and not (verbose or story):
+        result, proof_lines = _shorten_to_fit(out, result)
+    _print_all(out, result, proof_lines, story, whole_story, verbose)
+
+
+def _shorten_to_fit(out: Console, result: RunResult) -> tuple[RunResult, int | None]:
+    """Return what fits into `_MAX_ROWS`: the result, and how many lines of its first finding's proof (None for all).
+
+    The proof is cut first. If its first lines still do not fit, the notes and the remarks on faults are left out.
+    """
+    attempts = [(result, lines) for lines in (None, *range(_MAX_ROWS, _MIN_PROOF_LINES - 1, -1))]
+    attempts += [(replace(result, notes=[], caveats=[], injections=[]), lines) for lines in range(_MAX_ROWS, -1, -1)]
+    for attempt in attempts:
+        with out.capture() as captured:
+            _print_all(out, *attempt)
+        lines = Text.from_ansi(captured.get()).split()
+        if sum(-(-line.cell_len // out.width) if wraps_lines(out) else 1 for line in lines) <= _MAX_ROWS:
+            break
+    return attempt
+
+
+def _print_all(
+    out: Console,
+    result: RunResult,
+    proof_lines: int | None,
+    story: Story | None = None,
+    whole_story: bool = False,
+    verbose: bool = False,
+) -> None:
     point = story.point if story else None
     _print_reason(out, result, point, whole_story, verbose)
     if result.kept and (verbose or story):
         _print_line(out, result.kept.sentence)
-    _print_findings(out, result, verbose, with_messages=verbose and not (story and whole_story))
+    _print_findings(out, result, proof_lines, verbose, with_messages=verbose and not (story and whole_story))
     if point and result.findings:  # a violation always comes first
         print_point(out, point, result.headline, with_steps=not whole_story)
     limits = limits_sentence(result)
@@ -120,13 +163,17 @@ def _print_reason(
         _print_line(out, caveat, "yellow", brief=not verbose)
 
 
-def _print_findings(out: Console, result: RunResult, verbose: bool, with_messages: bool) -> None:
+def _print_findings(
+    out: Console, result: RunResult, proof_lines: int | None, verbose: bool, with_messages: bool
+) -> None:
     """Print the first finding, and name the other kinds. With `verbose`, print several findings."""
     findings = result.findings
     shown = _findings_to_print(_first_of_each_anomaly(findings) if result.system.command else findings)
     shown = shown if verbose else shown[:1]
     for index, finding in enumerate(shown):
         lines = split_finding(finding.checker, finding.anomaly, finding.sentence)
+        if proof_lines is not None:
+            lines = lines._replace(details=(*lines.details[:proof_lines], _REST_OMITTED))
         print_finding(out, f"[red]{escape(lines.label)}[/]", lines, _INDENT, after="" if index else result.headline)
         print_explanation(out, finding, with_messages=with_messages and not index)
     labels = dict.fromkeys(split_finding(finding.checker, finding.anomaly, "").label for finding in findings)
