@@ -68,6 +68,6 @@ def test_a_valid_check_loads_the_algorithms_of_one_model_and_no_explanations() -
     )
     modules = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
     parts = [
-        name for name in modules if name.startswith(PACKAGE) and name.endswith((".algorithms", ".explain", ".gone"))
+        name for name in modules if name.startswith(PACKAGE) and name.endswith((".algorithms", ".fast", ".explain"))
     ]
-    assert parts == [f"{PACKAGE}.queue.algorithms"]
+    assert parts == [f"{PACKAGE}.queue.fast"]

@@ -12,8 +12,7 @@ from rashomon.harness.cli.explore_real import _print_estimate
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass
 from rashomon.harness.explore.real.playbook import SHAPES
-from rashomon.harness.explore.real.resume import find_resumption
-from rashomon.harness.explore.real.saved import STATE
+from rashomon.harness.explore.real.resume import STATE, find_resumption
 from rashomon.harness.explore.real.stored_entries import rebuild_entry
 from rashomon.harness.explore.real.subject import subjects_of
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY

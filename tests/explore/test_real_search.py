@@ -17,8 +17,7 @@ from rashomon.harness.errors import BadInput
 from rashomon.harness.explore.real import subject as subject_module
 from rashomon.harness.explore.real.playbook import SHAPES
 from rashomon.harness.explore.real.reduce import smaller_versions
-from rashomon.harness.explore.real.resume import find_resumption, new_state
-from rashomon.harness.explore.real.saved import campaign_path, save_state
+from rashomon.harness.explore.real.resume import campaign_path, find_resumption, new_state, save_state
 from rashomon.harness.explore.real.search import REPETITIONS, RunOutcome, Search
 from rashomon.harness.explore.real.subject import load_entry, subjects_of
 from rashomon.harness.explore.real.trigger_events import file_pattern, line_pattern

@@ -16,9 +16,12 @@ from pydantic import BaseModel, ConfigDict, TypeAdapter, ValidationError
 from rashomon.faults.fault import Fault, RunContext
 from rashomon.faults.targets import target_problem
 from rashomon.faults.traits import FaultTraits
+from rashomon.harness.errors import BadInput
+from rashomon.harness.sources import source_of
 from rashomon.harness.workloads.workload import Workload, WorkloadTraits
 from rashomon.node.protocol import Protocol
-from rashomon.node.registry import declared_traits, unknown_name
+from rashomon.node.protocols import PROTOCOLS
+from rashomon.node.registry import UnknownName, declared_traits, unknown_name
 from rashomon.node.traits import ProtocolTraits
 
 Traits = ProtocolTraits | FaultTraits | WorkloadTraits
@@ -134,3 +137,15 @@ def _option_problems(
                 for detail in error.errors():
                     if detail["loc"][:1] == (option,):
                         yield f"`{trait}`: {option!r} cannot be {value!r}: {detail['msg'].removeprefix('Value error, ')}"
+
+
+def check_protocol(name: str, option: str) -> None:
+    """Raise `BadInput` unless the value of this command-line option names a protocol with valid traits."""
+    try:
+        protocol = PROTOCOLS[name] if source_of(name).is_python_class else None
+    except UnknownName as error:
+        raise BadInput(f"{option}: {error} (only protocols can be simulated)") from error
+    if not (isinstance(protocol, type) and issubclass(protocol, Protocol)):
+        raise BadInput(f"{option} {name}: only protocols can be simulated: name one such as raft")
+    if problem := traits_problem(protocol):
+        raise BadInput(f"{option}: {problem}")

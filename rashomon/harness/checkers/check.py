@@ -21,6 +21,7 @@ import json
 import shlex
 import time
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import filterfalse
@@ -47,23 +48,21 @@ from rashomon.harness.checkers.models.rule_model import RuleModel, describe_miss
 from rashomon.harness.checkers.models.shared.convergence import has_final_marks
 from rashomon.harness.checkers.models.traits import load_part, traits_of
 from rashomon.harness.checkers.models.user_model import guard_model, model_by_name, model_from_class
-from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.result import NEEDS_WHOLE_HISTORY, CheckResult, Finding
 from rashomon.harness.checkers.rule_checker import check_by_rules
 from rashomon.harness.checkers.run.conditions import require_operations
 from rashomon.harness.checkers.run.operation_evidence import collect_evidence, operations_of_record
 from rashomon.harness.checkers.run.stored_outcome import with_stored_conditions
 from rashomon.harness.checkers.text.maelstrom_remarks import add_maelstrom_remarks
 from rashomon.harness.checkers.text.reading_notes import add_reading_notes, name_positions
-from rashomon.harness.checkers.truncated_files import check_truncated_file
 from rashomon.harness.checkers.unrecorded import check_what_was_recorded
 from rashomon.harness.errors import BadInput
 from rashomon.harness.history.formats import open_history
-from rashomon.harness.history.formats.directories import is_history_of_maelstrom, is_history_of_run
+from rashomon.harness.history.formats.directories import is_history_of_maelstrom, is_history_of_run, read_run_settings
 from rashomon.harness.history.formats.jepsen import JEPSEN_FORMATS, is_read_of_nil
 from rashomon.harness.history.formats.python import record_from
 from rashomon.harness.history.formats.reader import HistoryReader
 from rashomon.harness.history.formats.rows import interpret_results
-from rashomon.harness.history.formats.run_settings import read_run_settings
 from rashomon.harness.history.formats.transactions import look_for_transactions
 from rashomon.harness.history.operations import HistoryOperation, PairedOperations, describe_missing_processes
 from rashomon.harness.history.values import show
@@ -80,6 +79,12 @@ History = str | PathLike[str] | HistoryReader | PairedOperations | Iterable[Mapp
 _ELLE_WORKLOADS = ("list-append", "rw-register", "txn-list-append", "txn-rw-register")
 """The names of the transactional workloads of Elle and Maelstrom. Each is accepted as an alias of the model `isolation`."""
 _CONSISTENCY_MODELS = ("linearizable", "sequential", "causal")
+_EXPLAINED_BY_MISSING_ROWS = ("value from nowhere", "aborted read", "lost write")
+"""The transaction anomalies that could be caused by a write or read that is missing from the file.
+
+Dependency cycles are not listed, because adding transactions never removes a cycle.
+"""
+_LEVEL_STATISTICS = ("strongest", "broken", "undecided")
 
 
 def check(
@@ -419,3 +424,35 @@ def _reject_unsupported_operations(record: PairedOperations, model: Model, locat
         problem = model.problem(operation)
         if problem is not None:
             raise BadInput(f"{locate(operation)}: {problem}")
+
+
+def check_truncated_file(reader: HistoryReader, check: Callable[[bool], CheckResult]) -> CheckResult:
+    """Check a file that may be truncated. `check(True)` checks the whole file, and `check(False)` omits its last line.
+
+    Unless the last line is recognizably complete, a violation counts only if it also occurs without that line.
+
+    A file with one row per operation, such as a CSV file, can list its rows in any order, so truncation may have
+    removed any operation. A violation in such a file counts only if no missing operation could explain it.
+    """
+    whole = None
+    with suppress(BadInput):  # raised again below, unless the last line caused it
+        whole = check(True)
+    if whole is not None and (whole.verdict != "violation" or reader.is_complete):
+        return whole
+    rest = check(False)
+    notice = f"the last line of {reader.path} has no line break, so the file may be truncated"
+    is_proved = reader.has_all_rows or not reader.has_intervals or _survives_more_rows(rest)
+    if rest.verdict == "violation" and is_proved and not rest.statistics.get(NEEDS_WHOLE_HISTORY):
+        return rest
+    if whole is None and rest.verdict != "violation":
+        rest.statistics.setdefault("warning", f"{notice}: that line was ignored")
+        return rest
+    sentence = f"{notice}, and missing operations could explain the violation: add a line break if the file is complete"
+    statistics = {name: value for name, value in rest.statistics.items() if name not in _LEVEL_STATISTICS}
+    return CheckResult(rest.checker, "unknown", sentence, statistics=statistics)
+
+
+def _survives_more_rows(result: CheckResult) -> bool:
+    return result.checker == "isolation" and any(
+        finding.anomaly not in _EXPLAINED_BY_MISSING_ROWS for finding in result.findings
+    )

@@ -11,6 +11,7 @@ import click
 from rich.table import Table
 from rich.text import Text
 
+from rashomon.harness.campaign.check_traits import check_protocol
 from rashomon.harness.cli.options import Duration, results_option, systems_option
 from rashomon.harness.cli.terminal import LiveDisplay, console, plain_table, print_indented
 from rashomon.harness.errors import BadInput, RunFailed
@@ -25,7 +26,6 @@ from rashomon.harness.studies.cost import (
     measure_latency,
     variants_of,
 )
-from rashomon.harness.studies.protocols import check_protocol
 from rashomon.node.protocols import PROTOCOLS
 
 _COLORS = {"write": "#2563eb", "read": "#d97706"}

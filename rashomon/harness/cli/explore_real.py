@@ -29,8 +29,14 @@ from rashomon.harness.cli.terminal import VERDICT_STYLE, console, print_indented
 from rashomon.harness.errors import EXIT_AS_EXPECTED, EXIT_RUN_FAILED, BadInput, RashomonError, most_severe_exit_code
 from rashomon.harness.explore.exploration import ExplorationBudget
 from rashomon.harness.explore.real.estimate import estimate_first_pass, measured_overhead
-from rashomon.harness.explore.real.resume import Resumption, find_resumption, new_state
-from rashomon.harness.explore.real.saved import STATE, campaign_path, save_state
+from rashomon.harness.explore.real.resume import (
+    STATE,
+    Resumption,
+    campaign_path,
+    find_resumption,
+    new_state,
+    save_state,
+)
 from rashomon.harness.explore.real.search import RealFinding, RunOutcome, Search, SearchState, Trial
 from rashomon.harness.explore.real.subject import Subject, load_entry, subjects_of
 from rashomon.harness.explore.real.trigger_events import TriggerEventCounter

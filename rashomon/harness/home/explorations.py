@@ -14,7 +14,7 @@ from rashomon.harness.campaign.expectation import Expectation, anomaly_name
 from rashomon.harness.checkers.result import Verdict, worst
 from rashomon.harness.checkers.text.finding_text import first_line
 from rashomon.harness.errors import EXIT_AS_EXPECTED
-from rashomon.harness.explore.real.saved import STATE
+from rashomon.harness.explore.real.resume import STATE
 from rashomon.harness.explore.real.search import SearchState
 from rashomon.harness.explore.selftest import table as selftest
 from rashomon.harness.files import is_locked

@@ -63,6 +63,3 @@ class Causal(KeyedWorkload):
     def keys_with_missing_writes(self, history: Sequence[Event], since: int) -> Collection[str]:
         missing = find_missing_writes(pair_events(history).operations, final_reads_position(history))
         return {missing_write.write.key for missing_write in missing}
-
-    def final_operation(self, key: str) -> Operation:
-        return {"f": "read", "key": key, "value": None}

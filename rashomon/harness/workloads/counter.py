@@ -58,6 +58,3 @@ class Counter(KeyedWorkload):
         """
         kind = self.odd_kind("unit", key)
         return 1 if kind is None else _ODD_UNITS[int(kind * len(_ODD_UNITS))]
-
-    def final_operation(self, key: str) -> Operation:
-        return {"f": "read", "key": key, "value": None}

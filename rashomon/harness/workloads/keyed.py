@@ -32,7 +32,6 @@ from __future__ import annotations
 
 import functools
 import random
-from abc import abstractmethod
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
@@ -116,9 +115,9 @@ class KeyedWorkload(Workload):
     Options = KeyedOptions
     options: KeyedOptions
 
-    @abstractmethod
     def final_operation(self, key: str) -> Operation:
         """Return the operation that reads the remaining state of `key` at the end of the run."""
+        return {"f": "read", "key": key, "value": None}
 
     def final_operations(self, keys: Sequence[str], replicas: Sequence[str]) -> list[FinalOperation]:
         # Each pass reads all keys, through a different replica than the previous pass. Reads of one key are thus far

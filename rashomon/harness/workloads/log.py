@@ -44,6 +44,3 @@ class Log(KeyedWorkload):
         f = choose_by_weight(self.rng(process, number), {"append": self.options.append, "read": self.options.read})
         value = self.value(process, number) if f == "append" else None
         return {"f": f, "key": self.key(process, number), "value": value}
-
-    def final_operation(self, key: str) -> Operation:
-        return {"f": "read", "key": key, "value": None}

@@ -190,6 +190,3 @@ class Register(KeyedWorkload):
     def planned_part(self, operation: Operation) -> Any:
         f, key, value = operation["f"], operation["key"], operation["value"]
         return (key, None) if f == "read" else (key, value[1] if f == "cas" else value)
-
-    def final_operation(self, key: str) -> Operation:
-        return {"f": "read", "key": key, "value": None}

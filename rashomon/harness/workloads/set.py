@@ -90,6 +90,3 @@ class Set(KeyedWorkload):
 
     def planned_part(self, operation: Operation) -> Any:
         return (operation["key"], operation["value"] if operation["f"] == "add" else None)
-
-    def final_operation(self, key: str) -> Operation:
-        return {"f": "read", "key": key, "value": None}

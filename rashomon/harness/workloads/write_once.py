@@ -41,6 +41,3 @@ class WriteOnce(KeyedWorkload):
         f = choose_by_weight(self.rng(process, number), {"read": self.options.read, "write": self.options.write})
         value = self.value(process, number) if f == "write" else None
         return {"f": f, "key": self.key(process, number), "value": value}
-
-    def final_operation(self, key: str) -> Operation:
-        return {"f": "read", "key": key, "value": None}

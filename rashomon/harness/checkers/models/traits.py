@@ -4,7 +4,7 @@ A model declares the record as its class attribute `traits`:
 
     class Queue(Model):
         traits = ModelTraits(
-            algorithms="rashomon.harness.checkers.models.queue.algorithms:QueueAlgorithms",
+            algorithms="rashomon.harness.checkers.models.queue.search:QueueAlgorithms",
             explainer="rashomon.harness.checkers.models.queue.explain:QueueExplainer",
         )
 

@@ -14,7 +14,6 @@ The modules:
     reduce           smaller versions of a run
     search           decides which run is next, and collects findings
     estimate         how many fault patterns fit into the budget
-    saved            the state that is kept between invocations, and the campaign file of each finding
-    resume           which saved search is resumed, and which earlier findings are tried first
+    resume           saves a search, and decides which one is resumed and which earlier findings are tried first
     stored_entries   rebuilds the runs of a saved search for the current checkout
 """

@@ -1,4 +1,8 @@
-"""Finds the saved search on real replicas that an invocation resumes, and the failed runs that it tries first."""
+"""Saves a search on real replicas, and finds the search that an invocation resumes and the failed runs that it tries first.
+
+results/<campaign>/<time>-explore/explore-real.json     the `SearchState`, from which the next invocation resumes
+results/<campaign>/<time>-explore/finding-1.yaml        a campaign that reproduces the first finding
+"""
 
 from __future__ import annotations
 
@@ -9,7 +13,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from rashomon.harness.explore.real.saved import STATE
+import yaml
+
 from rashomon.harness.explore.real.search import RealFinding, SearchState, Trial
 from rashomon.harness.explore.real.stored_entries import rebuild_entry, system_of
 from rashomon.harness.explore.real.subject import Entry, Subject, why_impossible
@@ -21,6 +26,7 @@ from rashomon.harness.explore.saved_searches import (
     digest_file,
     digest_settings,
     read_searches,
+    write_search_file,
 )
 from rashomon.harness.files import is_locked
 from rashomon.harness.runs.directories import campaign_directory, referenced_files
@@ -31,6 +37,7 @@ MAX_REGRESSIONS = 5
 """This many of the most recent findings are tried again. The number is small because a real run takes half a minute."""
 _BUILT_IN = "built-in"
 """Replaces the digest of a built-in system's file, which may change with Rashomon's version without ending a search."""
+STATE = "explore-real.json"
 
 
 @dataclass
@@ -43,6 +50,33 @@ class Resumption:
     regressions: list[Trial] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     """Sentences that say why a search is not resumed, or why a failed run is not repeated."""
+
+
+def campaign_path(directory: Path, number: int) -> Path:
+    """Return the path of the campaign file for the finding with index `number`, counted from 0."""
+    return directory / f"finding-{number + 1}.yaml"
+
+
+def save_state(directory: Path, state: SearchState) -> None:
+    """Write the search state and a campaign file for each finding. Raises `RunFailed` if a file cannot be written."""
+    for number, finding in enumerate(state.findings):
+        write_search_file(campaign_path(directory, number), _campaign_text(finding))
+    write_search_file(directory / STATE, state.model_dump_json(indent=1) + "\n")
+
+
+def _campaign_text(finding: RealFinding) -> str:
+    best = finding.best
+    campaign = {
+        "name": best.entry["name"],
+        "description": f"{', '.join(finding.anomalies)}: {finding.reproduction}",
+        **best.entry,
+        "seeds": best.showed or best.entry["seeds"],
+        "expect": "violation",
+        "until_violation": True,
+    }
+    # The round trip through JSON copies shared objects, which YAML would otherwise write as aliases.
+    plain = json.loads(json.dumps(campaign))
+    return yaml.safe_dump(plain, sort_keys=False, default_flow_style=None, allow_unicode=True, width=120)
 
 
 def new_state(subjects: Sequence[Subject], seed: int) -> SearchState:

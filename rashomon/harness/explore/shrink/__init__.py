@@ -9,6 +9,5 @@ The modules:
     passes            removes one thing after another, as long as the run still has the finding
     scenario_edits    the edits that the passes try; `ddmin` finds the items of a list that are needed
     size              measures a run
-    excerpts          cuts a few faults out of the run of a program, to try them with other seeds
-    variations        generates similar runs, and shifts times at random
+    variations        generates similar runs and excerpts of a program's run, and shifts times at random
 """

@@ -14,7 +14,6 @@ from itertools import combinations
 
 from rashomon.harness.explore.shrink.attempts import BudgetUsedUp, PassPostponed, ShrinkAttempts
 from rashomon.harness.explore.shrink.ddmin import minimize
-from rashomon.harness.explore.shrink.excerpts import random_excerpt
 from rashomon.harness.explore.shrink.scenario_edits import (
     change_times,
     default_sizes,
@@ -42,6 +41,7 @@ from rashomon.harness.explore.shrink.to_scenario import delays_as_messages
 from rashomon.harness.explore.shrink.variations import (
     SMALL_SIZES,
     perturb,
+    random_excerpt,
     snapshot_options_of,
     with_option,
 )

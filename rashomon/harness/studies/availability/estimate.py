@@ -14,6 +14,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
+from rashomon.harness.campaign.check_traits import check_protocol
 from rashomon.harness.spec.run import Named
 from rashomon.harness.studies.availability.failures import Episode, Failures
 from rashomon.harness.studies.availability.outages import (
@@ -24,7 +25,6 @@ from rashomon.harness.studies.availability.outages import (
     machine_for,
     measure,
 )
-from rashomon.harness.studies.protocols import check_protocol
 from rashomon.node.protocols import PROTOCOLS, protocol_traits
 
 YEAR_SECONDS = 365 * 86_400

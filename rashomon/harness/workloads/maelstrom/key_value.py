@@ -99,6 +99,3 @@ class LinearizableKeyValue(KeyedWorkload):
 
     def key_name(self, group: int, index: int, is_resting: bool) -> str:
         return str((2 * index + is_resting) * self.group_count + group)
-
-    def final_operation(self, key: str) -> Operation:
-        return {"f": "read", "key": key, "value": None}

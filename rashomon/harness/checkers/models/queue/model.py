@@ -22,7 +22,7 @@ class Queue(QueueOrStack):
     changes = ("enqueue",)
     observations = ("dequeue",)
     traits = ModelTraits(
-        algorithms="rashomon.harness.checkers.models.queue.algorithms:QueueAlgorithms",
+        algorithms="rashomon.harness.checkers.models.queue.search:QueueAlgorithms",
         explainer="rashomon.harness.checkers.models.queue.explain:QueueExplainer",
         lost_operations_rule="rashomon.harness.checkers.run.loss_rules:in_queues",
         is_faster_with_unique_values=True,

@@ -26,6 +26,7 @@ from collections.abc import Hashable, Sequence
 from operator import le
 
 from rashomon.harness.checkers.limits import Budget
+from rashomon.harness.checkers.linearizable.algorithms import FastAlgorithm
 from rashomon.harness.checkers.linearizable.search import (
     CONFIGURATIONS_PER_BUDGET_CHECK,
     SearchProgress,
@@ -33,7 +34,11 @@ from rashomon.harness.checkers.linearizable.search import (
     SearchTurn,
     Turns,
     operation_returning_at,
+    take_turns,
 )
+from rashomon.harness.checkers.models.queue.fast import decide, linearize
+from rashomon.harness.checkers.models.shared.duplicates import match_duplicates
+from rashomon.harness.checkers.models.shared.unique_values import UniqueValuesAlgorithms
 from rashomon.harness.history.operations import NEVER, HistoryOperation, end_of
 from rashomon.harness.history.values import canonical
 
@@ -59,6 +64,17 @@ _Choice = tuple[int, int]
 the dequeue found the queue empty.
 """
 _INDETERMINATE, _NONE = -1, -2
+
+
+class QueueAlgorithms(UniqueValuesAlgorithms):
+    fast = FastAlgorithm(linearize, decide)
+
+    def search(self, operations: Sequence[HistoryOperation], budget: Budget, progress: SearchProgress) -> SearchResult:
+        return take_turns(
+            search_queue(operations, budget, progress),
+            match_duplicates(operations, self.model, budget),
+            search_queue(operations, budget, progress, is_relaxed=True),
+        )
 
 
 def search_queue(

@@ -22,7 +22,7 @@ class Stack(QueueOrStack):
     changes = ("push",)
     observations = ("pop",)
     traits = ModelTraits(
-        algorithms="rashomon.harness.checkers.models.stack.algorithms:StackAlgorithms",
+        algorithms="rashomon.harness.checkers.models.stack.search:StackAlgorithms",
         explainer="rashomon.harness.checkers.models.queue.explain:StackExplainer",
         lost_operations_rule="rashomon.harness.checkers.run.loss_rules:in_queues",
         is_faster_with_unique_values=True,

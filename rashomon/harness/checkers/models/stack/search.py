@@ -27,6 +27,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 
 from rashomon.harness.checkers.limits import Budget
+from rashomon.harness.checkers.linearizable.algorithms import FastAlgorithm
 from rashomon.harness.checkers.linearizable.search import (
     CONFIGURATIONS_PER_BUDGET_CHECK,
     SearchProgress,
@@ -34,8 +35,12 @@ from rashomon.harness.checkers.linearizable.search import (
     SearchTurn,
     Turns,
     operation_returning_at,
+    take_turns,
 )
 from rashomon.harness.checkers.models.queue.search import CompletedOperations, Frontier
+from rashomon.harness.checkers.models.shared.duplicates import match_duplicates
+from rashomon.harness.checkers.models.shared.unique_values import UniqueValuesAlgorithms
+from rashomon.harness.checkers.models.stack.fast import linearize
 from rashomon.harness.history.operations import NEVER, HistoryOperation
 from rashomon.harness.history.values import canonical
 
@@ -74,6 +79,13 @@ _Step = _StackEntry | tuple[_SearchPosition, tuple[HistoryOperation, ...]]
 """How the search reached a position without changing the top of the stack. This is either an entry that was pushed and
 popped again, or the previous position together with operations that left the stack unchanged.
 """
+
+
+class StackAlgorithms(UniqueValuesAlgorithms):
+    fast = FastAlgorithm(linearize)
+
+    def search(self, operations: Sequence[HistoryOperation], budget: Budget, progress: SearchProgress) -> SearchResult:
+        return take_turns(search_stack(operations, budget, progress), match_duplicates(operations, self.model, budget))
 
 
 def search_stack(operations: Sequence[HistoryOperation], budget: Budget, progress: SearchProgress) -> Turns:
