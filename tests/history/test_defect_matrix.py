@@ -67,6 +67,7 @@ KINDS = {
     **model_kind("mailbox", ("send", "a", None), ("mark", "a", True), ("list", None, [["a", True]]), []),
     **model_kind("revisions", ("put", 11, 2), ("put", 12, 3), ("get", None, [12, 3, 3]), [11, 2, 2]),
     **model_kind("eventual-set", ("add", 11, None), ("broadcast", 12, None), ("read", None, [11, 12]), [11, 12, 13]),
+    **model_kind("records", ("create", 11, None), ("create", 12, None), ("list", None, [11, 12]), [11, 12, 12]),
     **model_kind("eventual-counter", ("add", 11, None), ("add", -2, None), ("read", None, 9), 12),
     **model_kind(
         "bank",

@@ -6,11 +6,12 @@
 from __future__ import annotations
 
 import os
+from itertools import product
 
 import pytest
 
 from rashomon.harness.workloads import WORKLOADS
-from tests.support.generated_stores import MISBEHAVIORS, generate_defect, run_generated_store
+from tests.support.generated_stores import MISBEHAVIORS, NAMED_WORKLOADS, generate_defect, run_generated_store
 
 FIRST = int(os.environ.get("RASHOMON_STORES_SEED", "0"))
 SEEDS = range(FIRST, FIRST + int(os.environ.get("RASHOMON_STORES", "69")))
@@ -19,9 +20,12 @@ HARD_SEEDS = (1193, 1518)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", sorted({*SEEDS, *HARD_SEEDS}))
-def test_the_verdict_follows_the_harm(tmp_path, seed):
-    result, store = run_generated_store(seed, tmp_path)
+@pytest.mark.parametrize(
+    ("seed", "workload"),
+    [*product(sorted({*SEEDS, *HARD_SEEDS}), [None]), *product(SEEDS[::8], NAMED_WORKLOADS)],
+)
+def test_the_verdict_follows_the_harm(tmp_path, seed, workload):
+    result, store = run_generated_store(seed, tmp_path, workload)
     print("seed", seed, store.defect, store.harm, result.reason, sep="\n")
     assert result.error is None
     assert not (store.harm and result.verdict == "valid")
@@ -30,5 +34,5 @@ def test_the_verdict_follows_the_harm(tmp_path, seed):
 
 def test_the_sample_has_every_workload_and_every_misbehavior():
     defects = list(map(generate_defect, SEEDS))
-    assert {defect.workload for defect in defects} == set(WORKLOADS.paths)
+    assert {defect.workload for defect in defects} == {*WORKLOADS.paths} - {*NAMED_WORKLOADS}
     assert {defect.misbehavior for defect in defects} == set(MISBEHAVIORS)

@@ -11,6 +11,7 @@ STAND_INS = {
     "g-counter": "tests.support.rule_stores:GrowingCounterOnMachine",
     "pn-counter": "tests.support.rule_stores:CounterOnMachine",
     "unique-ids": "tests.support.rule_stores:IdsOnMachine",
+    "records": "tests.support.rule_stores:RecordsOnMachine",
     "echo": "tests.support.rule_stores:EchoOnMachine",
 }
 """The workloads that have no built-in state machine, each with a subclass that has a state machine for tests."""

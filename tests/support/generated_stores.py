@@ -25,6 +25,8 @@ from tests.support.broken_stores import STAND_INS, with_other_value
 DURATION = 4.0
 REFUSALS = ("returns an error", "hangs")
 MISBEHAVIORS = ("loses", "duplicates", "invents", "returns nothing", "stops replicating", *REFUSALS)
+NAMED_WORKLOADS = ("records",)
+"""The workloads that no seed chooses, so that adding one does not change the stores of the known hard seeds."""
 
 
 @dataclass(frozen=True)
@@ -52,9 +54,10 @@ class Defect:
         return workload.is_eventual or (self.is_weak and (workload.has_transactions() or self.workload == "register"))
 
 
-def generate_defect(seed):
+def generate_defect(seed, workload=None):
     rng = random.Random(seed)
-    workload = sorted(WORKLOADS.paths)[seed % len(WORKLOADS.paths)]
+    in_turn = sorted({*WORKLOADS.paths} - {*NAMED_WORKLOADS})
+    workload = workload or in_turn[seed % len(in_turn)]
     misbehavior = rng.choice(MISBEHAVIORS + REFUSALS)
     count = 3 if misbehavior == "stops replicating" else rng.choice((1, 3))
     functions = MACHINES[WORKLOADS[STAND_INS.get(workload, workload)].machine].functions
@@ -237,6 +240,8 @@ def _comparable(operation, result):
     """Drop the parts of a result that no service promises: fencing tokens, read marks, and repetitions in a set."""
     if operation["f"] == "acquire":
         return result is False
+    if operation["key"] == WORKLOADS["records"].key:
+        return sorted(result)
     if operation["f"] == "list":
         return [message for message, _ in result]
     return sorted(set(map(repr, result))) if operation["f"] == "read" and operation["key"].startswith("s") else result
@@ -268,9 +273,9 @@ class GeneratedStore(Protocol):
         return {"role": "replica", "leader": None, "term": None, "log_index": 0, "commit_index": 0, "digest": ""}
 
 
-def run_generated_store(seed, directory):
+def run_generated_store(seed, directory, workload_name=None):
     """Test the store of a seed as a black box. Return the result of the run, and the store."""
-    defect = generate_defect(seed)
+    defect = generate_defect(seed, workload_name)
     workload = WORKLOADS[defect.workload]
     options = {"quiet_seconds": 2} if workload.is_eventual else {}
     checks = {}

@@ -8,9 +8,9 @@ from __future__ import annotations
 import json
 import random
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from fractions import Fraction
-from itertools import combinations
+from itertools import combinations, count
 from typing import Any, NamedTuple
 
 NEVER = 10**9
@@ -74,8 +74,8 @@ def bank_verdict(calls: Sequence[Call]) -> str:
     return "valid" if all(first == second for first, second in combinations(totals, 2)) else "violation"
 
 
-def checked_final_reads(calls: Sequence[Call]) -> list[Call]:
-    finals = [read for read in successes(calls, "read") if read.final]
+def checked_final_reads(calls: Sequence[Call], f: str = "read") -> list[Call]:
+    finals = [read for read in successes(calls, f) if read.final]
     return [read for read in finals if not any(other.node == read.node and other.start > read.end for other in finals)]
 
 
@@ -127,6 +127,19 @@ def eventual_counter_verdict(calls: Sequence[Call]) -> str:
         lambda adds, result: sum(add.value for add in adds) == result,
         lambda final, earlier: may_shrink or final >= earlier,
     )
+
+
+def records_verdict(calls: Sequence[Call]) -> str:
+    finals, creates = checked_final_reads(calls, "list"), [call for call in calls if call.f == "create"]
+    counts = [[sum(same(value, create.value) for value in read.result) for create in creates] for read in finals]
+    for read, row in zip(finals, counts, strict=True):
+        for create, times in zip(creates, row, strict=True):
+            may_exist = create.type != "fail" and create.start <= read.end
+            must_exist = create.type == "ok" and create.end < read.start
+            if not must_exist <= times <= may_exist:
+                return "violation"
+    is_complete = {call.node for call in calls} == {read.node for read in finals}
+    return "valid" if is_complete and all(row == counts[0] for row in counts) else "unknown"
 
 
 VALUES = [0, 1, 1.0, True, False, None, "1", "true", 2**53 + 1, float(2**53), [1], [1.0], [True], ["true"], [], {}]
@@ -189,6 +202,30 @@ def eventual_set_history(rng: random.Random) -> list[Call]:
     return eventual_history(rng, rng.choice([VALUES, range(8)]), list)
 
 
+def records_history(rng: random.Random) -> list[Call]:
+    """Return a history with unique values, and with some duplicates and some records that predate it."""
+    numbers, older = count(), ["old"] * rng.randrange(3)
+
+    def state(seen: list[Any]) -> list[Any]:
+        return [*older, *seen, *(value for value in seen if rng.random() < 0.03)]
+
+    calls = eventual_history(rng, FreshValues(numbers), state)
+    return [replace(call, f={"add": "create", "read": "list"}[call.f]) for call in calls]
+
+
+class FreshValues:
+    """A sequence from which every random choice is a new value."""
+
+    def __init__(self, numbers: Iterator[int]) -> None:
+        self._numbers = numbers
+
+    def __len__(self) -> int:
+        return 1
+
+    def __getitem__(self, _: int) -> int:
+        return next(self._numbers)
+
+
 def eventual_counter_history(rng: random.Random) -> list[Call]:
     deltas = rng.choice([range(5), range(-5, 5), range(-30, 30, 6), [1, 10**12, -(10**15), 7]])
     return eventual_history(rng, deltas, sum)
@@ -204,5 +241,6 @@ RULE_REFERENCES = {
     "unique-ids": RuleReference(unique_ids_history, unique_ids_verdict),
     "bank": RuleReference(bank_history, bank_verdict),
     "eventual-set": RuleReference(eventual_set_history, eventual_set_verdict),
+    "records": RuleReference(records_history, records_verdict),
     "eventual-counter": RuleReference(eventual_counter_history, eventual_counter_verdict),
 }

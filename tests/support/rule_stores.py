@@ -42,6 +42,14 @@ class UpdateList(Machine):
         self.updates = list(snapshot or ())
 
 
+class RecordList(UpdateList):
+    functions = dict.fromkeys(("create", "list"), "as in the model")
+    queries = frozenset({"list"})
+
+    def execute(self, operation):
+        return Executed(self.read(), None) if operation["f"] == "list" else super().execute(operation)
+
+
 class UpdateSum(UpdateList):
     def read(self):
         return sum(self.updates)
@@ -59,6 +67,10 @@ class AppliesHalfOfATransfer(Correct):
 
 class SetOnMachine(WORKLOADS["g-set"]):
     machine = f"{__name__}:UpdateList"
+
+
+class RecordsOnMachine(WORKLOADS["records"]):
+    machine = f"{__name__}:RecordList"
 
 
 class GrowingCounterOnMachine(WORKLOADS["g-counter"]):

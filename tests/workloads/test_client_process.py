@@ -306,3 +306,16 @@ def test_a_pinned_client_leaves_its_replica_only_while_the_replica_is_not_a_memb
     members.append("n1")
     selector.follow_leader()
     assert selector.replica == "n1"
+
+
+def test_a_pinned_client_resends_a_change_to_the_next_replicas_and_a_later_refusal_proves_nothing() -> None:
+    def service(request: Send) -> tuple[float, Outcome]:
+        return 0.01, Outcome.info("no response") if request.replica == "n1" else Outcome.fail("refused")
+
+    world = World(service, stop_at=100.0, concurrency=1, mode="pinned", resend=True)
+    world.run(world.clients)
+    attempts = [send for _, send in world.requests if send.operation["f"] == "write"][:3]
+    assert [send.replica for send in attempts] == ["n1", "n2", "n3"]
+    assert len({(send.client, send.number) for send in attempts}) == 1
+    assert {event["type"] for event in world.events} == {"invoke", "info"}
+    assert {event["replica"] for event in world.events if event["type"] == "invoke"} == {"n1"}

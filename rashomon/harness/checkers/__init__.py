@@ -28,6 +28,7 @@ CHECKERS = Registry(
         "lock": "rashomon.harness.checkers.models.lock.single_pass:LockChecker",
         "mailbox": "rashomon.harness.checkers.models.mailbox.single_pass:MailboxChecker",
         "queue": "rashomon.harness.checkers.models.queue.single_pass:QueueChecker",
+        "records": "rashomon.harness.checkers.models.records:RecordsChecker",
         "requirements": "rashomon.harness.checkers.run.requirements.checker:Requirements",
         "scenario": "rashomon.harness.checkers.run.scenario:ScenarioChecker",
         "sequential": "rashomon.harness.checkers.sequential:Sequential",

@@ -84,6 +84,8 @@ OTHER_ANOMALIES: tuple[str, ...] = (
     # Bank
     "wrong total",
     "missing balance",
+    # Records
+    "created twice",
     # Echo and unique IDs
     "wrong echo",
     "duplicate id",

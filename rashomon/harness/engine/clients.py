@@ -62,7 +62,7 @@ class Clients:
             append,
             runtime.now,
             self.outcomes,
-            resend_unknown,
+            resend_unknown or spec.resend,
             leaders,
             members if used == tuple(replicas) else None,
             ReplicaActivity(has_standbys),

@@ -58,6 +58,8 @@ class ScenarioClient(ClientProcess):
     because the client had given up by then in the original run.
     """
 
+    resends_elsewhere = True
+
     def __init__(
         self,
         context: ClientContext,

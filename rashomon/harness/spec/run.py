@@ -306,7 +306,7 @@ class ExtensibleSpec(Spec):
 class ClientsSpec(ExtensibleSpec):
     """The number of clients, and how they send operations."""
 
-    added = ("bursts_at", "idle")
+    added = ("bursts_at", "idle", "resend")
 
     concurrency: int = Field(
         default=10,
@@ -335,7 +335,14 @@ class ClientsSpec(ExtensibleSpec):
         default=3,
         ge=1,
         description="The maximum number of times that an operation is sent, including retries. After an attempt with an "
-        "unknown outcome, the operation is retried only if the system deduplicates requests, and is never recorded as `fail`.",
+        "unknown outcome, the operation is retried only with `resend`, or if a built-in protocol deduplicates requests. It is "
+        "then never recorded as `fail`.",
+    )
+    resend: bool = Field(
+        default=False,
+        description="Whether a client sends an operation with an unknown outcome again, with the same request ID. A change "
+        "goes to the next replica. All attempts are one operation in the history, so the system must detect the repetition. "
+        "HTTP requests get the ID as `{request_id}`, and a client class as `self.request_id`.",
     )
     bursts_at: tuple[Annotated[float, Field(ge=0)], ...] = Field(
         default=(),

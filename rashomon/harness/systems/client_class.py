@@ -19,6 +19,7 @@ _SUFFICIENT_METHOD_SETS = [
     {"read", "append"},
     {"enqueue", "dequeue"},
     {"acquire", "release"},
+    {"create", "list"},
     {"transaction"},
 ]
 """A client class can run at least one workload if it has all the methods in any of these sets."""

@@ -24,10 +24,10 @@ _MODEL_METHODS = ("model_dump", "model_validate")
 """The prefixes that pydantic does not allow in the name of a field."""
 _ONLY_FOR_STARTED = ("prepare", "assemble", "user", "assertions")
 _ADDRESS = re.compile(r"([\w.-]+|\[[\w.:%]+\])(:\d{1,5})?")
-HTTP_ARGUMENTS = ("key", "value", "old", "new")
-_OPERATIONS_WITHOUT_KEY = ("role", "echo", "generate")
+HTTP_ARGUMENTS = ("key", "value", "old", "new", "request_id")
+_OPERATIONS_WITHOUT_KEY = ("role", "echo", "generate", "create")
 _REQUIRED_ARGUMENTS = {
-    **dict.fromkeys(("write", "enqueue", "append", "remove", "contains", "echo"), ("value",)),
+    **dict.fromkeys(("write", "enqueue", "append", "remove", "contains", "echo", "create"), ("value",)),
     "cas": ("old", "new"),
 }
 """The placeholders that the HTTP request of each operation must contain, in addition to `{key}`."""
@@ -52,8 +52,9 @@ class HttpOperation(BaseModel):
     """Describes how to send one operation as an HTTP request.
 
     The placeholders `{key}` and `{value}`, or `{key}`, `{old}` and `{new}` for `cas`, are replaced by the arguments of
-    the operation. The name of an option in braces, such as `{mode}`, is replaced by the option's value. Write
-    placeholders in quotes, because YAML reads an unquoted `{value}` as a mapping.
+    the operation. The name of an option in braces, such as `{mode}`, is replaced by the option's value.
+    `{request_id}` is a UUID that stays the same when a client resends the operation. Write placeholders in quotes,
+    because YAML reads an unquoted `{value}` as a mapping.
 
     ```yaml
     write: {request: "PUT /kv/{key}", body: {value: "{value}"}}
@@ -65,7 +66,7 @@ class HttpOperation(BaseModel):
 
     request: str = Field(
         description="The HTTP method and the path, with an optional query string, such as `GET /kv/{key}`. Every operation "
-        "except `role` must use `{key}` here or in `body`."
+        "except `role`, `create` and its `list` must use `{key}` here or in `body`."
     )
     body: Any = Field(
         default=None,
@@ -76,6 +77,7 @@ class HttpOperation(BaseModel):
     result: str | None = Field(
         default=None,
         description="The location of the operation's result in the JSON response, as a dotted path such as `data.value`. "
+        "`*` stands for every element of an array, so `orders.*.item` is the array of the orders' items. "
         'An empty string (`""`) selects the whole response. By default, the operation has no result. Operations that '
         "return a value, such as `read` and `cas`, need `result` or `results`.",
     )
@@ -88,7 +90,7 @@ class HttpOperation(BaseModel):
     headers: Headers = Field(
         default={},
         description="Additional HTTP headers of this request, which override those in `http.headers`. A value can contain "
-        'placeholders and secret environment variables (`$NAME`). Example: `{Idempotency-Key: "{key}-{value}"}`.',
+        'placeholders and secret environment variables (`$NAME`). Example: `{Idempotency-Key: "{request_id}"}`.',
     )
 
     @field_validator("results", mode="before")
@@ -159,7 +161,8 @@ class HttpDescription(BaseModel):
             if unknown := sorted((used | _placeholders_of(operation.headers)) - {*known}):
                 available = ", ".join(f"{{{placeholder}}}" for placeholder in known)
                 raise _problem(f"unknown placeholder {{{unknown[0]}}}: use one of {available}", name)
-            if name not in _OPERATIONS_WITHOUT_KEY and "key" not in used:
+            lists_records = name == "list" and "create" in self.operations
+            if name not in _OPERATIONS_WITHOUT_KEY and not lists_records and "key" not in used:
                 sentence = (
                     f"{name!r} has no {{key}}: without it, the system cannot distinguish the keys that clients use"
                 )

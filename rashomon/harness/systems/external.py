@@ -89,6 +89,7 @@ class ExternalSystem(System):
     links.
     """
     _is_traced = False
+    _run = ""
     quoted_lines = 3
     needs_others = True
     accepts_seeded_bugs = False
@@ -345,6 +346,7 @@ class ExternalSystem(System):
         self.socket_path, self.status_socket_path = start(CLIENT), start(HARNESS)
 
     def begin_run(self, places: Sequence[Place], run: str, seed: int, timeout_seconds: float) -> None:
+        self._run = run
         if self.is_attached:
             self.key_prefix = f"rashomon-{run}-"
 
@@ -376,7 +378,7 @@ class ExternalSystem(System):
     def client(self) -> ExternalClient:
         if self.socket_path is None:
             raise ClusterError("cannot create a client because the cluster is not running")
-        return ExternalClient(self.socket_path, self.key_prefix, self.client_options)
+        return ExternalClient(self.socket_path, self.key_prefix, self.client_options, self._run)
 
     def shared_by_clients(self) -> Sequence[str]:
         if self.socket_path is None or self.client_class is None:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import os
 import socket
+import uuid
+import zlib
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Literal
@@ -13,6 +15,7 @@ from rashomon.harness.history.operation_errors import ENDED, OVERRUN
 from rashomon.harness.history.operations import TRANSACTION
 from rashomon.harness.systems.client import Client, RequestId
 from rashomon.harness.systems.redact import redact
+from rashomon.harness.workloads.records import with_run_suffix, without_run_suffix
 from rashomon.node.machine import Operation
 from rashomon.node.protocol import Outcome
 
@@ -31,8 +34,15 @@ _MAX_ERROR_LENGTH = 300
 class ExternalClient(Client):
     """A proxy for one instance of the user's client class, which runs in a separate process (`executables/clients.py`)."""
 
-    def __init__(self, path: Path, key_prefix: str = "", options: Mapping[str, Any] | None = None) -> None:
-        """`options` are added to the options of the client class. Unlike those, they appear in no command line."""
+    def __init__(
+        self, path: Path, key_prefix: str = "", options: Mapping[str, Any] | None = None, run: str = ""
+    ) -> None:
+        """`options` are added to the options of the client class. Unlike those, they appear in no command line.
+
+        `run` identifies the run, so that its request IDs and records differ from those of earlier runs.
+        """
+        self._run = run
+        self._record_suffix = run and f"-{zlib.crc32(run.encode()):08x}"
         self._options = {**(options or {})}
         self._socket = socket.socket(socket.AF_UNIX)
         self._path = path
@@ -67,18 +77,20 @@ class ExternalClient(Client):
         self._stream = self._socket.makefile("rwb")
 
     def invoke(self, operation: Operation, request: RequestId) -> Outcome:
+        request_id = str(uuid.uuid5(uuid.NAMESPACE_OID, f"{self._run} {request.client} {request.sequence}"))
         if operation["f"] == TRANSACTION:
             self._socket.settimeout(
                 2 * self._response_timeout_seconds
             )  # after an error, the client has to reconnect first
             steps = [[f, self._key_prefix + key, value] for f, key, value in operation["value"]]
-            response = self._request({"f": TRANSACTION, "value": steps})
+            response = self._request({"f": TRANSACTION, "value": steps, "request_id": request_id})
         else:
-            response = self._request({**operation, "key": self._key_prefix + operation["key"]})
+            sent = with_run_suffix(operation, self._record_suffix)
+            response = self._request({**sent, "key": self._key_prefix + operation["key"], "request_id": request_id})
         if "ok" in response and operation["f"] == TRANSACTION:
             return Outcome.ok([[f, key.removeprefix(self._key_prefix), value] for f, key, value in response["ok"]])
         if "ok" in response:
-            return Outcome.ok(response["ok"])
+            return Outcome.ok(without_run_suffix(operation, response["ok"], self._record_suffix))
         return Outcome.fail(response["fail"]) if "fail" in response else Outcome.info(response["info"])
 
     def role(self) -> str | None:

@@ -25,6 +25,7 @@ WORKLOADS = Registry(
         "mailbox": "rashomon.harness.workloads.mailbox:Mailbox",
         "pn-counter": "rashomon.harness.workloads.maelstrom.counters:PnCounter",
         "queue": "rashomon.harness.workloads.queue:Queue",
+        "records": "rashomon.harness.workloads.records:RecordsWorkload",
         "register": "rashomon.harness.workloads.register:Register",
         "rw-register": "rashomon.harness.workloads.transactions:RwRegister",
         "set": "rashomon.harness.workloads.set:Set",

@@ -249,16 +249,21 @@ def send_with_retries(
     operation: Operation,
     resend_unknown: bool = True,
     on_attempt: Callable[[str, Outcome], None] = lambda replica, outcome: None,
+    resend_to: Sequence[str] = (),
 ) -> Task[Result]:
     """Send one operation, making at most `attempts` attempts. A stop request prevents further attempts.
 
     If `resend_unknown` is false, an attempt with an unknown outcome is not retried, because a system without
     deduplication could execute the operation twice. A client that cannot switch replicas does not retry a rejected
-    first attempt.
+    first attempt. After an unknown outcome, the attempts go to the replicas in `resend_to` in turn, if there are any.
     """
     unknown: Outcome | None = None
+    replica = selector.replica
     for attempt in range(1, attempts + 1):
-        replica = selector.replica
+        if unknown is not None and replica in resend_to:
+            replica = resend_to[(resend_to.index(replica) + 1) % len(resend_to)]
+        else:
+            replica = selector.replica
         outcome: Outcome = yield Send(replica, client, number, operation)
         selector.record(outcome)
         on_attempt(replica, outcome)
@@ -319,6 +324,9 @@ _UPDATE = OperationKind("second change of a key", False)
 class ClientProcess(ABC):
     """A client that has at most one pending operation at a time. `run` may be called only once."""
 
+    resends_elsewhere = False
+    """Whether `clients.resend` sends a change to other replicas even if the client is pinned to one."""
+
     def __init__(self, context: ClientContext, process: int, moves: bool) -> None:
         self.context = context
         self.process = process
@@ -367,8 +375,10 @@ class ClientProcess(ABC):
         attempts = 1 if is_transaction and not context.resend_unknown else context.spec.attempts
         number, self._number = self._number, self._number + 1
         on_attempt = partial(self.record_attempt, called=called)
+        rotates = context.spec.resend and self.resends_elsewhere and not selector.moves
+        resend_to = context.present_replicas if rotates and not context.workload.is_read(operation) else ()
         result = yield from send_with_retries(
-            selector, attempts, f"p{self.process}", number, operation, context.resend_unknown, on_attempt
+            selector, attempts, f"p{self.process}", number, operation, context.resend_unknown, on_attempt, resend_to
         )
         outcome = result.outcome
         completion = {"type": outcome.type, **event, "replica": result.replica}
@@ -408,6 +418,8 @@ class ClientProcess(ABC):
 
 class WorkloadClient(ClientProcess):
     """Sends the workload's operations at the configured rate until it is stopped."""
+
+    resends_elsewhere = True
 
     def __init__(self, context: ClientContext, process: int, pace: Pace, first_number: int = 0) -> None:
         super().__init__(context, process, moves=context.spec.mode == "leader")

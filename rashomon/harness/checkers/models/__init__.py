@@ -44,6 +44,7 @@ MODELS = Registry(
         "revisions": "rashomon.harness.checkers.models.revisions:Revisions",
         "eventual-set": "rashomon.harness.checkers.models.eventual_set:EventualSet",
         "eventual-counter": "rashomon.harness.checkers.models.eventual_counter:EventualCounter",
+        "records": "rashomon.harness.checkers.models.records:Records",
         "bank": "rashomon.harness.checkers.models.bank:BankAccounts",
         "echo": "rashomon.harness.checkers.models.echo:Echo",
         "unique-ids": "rashomon.harness.checkers.models.unique_ids:UniqueIds",

@@ -126,7 +126,7 @@ class Conditions(Checker):
         return unmet[0] if unmet else CheckResult(self.name, "valid", "all conditions are met")
 
     def _unmet_after_healing(self, history: Sequence[Event], options: CheckOptions) -> Iterator[CheckResult]:
-        recorded = {event["condition"]: event for event in history if _is_condition(event)}
+        recorded = recorded_conditions(history)
         is_probed = options.minimum_operations and options.scenario is None
         for condition in (WORKS_AGAIN, DATA_SEEN_AGAIN, CAUGHT_UP) if is_probed else (DATA_SEEN_AGAIN, CAUGHT_UP):
             event = recorded.get(condition)
@@ -141,8 +141,10 @@ class Conditions(Checker):
                 yield CheckResult(self.name, "unknown", str(event["value"]), unmet=condition)
 
 
-def _is_condition(event: Event) -> bool:
-    return event.get("process") == HARNESS and event.get("f") == _CONDITION
+def recorded_conditions(history: Sequence[Event]) -> dict[str, Event]:
+    """Return the `condition_event` of each condition that a run has recorded."""
+    events = (event for event in history if event.get("process") == HARNESS and event.get("f") == _CONDITION)
+    return {event["condition"]: event for event in events}
 
 
 # ---- the verdict of a run

@@ -107,7 +107,7 @@ _QUESTIONS = (
         _RETRY,
     ),
     _ClientQuestion(
-        "counter too high, appended twice, written twice, resurrected element, log position taken twice",
+        "counter too high, appended twice, written twice, created twice, resurrected element, log position taken twice",
         "does the client or its library retry operations automatically?",
         _RETRY,
     ),

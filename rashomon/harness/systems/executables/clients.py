@@ -18,6 +18,8 @@ Each line on a connection is a request, and gets a one-line response:
     {"shared": true}                                  {"ok": ["`Store.newest`"]}; see `shared_state.py`
     {"transaction": "by turns"}                       a transaction that waits for each step; see `interactive_steps`
 
+An operation also has a `request_id`, which is the same for all its attempts. The client finds it in `self.request_id`.
+
 If a method raises an exception, the outcome of the operation is unknown, unless the class lists the exception in
 `not_done`. A bug in the client, such as an `IndexError`, says nothing about the system, so its outcome is unknown even
 if it is listed. Otherwise the system could be blamed for an operation that "failed" but took effect. The `client`
@@ -69,6 +71,7 @@ import struct
 import sys
 import threading
 import time
+import uuid
 from collections.abc import Iterator
 from contextlib import suppress
 from http.client import ImproperConnectionState
@@ -164,15 +167,19 @@ class Rollback:
             was_written = True
             raise InterruptedError("this transaction is broken off on purpose")
 
+        request_id = session.request_id
         try:
+            session.request_id = str(uuid.uuid4())
             with suppress(Exception):
                 session.call("transaction", steps())
+            session.request_id = str(uuid.uuid4())
             if was_written:
                 stored = session.read_in_transaction(PROBE_KEY)
                 self.works = stored != value and not (isinstance(stored, (list, tuple)) and value in stored)
         except Exception:
             pass  # for example, the replica is unreachable; the next transaction repeats the test
         finally:
+            session.request_id = request_id
             self._lock.release()
 
 
@@ -188,10 +195,14 @@ class Session:
         self.loop: asyncio.AbstractEventLoop | None = None
         self.address: tuple[str, float] = ("", 0.0)
         """The arguments of the client's `connect` method: the host, and the timeout in seconds."""
+        self.request_id = ""
+        self._has_own_request_id = False
+        """Whether the client class uses the attribute `request_id` for something else, such as a counter."""
 
     def handle(self, request: dict[str, Any]) -> str:
         """Execute a request and return the response as JSON."""
         began = time.monotonic()
+        self.request_id = request.get("request_id", "")
         steps = Steps(request["value"]) if request.get("f") == "transaction" else None
         try:
             if "connect" in request:
@@ -240,8 +251,10 @@ class Session:
             return
         self.client = self.client_class()
         self.client.options = self.options
+        self._has_own_request_id = True  # `connect` may still create the attribute
         try:
             self.call("connect", *self.address)
+            self._has_own_request_id = getattr(self.client, "request_id", None) not in (None, "")
         except BaseException:
             self._close_client()
             raise
@@ -287,6 +300,9 @@ class Session:
         return None
 
     def call(self, method: str, *values: Any) -> Any:
+        if not self._has_own_request_id:
+            with suppress(AttributeError):  # the class has `__slots__`
+                self.client.request_id = self.request_id
         result = getattr(self.client, method)(*values)
         if inspect.isawaitable(result):
             self.loop = self.loop or asyncio.new_event_loop()

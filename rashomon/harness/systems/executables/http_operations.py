@@ -34,6 +34,7 @@ class NotDone(Exception):
 class HttpOperations:
     not_done = (NotDone,)
     options: dict[str, Any]
+    request_id = ""
 
     def connect(self, host: str, timeout: float) -> None:
         self.connection = HTTPConnection(host, self.options["port"], timeout=timeout)
@@ -73,7 +74,7 @@ class HttpOperations:
 
     def request(self, function: str, arguments: dict[str, Any]) -> Any:
         operation = self.options["operations"][function]
-        values = {**self.options["options"], **arguments}
+        values = {"request_id": self.request_id, **self.options["options"], **arguments}
         method, _, path = operation["request"].partition(" ")
         for name, value in values.items():
             # An option may be a part of the path or of the query, such as `stale&wait=5s`.
@@ -88,10 +89,7 @@ class HttpOperations:
             return operation["results"][str(response.status)]
         if response.status in self.options["not_done"] or response.status >= 300:
             raise self.status_error(function, response.status, text)
-        result: Any = json.loads(text) if operation["result"] is not None else None
-        for part in (operation["result"] or "").split("."):
-            result = result[part] if part else result
-        return result
+        return None if operation["result"] is None else _select(json.loads(text), operation["result"].split("."))
 
     def status_error(self, function: str, status: int, body: bytes) -> Exception:
         """Return the exception to raise for a response whose status indicates an error."""
@@ -132,6 +130,21 @@ class HttpOperations:
             self.connection.connect()
         except OSError as error:
             raise NotDone(operation_errors.connect_failure(f"{type(error).__name__}: {error}")) from error
+
+
+def _select(result: Any, path: list[str]) -> Any:
+    """Return the part of a response at a path. `*` stands for every element of an array, or every value of an object."""
+    for position, part in enumerate(path):
+        if part == "*":
+            if not isinstance(result, (list, dict, type(None))):
+                return result[part]  # the error quotes the response
+            rest = path[position + 1 :]
+            selected = [
+                _select(child, rest) for child in (result.values() if isinstance(result, dict) else result or ())
+            ]
+            return [value for values in selected for value in values] if "*" in rest else selected
+        result = result[part] if part else result
+    return result
 
 
 def _text(value: Any) -> str:

@@ -65,21 +65,24 @@ class KeyOperations:
     final: FinalReads
 
 
-def split_operations(record: PairedOperations) -> list[KeyOperations]:
-    """Split the operations by key, and find the final reads of each key. Keys whose operations all failed are left out."""
+def split_operations(record: PairedOperations, read: str = "read") -> list[KeyOperations]:
+    """Split the operations by key, and find the final reads of each key. Keys whose operations all failed are left out.
+
+    `read` is the name of the function that reads.
+    """
     are_marked = record.is_from_run or has_final_marks(record)
     keys = []
     for key, operations in operations_by_key(record).items():
         if all(operation.type == "fail" for operation in operations):
             continue
-        updates = [operation for operation in operations if operation.f != "read"]
+        updates = [operation for operation in operations if operation.f != read]
         keys.append(
             KeyOperations(
                 key,
                 [update for update in updates if update.type != "fail"],
                 [update for update in updates if update.type == "fail"],
-                [operation for operation in operations if operation.f == "read" and operation.type == "ok"],
-                _find_final_reads(operations, record, are_marked),
+                [operation for operation in operations if operation.f == read and operation.type == "ok"],
+                _find_final_reads(operations, read, record, are_marked),
             )
         )
     return keys
@@ -90,41 +93,45 @@ def has_final_marks(record: PairedOperations) -> bool:
     return any(operation.is_final for operation in (*record.operations, *record.failed))
 
 
-def _find_final_reads(operations: Sequence[HistoryOperation], record: PairedOperations, are_marked: bool) -> FinalReads:
+def _find_final_reads(
+    operations: Sequence[HistoryOperation], f: str, record: PairedOperations, are_marked: bool
+) -> FinalReads:
     if are_marked:
-        attempts, were_quiet = [read for read in operations if read.is_final and read.f == "read"], True
+        attempts, were_quiet = [read for read in operations if read.is_final and read.f == f], True
     else:
-        attempts, were_quiet = _unmarked_final_reads(operations, record.has_times)
+        attempts, were_quiet = _unmarked_final_reads(operations, f, record.has_times)
     successes = [read for read in attempts if read.type == "ok"]
     last_began = {node_of(read): read.began for read in successes}
-    nodes = [*map(node_of, attempts), *_expected_nodes(operations, record, all_processes=are_marked)]
+    nodes = [*map(node_of, attempts), *_expected_nodes(operations, f, record, all_processes=are_marked)]
     silent_nodes = [node for node in dict.fromkeys(nodes) if node not in last_began]
     reads = [read for read in successes if read.ended is not None and read.ended > last_began[node_of(read)]]
     if are_marked or record.has_times:
         return FinalReads(reads, silent_nodes, are_marked, were_quiet)
     # Without times, only a completed last read by every remaining client indicates that the test reached its final phase.
     completed = {node_of(read) for read in attempts if read.type != "info" or read.error}
-    has_final_phase = set(_expected_nodes(operations, record, all_processes=True)) <= completed and len(
+    has_final_phase = set(_expected_nodes(operations, f, record, all_processes=True)) <= completed and len(
         completed
     ) == len(attempts)
     return FinalReads(reads, silent_nodes, False, has_final_phase)
 
 
 def _unmarked_final_reads(
-    operations: Sequence[HistoryOperation], has_times: bool
+    operations: Sequence[HistoryOperation], f: str, has_times: bool
 ) -> tuple[list[HistoryOperation], bool]:
     """Return the reads that count as final in a history without marks, and whether they followed a quiet period."""
-    updates = [operation for operation in operations if operation.f != "read"]
+    updates = [operation for operation in operations if operation.f != f]
     position = max((update.ended or update.began for update in updates), default=-1)
     time = max((update.return_ns or update.call_ns for update in updates), default=0)
-    reads = [operation for operation in operations if operation.f == "read" and operation.began > position]
+    reads = [operation for operation in operations if operation.f == f and operation.began > position]
     last_reads = {node_of(read): read for read in reads}
     if late := [read for read in reads if has_times and read.call_ns >= time + QUIET_SECONDS * SECOND]:
         return late, True
     return sorted(last_reads.values(), key=lambda read: read.began), False
 
 
-def _expected_nodes(operations: Sequence[HistoryOperation], record: PairedOperations, all_processes: bool) -> list[str]:
+def _expected_nodes(
+    operations: Sequence[HistoryOperation], f: str, record: PairedOperations, all_processes: bool
+) -> list[str]:
     """Return the nodes that must have a final read. Unless `all_processes` is true, a process that never reads needs none."""
     if any(operation.replica for operation in operations):
         return [node_of(operation) for operation in operations if operation.replica]
@@ -132,7 +139,7 @@ def _expected_nodes(operations: Sequence[HistoryOperation], record: PairedOperat
         return []
     # A process ends with an operation whose outcome is unknown, and a new process takes over its node.
     last_operations = {operation.process: operation for operation in operations}
-    readers = {operation.process for operation in operations if operation.f == "read"}
+    readers = {operation.process for operation in operations if operation.f == f}
     return [
         node_of(last)
         for process, last in last_operations.items()

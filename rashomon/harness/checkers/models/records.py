@@ -1,0 +1,240 @@
+"""The `records` model and its checker: an eventually consistent set in which no element may appear twice."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Hashable, Iterator, Sequence
+from dataclasses import replace
+from typing import Any
+
+from rashomon.harness.checkers.checker import CheckOptions, Limits
+from rashomon.harness.checkers.limits import Budget
+from rashomon.harness.checkers.models.eventual_set.elements import Element, elements_of, follow_elements
+from rashomon.harness.checkers.models.model import Model
+from rashomon.harness.checkers.models.rule_model import MAX_FINDINGS
+from rashomon.harness.checkers.models.shared.convergence import (
+    EventualModel,
+    KeyAssessment,
+    KeyOperations,
+    describe_nodes,
+    node_of,
+    split_operations,
+)
+from rashomon.harness.checkers.models.shared.wording import acknowledged, fact, failed_write_seen, invoked
+from rashomon.harness.checkers.models.traits import ModelTraits
+from rashomon.harness.checkers.result import CheckResult, Finding
+from rashomon.harness.checkers.rule_checker import RuleChecker
+from rashomon.harness.checkers.run.conditions import CAUGHT_UP, recorded_conditions
+from rashomon.harness.checkers.run.missing_updates import ReplicaGap
+from rashomon.harness.checkers.text.describe import called, returned, what
+from rashomon.harness.history.events import Event
+from rashomon.harness.history.operations import HistoryOperation, PairedOperations, pair_events, precedes
+from rashomon.harness.history.values import canonical, describe_unexpected_value, show
+from rashomon.harness.text import counted, join_names, list_names
+
+CREATE, LIST = "create", "list"
+_LOST, _TWICE = "lost element", "created twice"
+_MIN_PAGE_SIZE = 10
+_SEVERAL = 3
+
+
+class Records(EventualModel):
+    """A collection of records with unique values, such as the orders of a shop.
+
+    Only the final lists are checked. Each must contain an acknowledged record exactly once, a record whose `create` failed
+    never, and a record with an unknown outcome at most once. Values that no client tried to create are ignored, so the
+    collection need not be empty at the start.
+    """
+
+    name = "records"
+    functions = {
+        CREATE: "creates a record with the value",
+        LIST: "returns an array with the value of every record, in any order; null means that there are none",
+    }
+    changes = (CREATE,)
+    observations = (LIST,)
+    traits = ModelTraits(missing_updates_rule="rashomon.harness.checkers.models.records:find_missing_records")
+
+    def pure(self, operation: HistoryOperation) -> bool:
+        return operation.f == LIST
+
+    def problem(self, operation: HistoryOperation) -> str | None:
+        if operation.f == LIST and operation.value is not None:
+            return describe_unexpected_value(LIST, operation.value)
+        if operation.f == LIST and not isinstance(operation.result, list | tuple | None):
+            return f"a list of records returns an array, not {show(operation.result)}"
+        return super().problem(operation)
+
+    def check(self, record: PairedOperations, budget: Budget) -> CheckResult:
+        keys = split_operations(record, LIST)
+        return self.conclude(keys, [self._assess(operations, budget) for operations in keys])
+
+    def _assess(self, operations: KeyOperations, budget: Budget) -> KeyAssessment:
+        finals = operations.final.reads
+        elements = follow_elements(replace(operations, reads=finals), budget)
+        created = Counter(canonical(create.value) for create in operations.updates)
+        create_by_value = {canonical(create.value): create for create in operations.failed_updates}
+        create_by_value |= {value: element.add for value, element in elements.added.items()}
+        unexpected = [(value, read) for value, read in elements.unexpected.items() if value in create_by_value]
+        missing = [element for element in elements.added.values() if element.lacking_reads]
+        repeated = {
+            value: (read, count)
+            for read in finals
+            for value, count in Counter(map(canonical, read.result or ())).items()
+            if count > created.get(value, count)
+        }
+        doubt = _doubt_about_lists(operations, create_by_value, missing) if missing else ""
+        if doubt:
+            missing = []
+        elif reused := next((value for value, count in created.items() if count > 1), None):
+            doubt = f"{show(create_by_value[reused].value)} was created more than once: give each record its own value"
+        lost = [self._explain_missing(element, finals) for element in missing[:MAX_FINDINGS]]
+        surplus = [
+            *(
+                self._explain_repeated(create_by_value[value], *seen)
+                for value, seen in [*repeated.items()][:MAX_FINDINGS]
+            ),
+            *(self._explain_unexpected(create_by_value[value], read) for value, read in unexpected[:MAX_FINDINGS]),
+        ]
+        counts = Counter(
+            acknowledged=sum(element.add.type == "ok" for element in elements.added.values()),
+            repeated=len(repeated),
+            missing=len(missing) if operations.final.can_prove_violation else 0,
+            missing_everywhere=sum(len(element.lacking_reads) == len(finals) for element in missing),
+            unexpected=len(unexpected),
+        )
+        return KeyAssessment(lost, surplus, counts, _lists_agree(operations), bool(surplus), doubt)
+
+    def summarize(self, counts: Counter[str], is_violated: bool) -> str:
+        if not is_violated:
+            records = f"every acknowledged record ({counts['acknowledged']:,} in all)"
+            return f"the final lists of {describe_nodes(counts['nodes'])} contain {records} exactly once"
+        problems = {"repeated": "created twice", "missing": "lost", "unexpected": "listed without having been created"}
+        return join_names(
+            [
+                f"{counted(counts[name], 'record was', 'records were')} {problem}"
+                for name, problem in problems.items()
+                if counts[name]
+            ]
+        )
+
+    def _explain_repeated(self, create: HistoryOperation, read: HistoryOperation, count: int) -> Finding:
+        times = "twice" if count == 2 else f"{count:,} times"
+        lines = [
+            f"The record {show(create.value)} was created {times}.",
+            acknowledged(create) if create.type == "ok" else fact(create, lambda create: f"{what(create)} began"),
+            f"The final list of {node_of(read)} contained it {times} at {returned(read)}.",
+        ]
+        return self.finding(_TWICE, lines, [create, read])
+
+    def _explain_missing(self, element: Element, finals: Sequence[HistoryOperation]) -> Finding:
+        create, read = element.add, element.lacking_reads[0]
+        lacking = list(dict.fromkeys(map(node_of, element.lacking_reads)))
+        holder = next((other for other in finals if other not in element.lacking_reads), None)
+        record = f"The acknowledged record {show(create.value)}"
+        lines = [
+            f"{record} was lost." if holder is None else f"{record} is still missing on {list_names(lacking)}.",
+            acknowledged(create),
+            f"The final list of {node_of(read)} began at {called(read)}, and did not contain it.",
+            "" if holder is None else f"The final list of {node_of(holder)} contained it.",
+        ]
+        return self.finding(_LOST, lines, [create, read])
+
+    def _explain_unexpected(self, create: HistoryOperation, read: HistoryOperation) -> Finding:
+        value, seen = show(create.value), f"The final list of {node_of(read)} contained it at {returned(read)}."
+        if create.type == "fail":
+            sentence = failed_write_seen(f"The record {value} exists, although creating it failed.", create, seen)
+            return self.finding("failed write seen", [sentence], [create, read])
+        headline = f"The record {value} was listed before any client had begun to create it."
+        return self.finding("value from the future", [headline, seen, invoked(create)], [read, create])
+
+
+def _lists_agree(operations: KeyOperations) -> bool:
+    created = {canonical(create.value) for create in operations.updates}
+    return len({frozenset(created & elements_of(read)) for read in operations.final.reads}) <= 1
+
+
+def _doubt_about_lists(operations: KeyOperations, created: dict[Hashable, Any], missing: Sequence[Element]) -> str:
+    """Return why records may be missing only because `list` does not do what the model expects, or ""."""
+    first, last = operations.reads[0], operations.final.reads[-1]
+    size = len(last.result or ())
+    full = next(read for read in operations.reads if len(read.result or ()) >= size)
+    has_stayed = all(len(read.result or ()) == size for read in operations.reads if read.began >= full.began)
+    beyond = sum(precedes(full, element.add) for element in missing)
+    if size >= _MIN_PAGE_SIZE and size % 5 == 0 and has_stayed and beyond >= _SEVERAL:
+        return f"`list` stayed at {size:,} records while more were created, so it may return only a page: make it return all"
+    new_values = elements_of(last) - (set() if first.is_final else elements_of(first))
+    has_grown = len(missing) >= _SEVERAL and 2 * len(new_values) >= len(missing)
+    if has_grown and all(created.keys().isdisjoint(elements_of(read)) for read in operations.reads):
+        example = next(value for value in last.result if canonical(value) in new_values)
+        return (
+            f"`list` returned values such as {show(example)}, but never a value that was created, such as "
+            f"{show(missing[0].add.value)}: make its result the array of the created values"
+        )
+    return ""
+
+
+def find_missing_records(history: Sequence[Event], model: Model) -> Iterator[ReplicaGap]:
+    """Yield an acknowledged record for each replica whose latest final list lacks some."""
+    for operations in split_operations(pair_events(history), LIST):
+        finals = operations.final.reads
+        elements = follow_elements(replace(operations, reads=finals), Budget(Limits()))
+        lacking = {read: element for element in elements.added.values() for read in element.lacking_reads}
+        for read, element in lacking.items():
+            holder = next((other for other in finals if other not in element.lacking_reads), None)
+            yield ReplicaGap(operations.key, element.add, read, holder)
+
+
+def unsettled_keys(history: Sequence[Event]) -> set[str]:
+    """Return the keys whose latest final lists lack an acknowledged record, or differ from each other."""
+    keys = {
+        operations.key for operations in split_operations(pair_events(history), LIST) if not _lists_agree(operations)
+    }
+    return keys | {gap.key for gap in find_missing_records(history, Records())}
+
+
+class RecordsChecker(RuleChecker):
+    """Checks the final lists of an application against the model [`records`](models.md#records).
+
+    A missing record is a violation only if it is still missing when `recovery_seconds` end. If the lists seem to be limited
+    to one page, or to contain something other than the created values, the verdict is `unknown`.
+    """
+
+    name = Records.name
+    question = "Does every acknowledged record exist exactly once in the end, and no refused one?"
+    model = Records
+
+    def check(self, history: Sequence[Event], options: CheckOptions) -> CheckResult:
+        result = super().check(history, options)
+        findings = [_with_attempts(finding, history) for finding in result.findings]
+        if options.verifies_recovery and (doubt := _doubt_about_missing_records(result, history)):
+            findings = [finding for finding in findings if finding.anomaly != _LOST]
+            if not findings:
+                return replace(result, verdict="unknown", sentence=doubt, findings=[], unmet=CAUGHT_UP)
+        return replace(result, findings=findings)
+
+
+def _doubt_about_missing_records(result: CheckResult, history: Sequence[Event]) -> str:
+    """Return why the records that the final lists of a run lack may still appear, or ""."""
+    if not any(finding.anomaly == _LOST for finding in result.findings):
+        return ""
+    condition = recorded_conditions(history).get(CAUGHT_UP)
+    if condition is None:
+        return "the run ended while it was waiting for missing records to appear: run it again"
+    if not condition["is_met"]:
+        return "" if "anomaly" in condition else str(condition["value"])
+    if result.statistics["missing_everywhere"]:
+        return ""
+    return "only some replicas lack acknowledged records, and these replicas do not have to catch up, or stopped responding"
+
+
+def _with_attempts(finding: Finding, history: Sequence[Event]) -> Finding:
+    """Add to the finding about a duplicate whether the client or the application repeated the request."""
+    if finding.anomaly != _TWICE:
+        return finding
+    value = next(operation["value"] for operation in finding.operations if operation["f"] == CREATE)
+    attempts = max(
+        event.get("attempts", 1) for event in history if event.get("f") == CREATE and event["value"] == value
+    )
+    sent = "only once" if attempts == 1 else f"{attempts:,} times, with the same request ID"
+    return replace(finding, sentence=f"{finding.sentence}\nThe client sent the request {sent}.")

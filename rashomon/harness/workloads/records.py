@@ -1,0 +1,88 @@
+"""The `records` workload, which tests an application in its own terms, such as the orders of a shop."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Sequence
+from typing import Any
+
+from pydantic import Field
+
+from rashomon.faults.randomness import random_share_for
+from rashomon.harness.checkers.models.records import CREATE, LIST, unsettled_keys
+from rashomon.harness.history.events import Event
+from rashomon.harness.workloads.eventual import EventualOptions, EventualWorkload
+from rashomon.harness.workloads.workload import FinalOperation
+from rashomon.node.machine import Operation
+
+_VALUE = re.compile(r"r\d+-\d+")
+_FIRST_LIST_SHARE = 0.2
+_FIRST_OPERATIONS = 25
+"""After this many operations of a client, its lists become rarer, because each is longer than the one before."""
+
+
+class RecordsOptions(EventualOptions):
+    quiet_seconds: float = Field(
+        default=1.0,
+        ge=0,
+        le=3_600,
+        description="The time without requests and faults before the final lists, in seconds. Raise it if background jobs "
+        "could still create a duplicate after that time.",
+    )
+
+
+class RecordsWorkload(EventualWorkload):
+    """Clients create records with unique values, and sometimes list all records.
+
+    In the end, an acknowledged record must exist exactly once, a refused record never, and a record with an unknown outcome
+    at most once. The final lists are repeated for up to `recovery_seconds` while a record is missing. This workload finds
+    lost and duplicated records, especially with the fault `lose-response` and `clients: {resend: true}`.
+
+    A description needs the `http` operations `create` and `list`, which need no `{key}`, or a client class with the methods
+    `create(key, value)` and `list(key)`. A value is a string such as `r3-17`. The application receives it with a suffix that
+    identifies the run, so records that predate the run are ignored.
+    """
+
+    name = "records"
+    summary = "Clients create records, such as orders, of which each must exist exactly once in the end."
+    key = "records"
+    client_functions = (CREATE, LIST)
+    model = "records"
+    checkers = ("records", "availability", "faults")
+    only_if_named = False
+    Options = RecordsOptions
+
+    def plan(self, process: int, number: int) -> Operation:
+        list_share = _FIRST_LIST_SHARE * _FIRST_OPERATIONS / max(number, _FIRST_OPERATIONS)
+        if random_share_for(self.seed, "is list", process, number) < list_share:
+            return self.final_operation()
+        return {"f": CREATE, "key": self.key, "value": f"r{process}-{number}"}
+
+    def final_operation(self) -> Operation:
+        return {"f": LIST, "key": self.key, "value": None}
+
+    def final_operations(self, keys: Sequence[str], replicas: Sequence[str]) -> list[FinalOperation]:
+        return [FinalOperation(self.final_operation(), replica) for replica in replicas]
+
+    def asks_any_replica(self, operation: Operation) -> bool:
+        return operation["f"] == LIST
+
+    def keys_with_missing_writes(self, history: Sequence[Event], since: int) -> Collection[str]:
+        return unsettled_keys(history)
+
+
+def with_run_suffix(operation: Operation, suffix: str) -> Operation:
+    """Return the operation to send to an application, which may have records with the same values from earlier runs."""
+    is_created = operation["f"] == CREATE and _is_value(operation["value"])
+    return {**operation, "value": operation["value"] + suffix} if is_created else operation
+
+
+def without_run_suffix(operation: Operation, result: Any, suffix: str) -> Any:
+    """Return an application's result as the history records it. This undoes `with_run_suffix`."""
+    if not (suffix and operation["f"] == LIST and isinstance(result, list)):
+        return result
+    return [value.removesuffix(suffix) if isinstance(value, str) else value for value in result if not _is_value(value)]
+
+
+def _is_value(value: Any) -> bool:
+    return isinstance(value, str) and _VALUE.fullmatch(value) is not None

@@ -1,0 +1,134 @@
+"""The `records` model: its findings, and the cases in which missing records prove nothing."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from inline_snapshot import snapshot
+
+from rashomon import check
+from rashomon.harness.checkers import CHECKERS
+from rashomon.harness.checkers.checker import CheckOptions
+from rashomon.harness.checkers.result import CheckResult
+from rashomon.harness.checkers.run.conditions import CAUGHT_UP, condition_event
+from rashomon.harness.history.events import Event
+from tests.checkers.test_rule_models import TIMEOUT, Step, events_of
+
+
+def create(value: Any, result: Any = None) -> Step:
+    return 1, "create", value, result
+
+
+def listed(values: Any, replica: int = 1) -> Step:
+    return replica, "list", None, values
+
+
+def check_events(events: list[Event], **options: Any) -> CheckResult:
+    return CHECKERS["records"]().check(events, CheckOptions(**options))
+
+
+def test_older_records_and_lists_before_the_end_are_ignored() -> None:
+    steps = [create("a"), listed(["a", "a"]), listed([]), create("b", TIMEOUT)]
+    events = events_of(steps, [listed(["old", "old", "a"], 2), listed(["a", None], 3)])
+    for event in events:
+        event["replica"] = "n2" if event.get("replica") == "n1" else event.get("replica")
+    assert check_events(events).sentence == snapshot(
+        "the final lists of both nodes contain every acknowledged record (1 in all) exactly once"
+    )
+
+
+@pytest.mark.parametrize(
+    ("attempts", "line"),
+    [
+        (1, snapshot("The client sent the request only once.")),
+        (2, snapshot("The client sent the request 2 times, with the same request ID.")),
+    ],
+)
+def test_a_duplicate_says_who_repeated_the_request(attempts: int, line: str) -> None:
+    events = events_of([create("a")], [listed(["a", "a"])])
+    events[1]["attempts"] = attempts
+    (finding,) = check_events(events).findings
+    assert finding.anomaly == "created twice"
+    assert finding.sentence.splitlines()[:-1] == snapshot(
+        [
+            'The record "a" was created twice.',
+            'p1\'s create of "a" (n1) was acknowledged at 1.000 s.',
+            "The final list of n1 contained it twice at 4.000 s.",
+        ]
+    )
+    assert finding.sentence.splitlines()[-1] == line
+
+
+def test_a_lost_record() -> None:
+    (finding,) = check_events(events_of([create("a"), create("b")], [listed(["b"])])).findings
+    assert (finding.anomaly, finding.sentence.splitlines()) == snapshot(
+        (
+            "lost element",
+            [
+                'The acknowledged record "a" was lost.',
+                'p1\'s create of "a" (n1) was acknowledged at 1.000 s.',
+                "The final list of n1 began at 5.000 s, and did not contain it.",
+            ],
+        )
+    )
+
+
+def test_a_record_that_one_replica_lacks() -> None:
+    (finding,) = check_events(events_of([create("a")], [listed(["a"]), listed(None, 2)])).findings
+    assert finding.sentence.splitlines() == snapshot(
+        [
+            'The acknowledged record "a" is still missing on n2.',
+            'p1\'s create of "a" (n1) was acknowledged at 1.000 s.',
+            "The final list of n2 began at 5.000 s, and did not contain it.",
+            "The final list of n1 contained it.",
+        ]
+    )
+
+
+def test_a_refused_record_must_not_exist() -> None:
+    events = events_of([create("a"), create("b")], [listed(["a", "b"])])
+    events[1] |= {"type": "fail", "error": "status 409"}
+    (finding,) = check_events(events).findings
+    assert (finding.anomaly, finding.sentence.splitlines()[0]) == snapshot(
+        ("failed write seen", 'The record "a" exists, although creating it failed.')
+    )
+
+
+@pytest.mark.parametrize(("size", "verdict"), [(20, "unknown"), (21, "violation")])
+def test_a_list_that_stays_at_a_round_size_may_be_a_page(size: int, verdict: str) -> None:
+    values = list(range(30))
+    steps = [*map(create, values[:25]), listed(values[:size]), *map(create, values[25:])]
+    assert check_events(events_of(steps, [listed(values[:size])])).verdict == verdict
+
+
+def test_a_list_of_the_wrong_field_is_not_blamed_on_the_system() -> None:
+    result = check_events(events_of([listed([]), *map(create, "abc")], [listed([1, 2, 3])]))
+    assert (result.verdict, result.sentence) == snapshot(
+        (
+            "unknown",
+            '`list` returned values such as 1, but never a value that was created, such as "a": make its result the array of the created values',
+        )
+    )
+
+
+def test_losing_every_record_is_a_violation_although_older_ones_remain() -> None:
+    assert check_events(events_of([listed([1, 2]), *map(create, "abc")], [listed([1, 2])])).verdict == "violation"
+
+
+@pytest.mark.parametrize("condition", [[], [condition_event(CAUGHT_UP, "its cache may keep a value")]])
+def test_a_run_that_could_not_wait_for_a_record_proves_only_duplicates(condition: list[Event]) -> None:
+    def anomalies(final: list[str]) -> tuple[str, list[str]]:
+        events = events_of([create("a"), create("b")], [listed(final)])
+        events += [{**event, "index": len(events), "time": events[-1]["time"]} for event in condition]
+        result = check_events(events, verifies_recovery=True)
+        return result.verdict, [finding.anomaly for finding in result.findings]
+
+    assert anomalies(["a"]) == ("unknown", [])
+    assert anomalies(["a", "a"]) == ("violation", ["created twice"])
+
+
+def test_check_recognizes_the_model_and_needs_unique_values() -> None:
+    assert check(events_of([create("a")], [listed(["a"])])).verdict == "valid"
+    assert check(events_of([create("a")], [listed(["a", "a"])])).verdict == "violation"
+    assert check(events_of([create("a"), create("a")], [listed(["a"])])).verdict == "unknown"
