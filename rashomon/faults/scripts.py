@@ -95,7 +95,8 @@ class ScriptFault(Fault):
     """Runs your own shell script as a fault, for example to force a failover, a compaction or a change of settings.
 
     The scripts run once for each target, in its directory and network, with the user and the variables of the system
-    description's `run` script. A target may exit during the fault, and is then restarted after `heal`.
+    description's `run` script. With `compose`, they run in the target's container. A target may exit during the fault,
+    and is then restarted after `heal`.
 
     The fault is verified by `verify`, whose output becomes the evidence. After `heal`, `verify` must exit with 1. If
     `inject` or `heal` fails or times out, the run fails without a verdict on the system.
@@ -115,8 +116,8 @@ class ScriptFault(Fault):
     def unsupported_reason(self, run: RunContext) -> str | None:
         if not run.runs_scripts:
             return (
-                f"script: scripts cannot run on the replicas of {run.system}: they need a system description that starts "
-                "local processes with `run`. For other systems, write a subclass of `Fault` in Python"
+                f"script: scripts cannot run on the replicas of {run.system}: they need a system description with `run` "
+                "or `compose`. For other systems, write a subclass of `Fault` in Python"
             )
         if not self.options.inject.strip():
             return "script: `inject` is missing: add the shell script that causes the fault"

@@ -12,6 +12,7 @@ from inline_snapshot import snapshot
 from rashomon.faults.cluster import ClusterError
 from rashomon.harness.clusters.hosts.docker.compose_project import separate_project
 from rashomon.harness.sources import files_of_system
+from rashomon.harness.systems.compose_file import ComposeFile
 from tests.support.snapshots import message_matches
 
 FILE = """
@@ -31,16 +32,40 @@ services:
     image: web
     ports: [{published: 80, target: 80}]
     volumes: [{type: bind, source: DIRECTORY/state, target: /seen}, {type: volume, source: data, target: /data}]
-volumes: {data: {name: precious}}
+volumes: {data: {name: precious, driver: local, driver_opts: {o: bind, type: none, device: /srv}}}
 networks: {inner: {external: true, name: production, driver: bridge}}
 """
 
 
-def project(directory: Path, **replicas: str) -> tuple[dict[str, Any], list[Any]]:
-    config = yaml.safe_load(FILE.replace("DIRECTORY", str(directory)))
-    return separate_project(
-        config, directory / "docker-compose.yml", replicas, lambda replica: {"entrypoint": ["hold", replica]}
+def separate(config: dict[str, Any], directory: Path, replica: str) -> tuple[dict[str, Any], list[Any]]:
+    file = ComposeFile(directory / "docker-compose.yml", config, [replica], {})
+    file.check_replicas()
+    instances = list(file.instances(file.replica_count).values())
+    return separate_project(file, instances, lambda name: {"entrypoint": ["hold", name]})
+
+
+def project(directory: Path, n1: str) -> tuple[dict[str, Any], list[Any]]:
+    return separate(yaml.safe_load(FILE.replace("DIRECTORY", str(directory))), directory, n1)
+
+
+def test_each_instance_of_a_service_becomes_a_service(tmp_path: Path) -> None:
+    api = {"build": ".", "deploy": {"replicas": 2, "resources": {}}, "depends_on": ["db"], "profiles": ["app"]}
+    backup = {"image": "backup", "volumes_from": ["api:ro"], "logging": {"driver": "none"}}
+    services = {"api": api, "db": {"image": "db"}, "backup": backup, "debug": {"image": "debug", "profiles": ["debug"]}}
+    made = separate({"name": "shop", "services": services}, tmp_path, "api")[0]["services"]
+    assert {name for name in made if not name.endswith("-network")} == {"api-1", "api-2", "db", "backup"}
+    assert made["api-2"] == snapshot(
+        {
+            "deploy": {"resources": {}},
+            "image": "shop-api",
+            "volumes": [],
+            "sysctls": {},
+            "network_mode": "service:api-2-network",
+        }
     )
+    assert made["api-2-network"]["networks"] == {"default": {"aliases": ["api", "api-2", "n2"]}}
+    assert made["backup"]["volumes_from"] == ["api-1:ro"]
+    assert "logging" not in made["backup"]
 
 
 def test_a_replica_has_its_network_in_a_service_of_its_own(tmp_path: Path) -> None:
@@ -54,15 +79,14 @@ def test_a_replica_has_its_network_in_a_service_of_its_own(tmp_path: Path) -> No
     }
     assert services["db1"]["network_mode"] == services["sidecar"]["network_mode"] == "service:db1-network"
     assert services["db1"]["sysctls"] == {"kernel.shmmax": 1}
-    assert services["db1"]["restart"] == "always"
-    assert not {"networks", "hostname", "container_name", "ports"} & set(services["db1"])
+    assert not {"networks", "hostname", "container_name", "ports", "restart"} & set(services["db1"])
 
 
 @pytest.mark.parametrize(
     "option",
     [
         {"hostname": "one"},
-        {"links": ["cache:store"]},
+        {"external_links": ["cache:store"]},
         {"dns": ["127.0.0.11"]},
         {"extra_hosts": ["nowhere:127.0.0.1"]},
         {"mac_address": "02:42:ac:00:00:01"},
@@ -73,7 +97,7 @@ def test_a_replica_has_its_network_in_a_service_of_its_own(tmp_path: Path) -> No
 def test_network_settings_move_to_the_network_service(option: Any) -> None:
     """The list is `validateNetContainerMode` of Docker; published ports, which belong to it too, are left out."""
     services = {"db": {"image": "db", "ports": ["80:80"], **option}, "cache": {"image": "cache"}}
-    made = separate_project({"services": services}, Path("/f/c.yml"), {"n1": "db"}, lambda replica: {})[0]["services"]
+    made = separate({"services": services}, Path("/f"), "db")[0]["services"]
     assert option.items() <= made["db-network"].items()
     assert not {*option, "ports"} & {*made["db"]}
 
@@ -84,8 +108,8 @@ def test_other_services_reach_a_replica_by_the_names_they_use(tmp_path: Path) ->
         "web": {"image": "web", "links": ["db", "db:store", "cache:fast"]},
         "cache": {"image": "cache", "network_mode": "container:my-db", "pid": "container:my-db", "ipc": "host"},
     }
-    made = separate_project({"services": services}, tmp_path / "c.yml", {"n1": "db"}, lambda replica: {})[0]["services"]
-    assert made["web"]["links"] == ["db-network:db", "db-network:store", "cache:fast"]
+    made = separate({"services": services}, tmp_path, "db")[0]["services"]
+    assert made["web-network"]["links"] == ["db-network:db", "db-network:store", "cache:fast"]
     modes = {"network_mode": "service:db-network", "pid": "service:db", "ipc": "host"}
     assert modes.items() <= made["cache"].items()
 
@@ -99,15 +123,13 @@ def test_running_containers_are_left_alone(tmp_path: Path) -> None:
     assert made["services"]["db1"]["volumes"] == ["data:/data:rw", "copy-0:/state", *directories]
     assert made["services"]["web"]["volumes"][0] == "copy-0:/seen"
     assert seeds == [("db1", "/state", tmp_path / "state"), ("web", "/seen", tmp_path / "state")]
-    assert not seeds[0].belongs_to("db1", seeds)
-    assert seeds[0].belongs_to("db1", seeds[:1])
 
 
 @pytest.mark.parametrize(
     ("service", "sentence"),
     [
         ("db2", snapshot("has no service db2: it has db1, sidecar, web")),
-        ("sidecar", snapshot("so faults cannot affect the network of n1")),
+        ("sidecar", snapshot("so faults cannot affect its network")),
     ],
 )
 def test_a_service_that_cannot_be_a_replica_is_rejected(tmp_path: Path, service: str, sentence: str) -> None:

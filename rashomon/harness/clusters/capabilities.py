@@ -73,4 +73,5 @@ def run_context(
         why_no_clock_shifts=why_no_clock_shifts,
         why_no_disk_errors=why_no_disk_errors,
         erases_own_data=system.begin_run_erases,
+        services=system.services(len(replicas)),
     )

@@ -106,3 +106,7 @@ def _remove_unreadable() -> list[str]:
             path.unlink(missing_ok=True)
             sentences.append(f"removed the unreadable cluster record {path} ({error}): check for leftover processes")
     return sentences
+
+
+if __name__ == "__main__":
+    clean_up()

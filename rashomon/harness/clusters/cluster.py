@@ -28,8 +28,8 @@ from __future__ import annotations
 import logging
 import shutil
 import time
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from signal import Signals
 from types import TracebackType
@@ -55,14 +55,15 @@ from rashomon.faults.parallel import in_parallel
 from rashomon.faults.program_clocks import ProgramClocks
 from rashomon.faults.real_disks import RealDisks
 from rashomon.faults.restarts import Shutdown
+from rashomon.faults.services import ServiceMap
 from rashomon.faults.targets import reported_members
 from rashomon.harness.clusters import failed_starts, health
 from rashomon.harness.clusters.hosts.host import Host, LogTimes
 from rashomon.harness.clusters.membership import ClusterMembership
 from rashomon.harness.clusters.networks.network import ClusterNetwork
-from rashomon.harness.clusters.records import current_directory, find_detached
 from rashomon.harness.clusters.replicas import ReplicaSet
 from rashomon.harness.clusters.scripts import ClusterScripts
+from rashomon.harness.clusters.supervisor import Supervisor
 from rashomon.harness.files import MIN_FREE_BYTES
 from rashomon.harness.systems.client import Client, Connections
 from rashomon.harness.systems.death import Death
@@ -79,13 +80,23 @@ class RealCluster:
     `__exit__` and `begin_run`.
     """
 
-    def __init__(self, host: Host, network: ClusterNetwork, system: System, replicas: int, kind: str = "local") -> None:
+    def __init__(
+        self,
+        host: Host,
+        network: ClusterNetwork,
+        system: System,
+        replicas: int,
+        kind: str = "local",
+        supervise: Callable[[ReplicaSet], Supervisor] | None = None,
+    ) -> None:
         self.kind = kind
         self.host = host
         self.network = network
         self._replicas = ReplicaSet(host, system, replica_names(replicas))
         self._membership = ClusterMembership(self._replicas, lambda: reported_members(self))
         self.scripts = ClusterScripts(self._replicas)
+        self.supervisor = supervise(self._replicas) if supervise else None
+        """Starts and restarts the containers of a Compose project. None for any other cluster."""
         self._is_connected = False
 
     # Life cycle
@@ -119,7 +130,11 @@ class RealCluster:
         places = {replica: self._place(replica) for replica in self.replicas}
         self.scripts.set_up(places[self.replicas[0]])
         self.system.start_clients(self.network.run_clients, self.replicas)
-        self._replicas.start_all(places)
+        if self.supervisor:
+            places |= {name: self._place(name) for name in self.supervisor.names if name not in places}
+            self.supervisor.start(places, self.scripts.interrupt)
+        else:
+            self._replicas.start_all(places)
         self.network.connect()
         self._is_connected = True
         if not self.system.needs_others:
@@ -148,6 +163,8 @@ class RealCluster:
         finally:
             self._is_connected = False
             self._replicas.expect_shutdown()
+            if self.supervisor:
+                self.supervisor.stop()
             try:
                 self.network.close()
                 self.host.close()
@@ -207,21 +224,34 @@ class RealCluster:
 
     def _begin_run(self, run: str, seed: int) -> None:
         self._replicas.forget_changed_options()
+        if self.supervisor is None:
+            self._reset_replicas()
+        elif self._replicas.has_run:
+            self.network.clear()
+            self.supervisor.start_empty()
+        self._replicas.has_run = True
+        deadline = time.monotonic() + self.ready_seconds  # the restarts above have their own timeout
+        health.assemble(self._replicas, deadline)
+        if self.supervisor:
+            if not self.supervisor.wait_until_healthy():
+                return
+            deadline = time.monotonic() + self.ready_seconds
+        places = [self._replicas.places[replica] for replica in self.replicas]
+        self.system.begin_run(places, run, seed, deadline - time.monotonic())
+        health.wait_until_healthy(self._replicas, deadline)
+        self.scripts.wait_until_ready()
+        if self.supervisor:
+            self.supervisor.begin_run()
+        if self.host.real_disks is not None:
+            self.host.real_disks.workload_began_at = time.time()
+
+    def _reset_replicas(self) -> None:
         self._repair()
         self._replicas.forget_deaths()  # they belong to an earlier run
         self._membership.reset()
         if self._replicas.has_run and not self.system.begin_run_erases:
             self.system.found_again()
             in_parallel(self._replicas.start_empty, self.replicas)
-        self._replicas.has_run = True
-        deadline = time.monotonic() + self.ready_seconds  # the restarts above have their own timeout
-        health.assemble(self._replicas, deadline)
-        places = [self._replicas.places[replica] for replica in self.replicas]
-        self.system.begin_run(places, run, seed, deadline - time.monotonic())
-        health.wait_until_healthy(self._replicas, deadline)
-        self.scripts.wait_until_ready()
-        if self.host.real_disks is not None:
-            self.host.real_disks.workload_began_at = time.time()
 
     def add_replica(self) -> str:
         """Start an additional replica during a run, with links to and from all other replicas. Returns its name.
@@ -249,6 +279,10 @@ class RealCluster:
     @property
     def replicas(self) -> tuple[str, ...]:
         return self._replicas.names
+
+    @property
+    def services(self) -> ServiceMap:
+        return self.host.services
 
     @property
     def serving_replicas(self) -> tuple[str, ...]:
@@ -449,20 +483,11 @@ class RealCluster:
         except NetworkError as error:
             raise ClusterError(f"the network faults could not be removed: {error}") from error
 
-    @contextmanager
-    def _explaining_failure(self) -> Iterator[None]:
-        """If the enclosed startup step fails, save the logs and extend the error with a log excerpt and the command
-        that shows the rest.
-        """
-        try:
-            yield
-        except BaseException as error:
-            start = failed_starts.keep(self.system.title_for_people, self.host.save_logs_of_start)
-            if start is None or not isinstance(error, ClusterError):
-                raise
-            up = find_detached("local")  # without `--last`, `rashomon logs` would print this cluster's logs
-            option = "--last " if up and up.folder == current_directory() else ""
-            raise ClusterError(f"{error}{failed_starts.explain(start, error, option)}") from error
+    def _explaining_failure(self) -> AbstractContextManager[None]:
+        def services() -> list[str]:
+            return self.supervisor.names if self.supervisor else []
+
+        return failed_starts.explaining(self.system.title_for_people, self.host.save_logs_of_start, services)
 
 
 def replica_names(replicas: int) -> tuple[str, ...]:

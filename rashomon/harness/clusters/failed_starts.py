@@ -11,13 +11,13 @@ import os
 import re
 import shutil
 import time
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from rashomon.faults.cluster import ClusterError
-from rashomon.harness.clusters.records import current_directory, state_directory
+from rashomon.harness.clusters.records import current_directory, find_detached, state_directory
 from rashomon.harness.systems.death import first_error_of
 from rashomon.harness.systems.redact import redact
 
@@ -45,11 +45,16 @@ class FailedStart(NamedTuple):
     stored in a separate entry.
     """
 
+    services: Sequence[str] = ()
+    """The names of the containers that are not replicas."""
+
     def logs(self) -> dict[str, str]:
-        return read_logs(self.path)
+        return read_logs(self.path, self.services)
 
 
-def keep(title: str, save_logs: Callable[[Path], Any] | None = None) -> FailedStart | None:
+def keep(
+    title: str, save_logs: Callable[[Path], Any] | None = None, services: Sequence[str] = ()
+) -> FailedStart | None:
     """Save the logs of a start that failed in the current directory. Without `save_logs`, only record that
     `rashomon up` failed.
 
@@ -67,14 +72,14 @@ def keep(title: str, save_logs: Callable[[Path], Any] | None = None) -> FailedSt
                 return None
             for log in logs:
                 _shorten(log)
-        facts = {"folder": directory, "title": title, "by_hand": by_hand}
+        facts = {"folder": directory, "title": title, "by_hand": by_hand, "services": list(services)}
         (path / _FACTS).write_text(json.dumps(facts), "utf-8")
     except (ClusterError, OSError):
         return None  # do not hide the error of the start itself
     _remove([start for start in failed_starts() if start.folder == directory and start.by_hand == by_hand], own=False)
     for old in sorted(_root().iterdir())[:-_MAX_STARTS]:
         shutil.rmtree(old, ignore_errors=True)
-    return FailedStart(path, directory, title, by_hand)
+    return FailedStart(path, directory, title, by_hand, services)
 
 
 def failed_starts() -> list[FailedStart]:
@@ -112,6 +117,22 @@ def _remove(starts: Sequence[FailedStart], own: bool) -> list[FailedStart]:
     return removed
 
 
+@contextmanager
+def explaining(title: str, save_logs: Callable[[Path], Any], services: Callable[[], Sequence[str]]) -> Iterator[None]:
+    """If the enclosed startup step fails, `keep` the logs, and extend the error with a log excerpt and the command that
+    shows the rest.
+    """
+    try:
+        yield
+    except BaseException as error:
+        start = keep(title, save_logs, services())
+        if start is None or not isinstance(error, ClusterError):
+            raise
+        up = find_detached("local")  # without `--last`, `rashomon logs` would print this cluster's logs
+        option = "--last " if up and up.folder == current_directory() else ""
+        raise ClusterError(f"{error}{explain(start, error, option)}") from error
+
+
 def explain(start: FailedStart, error: ClusterError, option: str = "") -> str:
     """Return text to append to a startup error: the first error line from a log, and the command that shows the whole log."""
     logs = start.logs()
@@ -141,13 +162,13 @@ def append_files(log: Path, directory: Path) -> None:
                     appended.write(f"==> {path.relative_to(directory)} <==\n{text}\n")
 
 
-def read_logs(directory: Path) -> dict[str, str]:
+def read_logs(directory: Path, more: Sequence[str] = ()) -> dict[str, str]:
     """Return the text of the logs in `directory`, by name. The result has the log of every replica. It also has the
-    logs of the `assemble` script and of the client process, if they are not empty.
+    logs named in `more`, and those of the `assemble` script and of the client process, if they are not empty.
     """
     replicas = [path.stem for path in directory.glob("n*.log") if _REPLICA.fullmatch(path.stem)]
     logs = {}
-    for name in [*sorted(replicas, key=lambda name: int(name[1:])), "assemble", "client"]:
+    for name in dict.fromkeys([*sorted(replicas, key=lambda name: int(name[1:])), *more, "assemble", "client"]):
         with suppress(OSError):  # the log does not exist, or is being removed
             log = (directory / f"{name}.log").read_text("utf-8", "replace")
             if log or name in replicas:

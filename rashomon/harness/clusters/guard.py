@@ -1,4 +1,4 @@
-"""A guard process that stops a local cluster if the harness dies. It also removes the cluster's in-memory data.
+"""A guard process that stops a local cluster if the harness dies. It also removes its containers and in-memory data.
 
     python -m rashomon.harness.clusters.guard RECORD
 
@@ -67,6 +67,8 @@ def main() -> None:
         time.sleep(_START_SECONDS)
     # Free the memory now, since the next command may not run for a long time.
     shutil.rmtree(record.memory, ignore_errors=True)
+    if "compose_project" in record.facts:  # containers keep running until they are removed
+        os.execv(sys.executable, [sys.executable, "-m", "rashomon.harness.clusters.cleanup"])
 
 
 if __name__ == "__main__":

@@ -16,6 +16,7 @@ fallback.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from rashomon.faults.cluster import ClusterError
 from rashomon.faults.cluster_kinds import CLUSTER_KINDS
@@ -28,6 +29,8 @@ from rashomon.harness.clusters.networks import wire_process
 from rashomon.harness.clusters.networks.direct import DirectAccess
 from rashomon.harness.clusters.networks.namespaces import Namespaces, NamespacesToRunning
 from rashomon.harness.clusters.networks.proxies import Proxies, ProxiesToRunning
+from rashomon.harness.clusters.supervisor import Supervisor
+from rashomon.harness.systems.compose_system import ComposeSystem
 from rashomon.harness.systems.external import ExternalSystem
 from rashomon.harness.systems.system import System
 
@@ -75,12 +78,12 @@ def services(replicas: int, system: System, detached: bool = False) -> RealClust
     from rashomon.harness.clusters.hosts.compose_services import Services
     from rashomon.harness.clusters.networks.between_containers import NamespacesOfServices
 
-    assert isinstance(system, ExternalSystem)
-    if replicas > len(listed := system.description.replicas):
-        raise ClusterError(f"{system.path} has {len(listed)} replicas, not {replicas}")
+    assert isinstance(system, ComposeSystem)
     children = Children(system, replicas, detached)
-    host = Services(dict(zip(replica_names(replicas), listed, strict=False)), children, system)
-    return RealCluster(host, NamespacesOfServices(host, children), system, replicas)
+    host = Services(replicas, children, system)
+    network = NamespacesOfServices(replica_names(replicas), host, children)
+    supervise = partial(Supervisor, host=host, used_links=network.used_links)
+    return RealCluster(host, network, system, replicas, supervise=supervise)
 
 
 def running_replicas(replicas: int, system: System, detached: bool = False) -> RealCluster:

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import Any
+from typing import Any, Protocol
 
 from rashomon.faults.cluster import ClockReading, ClusterError, DiskState, ReplicaState, WipeResult
 from rashomon.faults.restarts import Shutdown
@@ -24,20 +24,35 @@ _RESTART_SECONDS = 5.0
 """How long to wait for a restarted replica to become ready if it may need other replicas to respond
 (`System.needs_others`). The wait is short because those replicas could be down or partitioned.
 """
+_SERVICE_RESTART_SECONDS = 15.0
+"""How long to wait for the health check of a restarted Compose service that is not a replica."""
 _UNTESTED_OPTIONS = (
     "no replica has responded with the options of the upgrade, so check that the new version is installed and supports "
     "this upgrade"
 )
 
 
+class RestartPolicy(Protocol):
+    """Restarts containers that have exited. See `supervisor.py`."""
+
+    def review(self, death: Death) -> Death | None:
+        """Schedule a restart if there should be one. Returns what to report, or None to report nothing."""
+
+    def will_restart(self, name: str) -> bool: ...
+
+
 class ReplicaSet:
-    """Tracks the life cycle of each replica on its host. Thread-safe."""
+    """Tracks the life cycle of each replica on its host, and of the other containers of a Compose project. Thread-safe."""
 
     def __init__(self, host: Host, system: System, names: tuple[str, ...]) -> None:
         self.host = host
         self.system = system
         self.names = names
         self.places: dict[str, Place] = {}
+        """The place of each replica, and of each other container."""
+        self.policy: RestartPolicy | None = None
+        self.finished: set[str] = set()
+        """The containers that are not replicas and have done their job. They are never restarted."""
         self.has_run = False
         """Whether a run has begun. Until then, a restart counts as the replica's first start."""
         self._down_on_purpose: set[str] = set()
@@ -82,6 +97,18 @@ class ReplicaSet:
         for replica in self.names:
             self.host.start(self.places[replica], self.system)
 
+    def prepare_start(self, places: Mapping[str, Place]) -> None:
+        """Register containers that are down, so that the caller can `start_first` them in its own order."""
+        self._locks = {name: threading.RLock() for name in places}
+        self._down_on_purpose, self._dead, self.finished = set(places), set(), set()
+        self._options_at_start.clear()
+        self.places = dict(places)
+
+    def start_first(self, name: str) -> None:
+        with self._locks[name]:
+            self.host.start(self.places[name], self.system)
+            self._down_on_purpose.discard(name)
+
     def add(self, replica: str, place_of: Callable[[str], Place]) -> None:
         """Start one more replica. `place_of` recomputes the `Place` of every replica, because each `Place` lists the
         replica's peers.
@@ -100,9 +127,16 @@ class ReplicaSet:
         return self.host.state(replica)
 
     def status(self, replica: str) -> dict[str, Any] | None:
+        status: dict[str, Any] | None
         options = self._options_at_start.get(replica, {})
         if self.host.is_preparing(replica):  # the client of an embedded database would respond anyway
             status = None
+        elif replica not in self.names:
+            status = (
+                {AUXILIARY: True} if self.state(replica) == "up" and self.host.passes_health_check(replica) else None
+            )
+            if status is not None and options not in self._working_options:
+                self._working_options.append(options)
         elif self.system.serves_clients(replica):
             status = self.system.status(self.places[replica])
             if status is not None and options not in self._working_options:
@@ -159,22 +193,40 @@ class ReplicaSet:
             if self.state(replica) != "down":
                 return
             self._notice_death(replica)
-            if self.is_left_out(replica):
+            if self.is_left_out(replica) or replica in self.finished:
                 return
-            place = self.places[replica]
-            place = self.places[replica] = replace(place, start=place.start + 1 if self.has_run else 1)
-            options = self._options_at_start[replica] = self._changed_options.get(replica, {})
-            self.host.start(place, self.system.with_options(options) if options else self.system)
-            self._down_on_purpose.discard(replica)
-            self._dead.discard(replica)
+            self._start_again(replica)
             try:
                 self.wait_until_ready(replica)
             except ClusterError:
                 self._notice_death(replica, is_starting=True)
-                if not self.is_left_out(replica):
+                if not self.is_left_out(replica) and not (self.policy and self.policy.will_restart(replica)):
                     raise
             else:
                 self._failing_to_start.discard(replica)
+
+    def restart_after_exit(self, name: str) -> bool:
+        """Start a container that has exited by itself, unless a fault keeps it down. Returns False if it is busy."""
+        if not self._locks[name].acquire(blocking=False):
+            return False
+        try:
+            if name in self._dead - self._down_on_purpose - self._may_exit and not self.is_left_out(name):
+                self._start_again(name)
+        finally:
+            self._locks[name].release()
+        return True
+
+    def _start_again(self, replica: str) -> None:
+        place = self.places[replica]
+        place = self.places[replica] = replace(place, start=place.start + 1 if self.has_run else 1)
+        options = self._options_at_start[replica] = self._changed_options.get(replica, {})
+        self.host.start(place, self.system.with_options(options) if options else self.system)
+        self._down_on_purpose.discard(replica)
+        self._dead.discard(replica)
+
+    def is_disturbed(self, name: str) -> bool:
+        """Return whether a fault is stopping a container, keeps it down, or allows it to exit."""
+        return name not in self.finished and (name in self._down_on_purpose or name in self._may_exit)
 
     def is_left_out(self, replica: str) -> bool:
         return self.host.real_disks is not None and self.host.real_disks.is_left_out(replica)
@@ -275,6 +327,9 @@ class ReplicaSet:
         def is_prepared() -> bool:
             return not self.host.is_preparing(replica)
 
+        if replica not in self.names:
+            wait(lambda: self.status(replica) is not None, _SERVICE_RESTART_SECONDS)
+            return
         seconds = _RESTART_SECONDS if self.system.needs_others else self.ready_seconds
         if not wait(lambda: self.system.is_ready(self.places[replica]), seconds):
             if not self.system.needs_others:
@@ -297,17 +352,20 @@ class ReplicaSet:
         """Return a `Death` for each unexpected exit of a replica since the last call. Replicas stopped by `kill` are
         not included.
         """
-        for replica in self.names:
-            # Skip a replica that is being killed or restarted. `kill` and `restart` check it themselves.
-            if self._locks[replica].acquire(blocking=False):
-                try:
-                    self._notice_death(replica)
-                finally:
-                    self._locks[replica].release()
+        for replica in list(self._locks):
+            self.notice_exit(replica)
         deaths = []
         while self._unreported_deaths:  # other threads may append concurrently
             deaths.append(self._unreported_deaths.pop(0))
         return deaths
+
+    def notice_exit(self, replica: str) -> None:
+        """Record an unexpected exit, unless the replica is being killed or restarted. Those steps check it themselves."""
+        if self._locks[replica].acquire(blocking=False):
+            try:
+                self._notice_death(replica)
+            finally:
+                self._locks[replica].release()
 
     def forget_deaths(self) -> None:
         self._unreported_deaths.clear()
@@ -315,7 +373,7 @@ class ReplicaSet:
 
     def expect_shutdown(self) -> None:
         """Stop treating exits of replicas as unexpected, because the cluster is being shut down."""
-        self._down_on_purpose.update(self.names)
+        self._down_on_purpose.update(self._locks)
 
     @contextmanager
     def changing_membership(self, replica: str) -> Iterator[None]:
@@ -336,6 +394,8 @@ class ReplicaSet:
                 death = death._replace(by_fault=True, circumstance="during a fault")
             if self.host.real_disks is not None:
                 death = self.host.real_disks.after_exit(death)
+            if (death := self.policy.review(death) if self.policy else death) is None:
+                return
             if is_starting and not (death.doubt or death.by_fault):
                 if replica in self._failing_to_start:
                     return

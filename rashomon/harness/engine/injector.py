@@ -16,6 +16,7 @@ from rashomon.faults.context import STOPPED_STATES, FaultContext
 from rashomon.faults.fault import Evidence, Fault, Injection
 from rashomon.faults.lock_holders import LockHolders
 from rashomon.faults.schedule import PlannedInjection
+from rashomon.harness.clusters.supervisor import Supervisor
 from rashomon.harness.engine.runtime import History
 from rashomon.harness.fault_catalog import recorded_fault_traits
 from rashomon.harness.history.events import NEMESIS
@@ -91,6 +92,7 @@ class Injector:
         self._faults = FaultContext.for_cluster(
             cluster, lock_holders, STOPPED_STATES if avoids_stopped_replicas else ()
         )
+        self._supervisor: Supervisor | None = getattr(cluster, "supervisor", None)
         self._healed: set[int] = set()
         """The numbers of the injections whose healing is in the history, whether it succeeded or not."""
 
@@ -111,6 +113,8 @@ class Injector:
         if cause is not None:
             trigger["after_ms"] = math.ceil((self._history.now() - cause.before_ns) / 1e6)
         injected = self._history.now()
+        if self._supervisor:
+            self._supervisor.fault_injected(planned.number, injection.targets, injection.links)
         self._listener.injected(planned, injection)
         problem = yield from self._run_steps(fault.finish_injecting(self._faults, injection), Wait)
         # A killed replica is down at once, however long it then takes to discard its unsynced writes.
@@ -151,6 +155,8 @@ class Injector:
         except Exception as error:
             return self._fail("heal", planned, error)
         finally:
+            if self._supervisor:
+                self._supervisor.fault_healed(planned.number)
             self._listener.released(planned)
         hit = self._packets_hit()
         extra_fields: dict[str, Any] = {}

@@ -271,7 +271,7 @@ class LiveCluster:
     def _wait_for_role(self, target: str) -> None:
         """Raise `NoLeader` if `target` is a role that no replica has. A campaign would choose a random replica instead."""
         cluster = self._cluster
-        if not names_role(target, self.replicas, map(cluster.part, self.replicas)):
+        if not names_role(target, self.replicas, map(cluster.part, self.replicas), self._context.services):
             return
         if not wait_until(lambda: bool(candidates_of(target, cluster, self.replicas)), ROLE_SECONDS, _POLL_SECONDS):
             raise NoLeader(

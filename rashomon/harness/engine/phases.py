@@ -22,6 +22,7 @@ from functools import partial
 from typing import ClassVar, Protocol
 
 from rashomon.faults.fault import RunContext
+from rashomon.faults.services import services_of
 from rashomon.harness.checkers.run.conditions import CAUGHT_UP, DATA_SEEN_AGAIN, WORKS_AGAIN, condition_event
 from rashomon.harness.checkers.run.liveness import PROGRESS, SILENT, STALLED, observation
 from rashomon.harness.engine.clients import Clients
@@ -153,6 +154,7 @@ class Phases:
             roles=cluster.roles,
             capabilities=spec.cluster_kind,
             has_lock_holders=self.clients.lock_holders is not None,
+            services=services_of(cluster),
         )
         self.nemesis = Nemesis(
             spec.nemesis,
@@ -328,7 +330,8 @@ class Phases:
 
     def _doubt_about_stall(self, half_time: int, pings: LinkPings) -> str | None:
         """Return a reason why a stall may not be the fault of the system under test, or None if there is no such reason."""
-        clients, replicas = self._spec.clients, self._cluster.replicas
+        clients, supervisor = self._spec.clients, getattr(self._cluster, "supervisor", None)
+        replicas = supervisor.unfinished if supervisor else self._cluster.replicas
         if self._unhealed:
             return f"not everything was healed: {self._unhealed[0]}"
         if down := [replica for replica in replicas if self._cluster.state(replica) != "up"]:

@@ -11,6 +11,7 @@ from contextlib import suppress
 from functools import partial
 
 from rashomon.faults.cluster import ClusterError, NetworkError
+from rashomon.faults.services import targets_of
 from rashomon.harness.campaign.checks import checker_names
 from rashomon.harness.campaign.defaults import functions_of
 from rashomon.harness.checkers.run.client_observations import requests_sent, shared_state
@@ -220,7 +221,7 @@ class RealRun:
             self._record.tainted = cluster.network.tainted
             logs.mkdir(exist_ok=True)
             written = cluster.save_logs(logs)
-            if times := {replica: written[replica] for replica in cluster.replicas if replica in written}:
+            if times := {replica: written[replica] for replica in targets_of(cluster) if replica in written}:
                 append_samples(self.directory / "log-times.jsonl", log_samples(times, history))
         except (OSError, ClusterError) as error:
             self._record.note(f"the replicas' logs could not be saved: {error}")

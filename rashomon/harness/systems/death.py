@@ -76,11 +76,13 @@ class Death(NamedTuple):
     """Whether an injected fault, such as a full disk, caused the exit."""
     circumstance: str = "unexpectedly"
     """A phrase that follows `exited`, such as `during a disk fault`."""
+    service: str = ""
+    """The Compose service of which the replica is an instance, if its name does not show that."""
 
     @property
     def sentence(self) -> str:
         event = f"exited {self.circumstance}" if self.doubt or self.by_fault else "crashed"
-        return f"{self.replica} {event}: {self.reason}"
+        return f"{self.replica}{f' ({self.service})' * bool(self.service)} {event}: {self.reason}"
 
 
 def describe_death(replica: str, exit_code: int | None, log: str, harmless: Mapping[int, str], lines: int = 1) -> Death:

@@ -14,6 +14,7 @@ from pydantic import (
 
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.client_class import ClientClass, read_class
+from rashomon.harness.systems.compose_system import ComposeSystem
 from rashomon.harness.systems.description import (
     Description,
     program_without_here,
@@ -83,8 +84,8 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
     members["replicas"] = len(description.replicas or description.addresses) or None
     members["changes_members"] = bool(description.run) and {"members", "join", "leave"} <= (methods or frozenset())
     members["has_program_clocks"] = members["records_syncs"] = members["can_be_watched"] = description.starts_replicas
-    members["runs_scripts"], members["cluster_scripts"] = description.starts_replicas, description.cluster_scripts
     members["assertions"] = description.assertions
+    members["runs_scripts"], members["cluster_scripts"] = not description.addresses, description.cluster_scripts
     members["survived_faults"] = parse_survived_faults(description.survives)
     members["is_embedded"] = description.is_embedded
     members["needs_docker"] = bool(description.compose)
@@ -94,4 +95,9 @@ def _read(path: Path, modified_ns: int) -> type[ExternalSystem]:
         members["membership_requirements"] = "a description without `kinds`"
     if description.addresses:
         members |= {"is_attached": True, "begin_run_erases": True}
-    return type(path.stem, (ExternalSystem,), {**members, "leader_role": description.leader_role})
+    members["leader_role"] = description.leader_role
+    if not description.compose:
+        return type(path.stem, (ExternalSystem,), members)
+    system: type[ComposeSystem] = type(path.stem, (ComposeSystem,), members)
+    system.replicas = system().preview().replica_count
+    return system

@@ -27,6 +27,7 @@ from typing import Any, ClassVar, Literal, Self
 from pydantic import BaseModel, ConfigDict
 
 from rashomon.faults.cluster import ClockReading, ClusterError, Ping, WipeResult
+from rashomon.faults.services import NO_SERVICES, ServiceMap
 from rashomon.faults.traits import FaultTraits
 from rashomon.harness.spec.run import MAX_REPLICAS, RunSpec
 from rashomon.harness.systems.assertion import Assertion
@@ -278,6 +279,10 @@ class System(ABC):
         changed = copy.copy(self)
         changed.options = self.Options.model_validate({**self.options.model_dump(), **changes})
         return changed
+
+    def services(self, replicas: int) -> ServiceMap:
+        """Return the services that faults can target in a cluster with this many replicas. Only a Compose project has any."""
+        return NO_SERVICES
 
     def serves_clients(self, replica: str) -> bool:
         """Return whether the replica accepts operations and status requests."""

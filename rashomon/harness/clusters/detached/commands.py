@@ -19,6 +19,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from rashomon.faults.cluster import ClusterError
+from rashomon.faults.services import SERVICE_PREFIX
 from rashomon.harness.clusters import failed_starts
 from rashomon.harness.clusters.detached import status as detached_status
 from rashomon.harness.clusters.detached.kinds import (
@@ -219,10 +220,10 @@ def run_inside(replica: str, command: Sequence[str], say: Say = _say_nothing, on
     if record is None or "namespaces" not in record.facts:
         here = f", only {describe_origin(record)}" if record else ""
         raise ClusterError(f"no external system is up{here}: start one with `rashomon up my.yaml`")
-    _check_replica(record, replica)
+    replica = _names_of(record, replica)[0]
     _announce_cluster(DETACHED_KINDS[record.kind], record, say, only_of_others)
     if "compose_project" in record.facts:
-        from rashomon.harness.clusters.hosts.compose_services import run_in_container
+        from rashomon.harness.clusters.hosts.docker.detached_project import run_in_container
 
         return run_in_container(record, replica, command)
     run = {"command": list(command)}
@@ -245,13 +246,21 @@ def run_inside(replica: str, command: Sequence[str], say: Say = _say_nothing, on
     return subprocess.run(inside, env=environment, check=False).returncode
 
 
-def _check_replica(record: ClusterRecord, replica: str) -> None:
+def _names_of(record: ClusterRecord, replica: str) -> list[str]:
+    """Return the replicas or containers that a name refers to. A Compose service can have several instances."""
+    if services := record.facts.get("service_names"):
+        service = replica.removeprefix(SERVICE_PREFIX)
+        if names := [replica] if replica in services else [name for name in services if services[name] == service]:
+            return names
+        known = ", ".join(dict.fromkeys([*services.values(), *services]))
+        raise ClusterError(f"there is no service or replica {replica}: use one of {known}")
     if replica not in record.facts["replicas"]:
         raise ClusterError(f"there is no replica {replica}: the replicas are {', '.join(record.facts['replicas'])}")
     if "addresses" in record.facts:
         raise ClusterError(
             f"{replica} was not started by Rashomon, which knows only its address: log in to its machine"
         )
+    return [replica]
 
 
 # Logs
@@ -275,8 +284,10 @@ def read_logs(replica: str | None = None, last: bool = False, say: Say = _say_no
         else:
             say(f"{describe_origin(source)}: it is still starting, or a run is still using it")
         logs = _logs_of_cluster(source)
-        if replica is not None and "replicas" in source.facts and replica not in logs:
-            _check_replica(source, replica)
+        if replica is not None and {"replicas", "service_names"} & source.facts.keys() and replica not in logs:
+            found = {name: logs[name] for name in _names_of(source, replica) if name in logs}
+            if found:
+                return found
     if replica is None:
         return logs
     if replica not in logs:
@@ -306,7 +317,7 @@ def _logs_of_cluster(record: ClusterRecord) -> dict[str, str]:
     """Return the current logs of a running cluster, by name, with secrets redacted."""
     logs = failed_starts.read_logs(record.data)
     if "compose_project" in record.facts:
-        from rashomon.harness.clusters.hosts.compose_services import logs_of_containers
+        from rashomon.harness.clusters.hosts.docker.detached_project import logs_of_containers
 
         logs = {**logs_of_containers(record), **logs}
     processes = [process.pid for process in (record.owner, *record.children.values()) if process and is_alive(process)]

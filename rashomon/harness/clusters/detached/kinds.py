@@ -233,7 +233,7 @@ def describe_origin(record: ClusterRecord | FailedStart) -> str:
 
 def replica_state(record: ClusterRecord, replica: str) -> ReplicaState:
     if "compose_project" in record.facts:
-        from rashomon.harness.clusters.hosts.compose_services import state_of_container
+        from rashomon.harness.clusters.hosts.docker.detached_project import state_of_container
 
         return state_of_container(record, replica)
     process = record.children[replica]

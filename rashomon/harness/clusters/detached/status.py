@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 from rashomon.faults.cluster import ClusterError
@@ -35,6 +35,8 @@ def describe_external(record: ClusterRecord) -> list[str]:
     if addresses := record.facts.get("addresses"):
         lines = [f"{replica:<4}{address}  {describe_role(replica)}" for replica, address in addresses.items()]
         return [*lines, *_describe_faults(state, {}), *_describe_proxy(record.facts.get("proxy_server"))]
+    if services := record.facts.get("service_names"):
+        return _describe_project(record, services, state, describe_role)
     states = {replica: replica_state(record, replica) for replica in record.facts["replicas"]}
     return [
         *(f"{name:<4}{now:<7}{describe_role(name) if now == 'up' else ''}".rstrip() for name, now in states.items()),
@@ -42,6 +44,32 @@ def describe_external(record: ClusterRecord) -> list[str]:
         "",
         "rashomon exec n1 COMMAND   runs a command in a replica's environment",
         "rashomon logs n1           prints its output",
+    ]
+
+
+def _describe_project(
+    record: ClusterRecord, services: Mapping[str, str], faults: FaultState, describe_role: Callable[[str], str]
+) -> list[str]:
+    """Return the lines for a Compose project. `services` maps the name of each container to its service."""
+    from rashomon.harness.clusters.hosts.docker.detached_project import find_containers  # needs the Docker SDK
+
+    containers, width, lines = find_containers(record), max(map(len, services)) + 2, []
+    states = {name: containers[name].state if name in containers else "down" for name in services}
+    for name, service in services.items():
+        container, details = containers.get(name), []
+        if name in record.facts["replicas"]:
+            details = [describe_role(name) if states[name] == "up" else "", f"({service})"]
+        elif container and container.state == "down":
+            details = [f"exit code {container.exit_code}" if container.exit_code else "finished"]
+        elif container and container.state == "up" and container.health != "none":
+            details = [container.health]
+        lines.append(f"{name:<{width}}{states[name]:<7}{' '.join(filter(None, details))}".rstrip())
+    return [
+        *lines,
+        *_describe_faults(faults, states),
+        "",
+        "rashomon exec NAME COMMAND   runs a command in a container",
+        "rashomon logs NAME           prints its output",
     ]
 
 

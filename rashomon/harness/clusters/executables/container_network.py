@@ -1,14 +1,14 @@
-"""The packet forwarder for replicas in containers. It extends `wire.py` with devices inside the containers' networks.
+"""The packet forwarder for the containers of a Compose project. It extends `wire.py` with devices in their networks.
 
     Docker's network -- [eth0] n1 [rashomon0] ---+
     Docker's network -- [eth0] n2 [rashomon0] ---+--- this process
                                client [eth0] ----+
 
-A container keeps its host names and addresses. Only its routes to the other replicas and to the clients use the new
+A container keeps its host names and addresses. Only its routes to the other containers and to the clients use the new
 device.
 
-Each replica consists of two containers that share one network namespace. The holder container runs `hold`, and keeps
-the network alive while the user's container is killed and restarted. The devices therefore exist before the replica's
+Each container shares its network namespace with a holder container. The holder runs `hold`, and keeps
+the network alive while the user's container is killed and restarted. The devices therefore exist before the user's
 program starts, and outlive it. `hold` creates devices and sockets inside the network and passes their descriptors to
 the forwarder, which needs no privileges.
 
@@ -27,6 +27,8 @@ import socket
 import struct
 import sys
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -35,6 +37,8 @@ from rashomon.harness.clusters.executables.wire import ECHO_PORT, PacketForwarde
 
 _SIOCADDRT, _RTF_UP, _RTF_HOST = 0x890B, 0x1, 0x4
 _START_SECONDS = 30.0
+USED_LINKS = "used links"
+"""The file in which the forwarder lists each link on which a program has opened a TCP connection."""
 
 
 class ContainerNetwork(PacketForwarder):
@@ -52,6 +56,8 @@ class ContainerNetwork(PacketForwarder):
         super().__init__(addresses)
         self.containers = containers
         self.holders: dict[str, socket.socket] = {}
+        self.used: set[bytes] = set()
+        Path(USED_LINKS).touch()
 
     def create(self) -> None:
         super().create()
@@ -80,13 +86,35 @@ class ContainerNetwork(PacketForwarder):
             return super().open_socket(member, kind)
         return socket.socket(fileno=self._open_in_container(member, kind=kind))
 
+    def open_connection(self, addresses: bytes, ports: bytes) -> None:
+        super().open_connection(addresses, ports)
+        if addresses not in self.used and int.from_bytes(ports[2:]) != ECHO_PORT and addresses[:4] in self.names:
+            self.used.add(addresses)
+            with Path(USED_LINKS).open("a", encoding="utf-8") as file:
+                file.write(f"{self.names[addresses[:4]]}->{self.names[addresses[4:]]}\n")
+
     def handle_request(self, request: dict[str, Any]) -> None:
+        if measured := request.get("ping") or request.get("probe"):
+            with self._in_shared_network(*measured[:2]):
+                super().handle_request(request)
+            return
         super().handle_request(request)
         if "rules" in request:  # a link's rule applies in every network that the two replicas share
             for source, target in itertools.permutations(self.names, 2):
                 link = self.addresses[self.names[source]], self.addresses[self.names[target]]
                 if link in self.rules:
                     self.rules[source, target] = self.rules[link]
+
+    @contextmanager
+    def _in_shared_network(self, source: str, target: str) -> Iterator[None]:
+        """Within the block, let the address of `target` be one that `source` can reach."""
+        usual = self.addresses[target]
+        reachable = [socket.inet_aton(peer) for peers in self.containers.get(source, {}).values() for peer in peers]
+        self.addresses[target] = next((address for address in reachable if self.names[address] == target), usual)
+        try:
+            yield
+        finally:
+            self.addresses[target] = usual
 
     def _open_in_container(self, name: str, **request: Any) -> int:
         """Make the helper process (`hold`) in the network of the replica `name` open a device or socket, and return the

@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Any
 
 from rashomon.faults.cluster import ClusterError, ReplicaState, WipeResult
 from rashomon.faults.program_clocks import ProgramClocks
+from rashomon.faults.services import NO_SERVICES, ServiceMap
 from rashomon.harness.clusters.hosts.script_process import ScriptProcess
 from rashomon.harness.systems.place import Programs
 from rashomon.harness.systems.system import Place, System
@@ -48,6 +49,9 @@ class Host(ABC):
 
     shutdown_notes: tuple[str, ...] = ()
     """Notes for the run's results about problems while the cluster was shut down. Valid after `close`."""
+
+    services: ServiceMap = NO_SERVICES
+    """The services of a Compose project. Valid after `open`."""
 
     # Life cycle
 
@@ -97,6 +101,10 @@ class Host(ABC):
     def is_preparing(self, replica: str) -> bool:
         """Return whether the replica's script `prepare` has yet to succeed."""
         return False
+
+    def passes_health_check(self, replica: str) -> bool:
+        """Run the health check of a container that is up. Returns True if it has none."""
+        return True
 
     def request_shutdown(self, replica: str, number: signal.Signals) -> bool:
         """Send a signal to the replica's programs, without waiting. Returns False if they have not started yet."""

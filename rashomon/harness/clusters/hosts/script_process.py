@@ -1,4 +1,4 @@
-"""A user's script that runs as a local process of a cluster."""
+"""A user's script that runs in a cluster."""
 
 from __future__ import annotations
 
@@ -17,7 +17,9 @@ class ScriptProcess:
     """One execution of a script. Successive executions append to the same log."""
 
     def __init__(self, spawn: Callable[[], subprocess.Popen[bytes]], log: Path) -> None:
-        """Start the script. `spawn` must run it under `executables/inside.py`, with its output directed to `log`."""
+        """Start the script. `spawn` must direct its output to `log`, and run it under a program that ends all its processes
+        on SIGTERM or at the end of standard input, such as `executables/inside.py`.
+        """
         self._log = log
         self._log_start = log.stat().st_size if log.exists() else 0
         self._process = spawn()
@@ -42,4 +44,6 @@ class ScriptProcess:
     def close(self) -> None:
         """Kill the script and every process that it has started, unless it has ended."""
         self._process.terminate()
+        if self._process.stdin:
+            self._process.stdin.close()
         self._process.wait()

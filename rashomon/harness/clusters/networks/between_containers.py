@@ -10,10 +10,12 @@ containers.
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
-from rashomon.faults.cluster import CLIENT
+from rashomon.faults.cluster import CLIENT, Link
+from rashomon.faults.services import every_link
 from rashomon.harness.clusters.children import Children
+from rashomon.harness.clusters.executables.container_network import USED_LINKS
 from rashomon.harness.clusters.hosts.compose_services import PYTHON, Services
 from rashomon.harness.clusters.networks.namespaces import Namespaces
 from rashomon.harness.systems.system import HARNESS
@@ -27,15 +29,25 @@ not use.
 class NamespacesOfServices(Namespaces):
     """A network between compose services, in which the containers keep their usual host names and addresses."""
 
-    def __init__(self, host: Services, children: Children) -> None:
-        super().__init__([*host.services], children)
+    def __init__(self, replicas: Sequence[str], host: Services, children: Children) -> None:
+        super().__init__(replicas, children)
         self._host = host
 
     def _addresses(self) -> dict[str, str]:
         return {replica: next(iter(networks)) for replica, networks in self._host.networks.items()} | _CLIENTS
 
     def _aliases(self) -> Mapping[str, str]:
-        return {service: replica for replica, service in self._host.services.items()}
+        instances = [instance for instance in self._host.instances.values() if instance.networks]
+        taken = {*self._host.instances, *_CLIENTS}
+        return {instance.service: instance.name for instance in reversed(instances) if instance.service not in taken}
+
+    def _links(self) -> tuple[Link, ...]:
+        return every_link(self.replicas, self._host.services)
+
+    def used_links(self) -> set[Link]:
+        """Return the links on which a program has opened a TCP connection."""
+        names = (self._host.directory / USED_LINKS).read_text("utf-8").split()
+        return {link for link in self._links() if str(link) in names}
 
     def _wire_command(self, addresses: Mapping[str, str]) -> list[str]:
         config = {"folder": str(self._host.directory), "addresses": _CLIENTS, "containers": self._host.networks}

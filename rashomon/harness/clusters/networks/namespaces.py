@@ -71,6 +71,9 @@ class Namespaces(ClusterNetwork):
         """Return the IP address of each network member: the replicas, `client` and `harness`."""
         return {name: _ADDRESS.format(number) for number, name in enumerate((*self.replicas, CLIENT, HARNESS), 1)}
 
+    def _links(self) -> tuple[Link, ...]:
+        return all_links(self.replicas)
+
     def _aliases(self) -> Mapping[str, str]:
         """Return additional host names, each mapped to the network member that it refers to."""
         return {}
@@ -108,7 +111,7 @@ class Namespaces(ClusterNetwork):
             reason = last_line(self._children.end_of_log(NETWORK))
             raise ClusterError(f"cannot create network namespaces for the replicas ({reason}): see `rashomon doctor`")
         self._namespaces = json.loads(first)["namespaces"]
-        self._wire = WireNetwork(process, requests, addresses, all_links(self.replicas))
+        self._wire = WireNetwork(process, requests, addresses, self._links())
 
     def close(self) -> None:
         if self._wire:

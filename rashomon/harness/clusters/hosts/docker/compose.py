@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import os
 import re
-import shutil
 import signal
 import subprocess
 from collections.abc import Mapping, Sequence
-from functools import cache
 from pathlib import Path
 
 import yaml
@@ -17,6 +15,8 @@ from rashomon.faults.cluster import ClusterError
 from rashomon.faults.cluster_kinds import MAX_DOCKER_REPLICAS
 from rashomon.harness.clusters.hosts.docker.context import engine_address
 from rashomon.harness.files import PACKAGE_DIRECTORY
+from rashomon.harness.systems.compose_file import compose_command as compose_command
+from rashomon.harness.systems.compose_file import compose_error
 
 FILE, LARGE_FILE = "docker-compose.yml", "docker-compose.nine.yml"
 _REPLICAS_IN_FILE = 5
@@ -117,15 +117,8 @@ def run_compose(
             os.killpg(process.pid, signal.SIGKILL)
             process.communicate()
     if process.returncode != 0:
-        raise ClusterError(f"docker compose {arguments[0]} failed: {_reason(error_output)}")
+        raise ClusterError(f"docker compose {arguments[0]} failed: {compose_error(error_output)}")
     return output
-
-
-def _reason(output: str) -> str:
-    lines = [line.strip() for line in output.splitlines() if line.strip()]
-    lines = [line for line in lines if not line.startswith("Encountered errors")]  # the last line of docker-compose
-    errors = [line for line in lines if "error" in line.lower() or "denied" in line.lower()] or lines
-    return errors[-1] if errors else "no error message was printed"
 
 
 def _with_advice(reason: str) -> str:
@@ -134,14 +127,3 @@ def _with_advice(reason: str) -> str:
     if "image" in reason.lower() or "pull" in reason.lower() or "lookup" in reason.lower():
         return f"{reason} (if an image is missing, run `make images` in a clone of the Rashomon repository)"
     return reason
-
-
-@cache
-def compose_command() -> tuple[str, ...]:
-    if shutil.which("docker"):
-        probe = subprocess.run(["docker", "compose", "version"], capture_output=True, timeout=30, check=False)
-        if probe.returncode == 0:
-            return ("docker", "compose")
-    if shutil.which("docker-compose"):
-        return ("docker-compose",)
-    raise ClusterError("neither `docker compose` nor `docker-compose` is installed: install Docker Compose")

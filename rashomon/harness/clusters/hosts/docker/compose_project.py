@@ -3,18 +3,19 @@
 The project has its own container names, networks and volumes, and publishes no ports. It therefore does not disturb
 running containers from the same file.
 
-Each replica is split into two services. For example, `etcd1-network` holds the host names and addresses, and keeps them
-while `etcd1` is killed and restarted. See `executables/container_network.py`.
+Each instance of a service becomes two services. For example, `api-1-network` holds the host names and addresses, and
+keeps them while `api-1` is killed and restarted. See `executables/container_network.py`.
 """
 
 from __future__ import annotations
 
+import copy
 import re
-from collections.abc import Callable, Container, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from rashomon.faults.cluster import ClusterError
+from rashomon.harness.systems.compose_file import ComposeFile, Instance, Service
 
 NETWORK_SUFFIX = "-network"
 _NETWORK_KEYS = (
@@ -24,8 +25,8 @@ _NETWORK_KEYS = (
 """The compose keys that move from a replica's service to the helper service that holds its network. Docker rejects or
 ignores these keys in a service that shares another service's network.
 """
-
-Service = dict[str, Any]
+_REMOVED_KEYS = ("ports", "profiles", "scale", "depends_on", "restart", "logging", "container_name")
+"""The keys that would disturb the user's containers or hide logs, and those that `clusters/supervisor.py` applies."""
 
 
 class Seed(NamedTuple):
@@ -35,47 +36,32 @@ class Seed(NamedTuple):
     target: str
     source: Path
 
-    def belongs_to(self, service: str, seeds: Sequence[Seed]) -> bool:
-        """Return whether `service` is the only service that mounts this volume. Only then is the volume removed with
-        the service's container.
-        """
-        return {seed.service for seed in seeds if seed.source == self.source} == {service}
-
 
 def separate_project(
-    config: Mapping[str, Any], file: Path, replicas: Mapping[str, str], holder: Callable[[str], Service]
+    file: ComposeFile, instances: Sequence[Instance], holder: Callable[[str], Service]
 ) -> tuple[dict[str, Any], list[Seed]]:
     """Return the compose configuration of the isolated project, and the volumes that need initial content.
 
-    `config` is the output of `docker compose config` for `file`, and `replicas` maps each replica to its service.
-    `holder` returns the settings of the service that holds a replica's network. Raises `ClusterError` if a replica
-    cannot get such a network.
+    `holder` returns the settings of the service that holds the network of the container with a given name.
     """
-    services: dict[str, Service] = {name: dict(service) for name, service in config["services"].items()}
-    for replica, name in replicas.items():
-        if name not in services:
-            raise ClusterError(f"{file} has no service {name}: it has {', '.join(services)}")
-        if mode := services[name].get("network_mode"):
-            raise ClusterError(
-                f"{name} has `network_mode: {mode}` in {file}, so faults cannot affect the network of {replica}: remove it"
-            )
-    names = {service: replica for replica, service in replicas.items()}
-    containers = {f"container:{service.get('container_name')}": f"service:{name}" for name, service in services.items()}
-    prefix = config.get("name") or re.sub(r"[^a-z0-9_-]", "", file.parent.name.lower())
-    volumes, seeds = _without_shared_settings(config.get("volumes")), list[Seed]()
-    for name, service in list(services.items()):
+    config, directory = file.config, file.path.parent
+    first = {instance.service: instance for instance in reversed(instances)}
+    first |= {f"container:{file.services[name].get('container_name')}": first[name] for name in list(first)}
+    prefix = config.get("name") or re.sub(r"[^a-z0-9_-]", "", directory.name.lower())
+    services, volumes, seeds = dict[str, Service](), _without_shared_settings(config.get("volumes")), list[Seed]()
+    for instance in instances:
+        original = file.services[instance.service]
+        service = services[instance.key] = _as_single_container(original)
         if "build" in service:
-            service.setdefault("image", f"{prefix}-{name}")  # otherwise each run would leave another image behind
-        service.pop("ports", None)
-        for mode in ("network_mode", "ipc", "pid"):
-            if service.get(mode) in containers:  # no container of this project has that name
-                service[mode] = containers[service[mode]]
-        if "links" in service:
-            service["links"] = [_link_to_network(link, names) for link in service["links"]]
-        aliases = [name, service.pop("container_name", name)]
-        if name in names and names[name] not in config["services"]:
-            aliases.append(names[name])
+            service.setdefault(
+                "image", f"{prefix}-{instance.service}"
+            )  # otherwise each run would leave an image behind
+            if instance is not first[instance.service]:
+                del service["build"]
+        _redirect_references(service, first)
         if "network_mode" not in service:
+            own_names = [name for name in (instance.key, instance.name) if name not in file.services]
+            aliases = [instance.service, original.get("container_name", instance.service), *own_names]
             service["networks"] = {
                 network: {
                     **(options or {}),
@@ -83,16 +69,24 @@ def separate_project(
                 }
                 for network, options in (service.get("networks") or {"default": None}).items()
             }
-        elif service["network_mode"].removeprefix("service:") in names:
-            service["network_mode"] += NETWORK_SUFFIX
         service["volumes"] = [
-            _with_copies(volume, name, file.parent, volumes, seeds) for volume in service.get("volumes") or ()
+            _with_copies(volume, instance.key, directory, volumes, seeds) for volume in service.get("volumes") or ()
         ]
-        if name in names:
-            services[name + NETWORK_SUFFIX] = _split_network(service, holder(names[name]))
-            service["network_mode"] = f"service:{name}{NETWORK_SUFFIX}"
+        if instance.networks:
+            services[_holder_of(instance)] = _split_network(service, holder(instance.name))
+            service["network_mode"] = f"service:{_holder_of(instance)}"
+    for volume in volumes.values():  # these options can point to a directory or a server with the user's data
+        volume.pop("driver", None)
+        volume.pop("driver_opts", None)
     isolated = {"services": services, "volumes": volumes, "networks": _without_shared_settings(config.get("networks"))}
     return {**{key: value for key, value in config.items() if key != "name"}, **isolated}, seeds
+
+
+def _as_single_container(original: Service) -> Service:
+    service = {key: copy.deepcopy(value) for key, value in original.items() if key not in _REMOVED_KEYS}
+    for key in ("replicas", "restart_policy"):
+        (service.get("deploy") or {}).pop(key, None)
+    return service
 
 
 def _without_shared_settings(parts: Mapping[str, Any] | None) -> dict[str, Any]:
@@ -107,10 +101,28 @@ def _without_shared_settings(parts: Mapping[str, Any] | None) -> dict[str, Any]:
     }
 
 
-def _link_to_network(link: str, replicas: Container[str]) -> str:
-    """If a `service:alias` link points to a replica, redirect it to the service that holds the replica's network."""
-    service, _, alias = link.partition(":")
-    return f"{service}{NETWORK_SUFFIX}:{alias or service}" if service in replicas else link
+def _holder_of(instance: Instance) -> str:
+    """Return the service that has the host names and addresses of a container."""
+    return instance.key + NETWORK_SUFFIX * bool(instance.networks)
+
+
+def _redirect_references(service: Service, first: Mapping[str, Instance]) -> None:
+    """Make a service refer to the generated services. `first` maps the name of each original service, and
+    `container:NAME`, to its first instance.
+    """
+    for mode in ("network_mode", "ipc", "pid"):
+        if ":" in (value := service.get(mode) or "") and (other := first.get(value.removeprefix("service:"))):
+            service[mode] = f"service:{_holder_of(other) if mode == 'network_mode' else other.key}"
+    for index, link in enumerate(service.get("links", ())):
+        name, _, alias = link.partition(":")
+        if other := first.get(name):
+            service["links"][index] = f"{_holder_of(other)}:{alias or name}"
+    for index, source in enumerate(service.get("volumes_from", ())):
+        name, colon, mode = source.removeprefix("service:").partition(":")
+        if other := first.get(":".join(source.split(":")[:2])):
+            service["volumes_from"][index] = ":".join([other.key, *source.split(":")[2:]])
+        elif other := first.get(name):
+            service["volumes_from"][index] = f"{other.key}{colon}{mode}"
 
 
 def _split_network(service: Service, holder: Service) -> Service:
@@ -122,7 +134,7 @@ def _split_network(service: Service, holder: Service) -> Service:
     return {
         **{key: service.pop(key) for key in _NETWORK_KEYS if key in service},
         **holder,
-        "image": service["image"],
+        **{key: service[key] for key in ("image", "platform") if key in service},
         "sysctls": {
             **{name: value for name, value in sysctls.items() if name.startswith("net.")},
             # Reject packets from other replicas that arrive directly over Docker's network, such as broadcasts.

@@ -5,7 +5,8 @@ from __future__ import annotations
 import contextlib
 import os
 import platform
-from collections.abc import Iterator, Mapping
+import time
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
@@ -29,6 +30,7 @@ LABEL = "rashomon.part"
 PROJECT, SERVICE = "com.docker.compose.project", "com.docker.compose.service"
 WORKING_DIRECTORY = "com.docker.compose.project.working_dir"
 """The label in which compose records the directory of a container's compose file."""
+_DEFAULT_CHECK_INTERVAL_NS = 30 * 10**9
 _EMPTY_ARCHIVE_BYTES = 1536  # the entry of the directory itself, and the end marker
 
 
@@ -54,6 +56,17 @@ class Container:
     """Why the latest health check failed. None unless the container is unhealthy, and None if the check timed out."""
     started: str = ""
     """The time at which the container was last started."""
+    finished: str = ""
+    """The time at which the container last exited."""
+    health_check: Sequence[str] = ()
+    """The command of the container's health check, if it has one."""
+    first_check_seconds: float = 0.0
+    """The time after its start by which Docker has made a health check that counts: the start period and one interval."""
+
+    @property
+    def uptime_seconds(self) -> float:
+        """How long a stopped container was running."""
+        return (datetime.fromisoformat(self.finished) - datetime.fromisoformat(self.started)).total_seconds()
 
     @property
     def state(self) -> ReplicaState:
@@ -130,6 +143,17 @@ class Engine:
                 raise ClusterError(f"{failure}: {redact(output.decode('utf-8', 'replace')).strip()}")
         return output
 
+    def succeeds(self, container: Container, command: Sequence[str], seconds: float) -> bool:
+        """Return whether a command in a container exits with 0 in time. A command that takes longer keeps running."""
+        api, deadline = self._client.api, time.monotonic() + seconds
+        with contextlib.suppress(DockerException, requests.RequestException):  # the container may have stopped
+            process = api.exec_create(container.id, list(command))["Id"]
+            api.exec_start(process, detach=True)
+            while (code := api.exec_inspect(process)["ExitCode"]) is None and time.monotonic() < deadline:
+                time.sleep(0.05)
+            return bool(code == 0)
+        return False
+
     def log(self, container: Container, since: float = 1, dated: bool = False) -> bytes:
         """Return the container's output since `since`, a Unix time in seconds.
 
@@ -149,6 +173,11 @@ class Engine:
         with _as_cluster_error("the containers could not be listed"):
             listed = self._client.api.containers(all=True, filters={"label": f"{PROJECT}={project}"})
             return {entry["Labels"][SERVICE]: self.container(entry["Id"]) for entry in listed}
+
+    def running(self, project: str) -> set[str]:
+        """Return the IDs of a project's containers that are running or paused."""
+        with _as_cluster_error("the containers could not be listed"):
+            return {entry["Id"] for entry in self._client.api.containers(filters={"label": f"{PROJECT}={project}"})}
 
     def fill(self, container: Container, target: str, archive: IO[bytes]) -> None:
         """Unpack a tar archive at `target` in a container that is not running."""
@@ -209,7 +238,9 @@ def _parse_container(raw: Mapping[str, Any]) -> Container:
     """Parse the output of `docker inspect`."""
     labels = raw["Config"]["Labels"]
     bindings: Mapping[str, Any] = raw["HostConfig"]["PortBindings"] or {}
-    state = raw["State"]
+    state, check = raw["State"], raw["Config"].get("Healthcheck") or {}
+    form, *command = check.get("Test") or ["NONE"]
+    first_check_ns = check.get("StartPeriod", 0) + (check.get("Interval") or _DEFAULT_CHECK_INTERVAL_NS)
     return Container(
         id=raw["Id"],
         part=labels.get(LABEL) or labels[SERVICE],
@@ -219,6 +250,9 @@ def _parse_container(raw: Mapping[str, Any]) -> Container:
         health=(state.get("Health") or {}).get("Status", "none"),
         exit_code=state["ExitCode"],
         started=state["StartedAt"],
+        finished=state.get("FinishedAt", ""),
+        health_check=[*(raw["Config"].get("Shell") or ["/bin/sh", "-c"]), *command] if form == "CMD-SHELL" else command,
+        first_check_seconds=first_check_ns / 1e9 if command else 0.0,
         ports={int(inside.partition("/")[0]): int(outside[0]["HostPort"]) for inside, outside in bindings.items()},
         addresses={name: str(network["IPAddress"]) for name, network in raw["NetworkSettings"]["Networks"].items()},
         token=dict(entry.partition("=")[::2] for entry in raw["Config"]["Env"] or ()).get("RASHOMON_TOKEN", ""),

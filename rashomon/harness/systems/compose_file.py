@@ -1,0 +1,262 @@
+"""Reads a user's compose file, and names its containers as `rashomon.faults.services` describes. Needs no Docker engine."""
+
+from __future__ import annotations
+
+import itertools
+import os
+import re
+import shutil
+import subprocess
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cache, lru_cache
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from rashomon.faults.cluster import CLIENT, ClusterError, Link
+from rashomon.faults.services import ServiceMap
+from rashomon.faults.targets import TARGETS
+
+HEALTHY, COMPLETED = "service_healthy", "service_completed_successfully"
+"""Two of the conditions in `depends_on`."""
+_CONFIG_SECONDS = 60
+_OWN_NAMES = ("harness", "network", "assemble", "calls", "setup")
+"""The names of the harness's own network endpoints and logs."""
+_LAYOUT_KEYS = ("scale", "deploy", "profiles", "depends_on", "networks", "network_mode")
+
+Service = dict[str, Any]
+
+
+@dataclass(frozen=True)
+class Instance:
+    """One container of a service."""
+
+    name: str
+    """The name in faults, reports and commands, such as `n1`, `db` or `worker-2`."""
+    service: str
+    key: str
+    """The name of the container's own service in the generated project."""
+    networks: frozenset[str]
+    """The Docker networks in which faults can affect the container's links."""
+    is_job: bool
+    """Whether other services wait for the container to exit."""
+    dependencies: Mapping[str, str]
+    """Maps each service that has to start first to its condition, as in `depends_on`."""
+    restart: str
+    """The restart policy, such as `always` or `on-failure:3`."""
+
+    def is_restarted(self, exit_code: int | None, restarts: int) -> bool:
+        """Return whether the policy restarts the container after this exit, when it has done so `restarts` times before."""
+        policy, _, limit = self.restart.partition(":")
+        if policy == "on-failure":
+            return exit_code != 0 and not (limit.isdecimal() and 0 < int(limit) <= restarts)
+        return policy in ("always", "unless-stopped") and not (self.is_job and exit_code == 0)
+
+
+class ComposeFile:
+    """The services that a test starts: those without a profile or with an enabled one, the replicas, and their
+    dependencies. `config` has the format of a compose file.
+    """
+
+    def __init__(
+        self, path: Path, config: Mapping[str, Any], replicas: Sequence[str], variables: Mapping[str, str]
+    ) -> None:
+        self.path = path
+        self.config = config
+        self._replicas = replicas
+        self._defined: dict[str, Service] = dict(config["services"])
+        profiles = _enabled_profiles(path.parent, variables)
+        enabled = [
+            name
+            for name, service in self._defined.items()
+            if name in replicas or not service.get("profiles") or profiles & {"*", *service["profiles"]}
+        ]
+        for name in enabled:  # the list grows
+            needed = _dependencies(self._defined[name], only_required=True)
+            enabled += [other for other in needed if other in self._defined and other not in enabled]
+        self.services = {
+            name: service for name, service in self._defined.items() if name in enabled and _count(service)
+        }
+
+    @property
+    def replica_count(self) -> int:
+        return sum(_count(self.services.get(name, {})) for name in self._replicas)
+
+    def check_replicas(self) -> None:
+        """Raise `ClusterError` if a service that the description lists cannot be a replica."""
+        for name in self._replicas:
+            if name not in self._defined:
+                raise ClusterError(f"{self.path} has no service {name}: it has {', '.join(self._defined)}")
+            if name not in self.services:
+                raise ClusterError(f"{name} is scaled to 0 instances in {self.path}: remove it from `replicas`")
+            if mode := self.services[name].get("network_mode"):
+                raise ClusterError(
+                    f"{name} has `network_mode: {mode}` in {self.path}, so faults cannot affect its network: remove it"
+                )
+
+    def instances(self, replicas: int, leader_role: str | None = None) -> dict[str, Instance]:
+        """Return all containers by name. The first `replicas` instances of the listed services are the replicas."""
+        dependencies = {name: _dependencies(service) for name, service in self.services.items()}
+        jobs = {
+            other for needs in dependencies.values() for other, condition in needs.items() if condition == COMPLETED
+        }
+        instances: dict[str, Instance] = {}
+        for name in dict.fromkeys([*self._replicas, *self.services]):
+            service = self.services.get(name, {})
+            count, is_job = _count(service), name in jobs and name not in self._replicas
+            for number in range(1, count + 1):
+                key = name if count == 1 else f"{name}-{number}"
+                while count > 1 and key in self._defined:
+                    key = f"service-{key}"
+                if name in self._replicas and len(instances) < replicas:
+                    own_name = f"n{len(instances) + 1}"
+                else:
+                    own_name = f"service-{key}" if _is_reserved(key, (leader_role, *_OWN_NAMES)) else key
+                networks = () if is_job or service.get("network_mode") else service.get("networks") or ["default"]
+                needs = {other: need for other, need in dependencies.get(name, {}).items() if other in self.services}
+                instances[own_name] = Instance(
+                    own_name, name, key, frozenset(networks), is_job, needs, _policy(service)
+                )
+        return instances
+
+    def service_map(self, replicas: int, leader_role: str | None = None) -> ServiceMap:
+        """Return the containers that faults can target, and their links."""
+        instances = list(self.instances(replicas, leader_role).values())
+        names: dict[str, tuple[str, ...]] = {}
+        for instance in instances:
+            if not instance.is_job:
+                names[instance.service] = (*names.get(instance.service, ()), instance.name)
+        others = tuple(instance.name for instance in instances[replicas:] if not instance.is_job)
+        links = tuple(
+            Link(source.name, target.name)
+            for source, target in itertools.permutations(instances, 2)
+            if source.networks & target.networks and (source.name in others or target.name in others)
+        )
+        unavailable = {name: self._why_unavailable(name) for name in self._defined if name not in names}
+        reserved = frozenset(name for name in names if _is_reserved(name, [leader_role]))
+        return ServiceMap(names, others, links, reserved, unavailable)
+
+    def _why_unavailable(self, name: str) -> str:
+        service = self._defined[name]
+        if name in self.services:
+            return f"{name} is a one-time job, which ends before the workload begins: choose another service"
+        if _count(service):
+            return f"{name} is not started, because of its `profiles`: set COMPOSE_PROFILES={service['profiles'][0]}"
+        return f"{name} is scaled to 0 instances in {self.path.name}: choose another service"
+
+
+def read_compose_file(path: Path, replicas: Sequence[str], variables: Mapping[str, str]) -> ComposeFile:
+    """Read a file with Compose, which resolves `extends`, `.env` and variables. Raises `ClusterError`."""
+    command = [*compose_command(), "--profile", "*", "--file", str(path), "config"]
+    try:
+        done = subprocess.run(
+            command,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            env={**os.environ, **variables},
+            cwd=path.parent,
+            timeout=_CONFIG_SECONDS,
+            check=False,
+            start_new_session=True,  # only the harness should receive Ctrl-C
+        )
+    except subprocess.TimeoutExpired as error:
+        raise ClusterError(f"docker compose config did not end within {_CONFIG_SECONDS} s") from error
+    if done.returncode:
+        raise ClusterError(f"docker compose config failed: {compose_error(done.stderr)}")
+    return ComposeFile(path, yaml.safe_load(done.stdout), replicas, variables)
+
+
+def preview_compose_file(path: Path, replicas: Sequence[str], variables: Mapping[str, str]) -> ComposeFile:
+    """Read enough of a file to name its containers. Errors in the file are left to `read_compose_file`.
+
+    Compose is slow to start and may not be installed, so it is used only if the containers depend on other files or on
+    variables.
+    """
+    text, file = "", ComposeFile(path, {"services": {}}, replicas, variables)
+    with suppress(OSError, ValueError, yaml.YAMLError, LookupError, TypeError, AttributeError):
+        text = path.read_text("utf-8")
+        config = yaml.safe_load(text)
+        plain = ComposeFile(path, config, replicas, variables)
+        plain.service_map(plain.replica_count)
+        file, layout = plain, [service.get(key) for service in config["services"].values() for key in _LAYOUT_KEYS]
+        if "$" not in str(layout) and not re.search(r"\b(extends|include):", text):
+            return file
+    return _resolved(path, text, tuple(replicas), tuple({**os.environ, **variables}.items())) or file
+
+
+@lru_cache(maxsize=16)
+def _resolved(
+    path: Path, text: str, replicas: tuple[str, ...], variables: tuple[tuple[str, str], ...]
+) -> ComposeFile | None:
+    with suppress(ClusterError):
+        return read_compose_file(path, replicas, dict(variables))
+    return None
+
+
+def _is_reserved(name: str, more: Collection[str | None]) -> bool:
+    return name in (*TARGETS, CLIENT, *more) or bool(re.fullmatch(r"n\d+", name))
+
+
+def _count(service: Service) -> int:
+    count = str(service.get("scale", (service.get("deploy") or {}).get("replicas", 1)))
+    return int(count) if count.isdecimal() else 1
+
+
+def _policy(service: Service) -> str:
+    if policy := (service.get("deploy") or {}).get("restart_policy"):
+        condition = policy.get("condition", "any")
+        return (
+            f"on-failure:{policy.get('max_attempts', 0)}"
+            if condition == "on-failure"
+            else "always" * (condition == "any")
+        )
+    return str(service.get("restart", "no"))
+
+
+def _dependencies(service: Service, only_required: bool = False) -> dict[str, str]:
+    """Return the services that Compose starts before this service, each with its condition."""
+    modes = [str(service.get(key)) for key in ("network_mode", "pid", "ipc")]
+    shared = [
+        *service.get("links", ()),
+        *service.get("volumes_from", ()),
+        *(mode for mode in modes if "service:" in mode),
+    ]
+    conditions = {entry.removeprefix("service:").partition(":")[0]: "service_started" for entry in shared}
+    stated = service.get("depends_on") or {}
+    options_by_name: dict[str, Any] = stated if isinstance(stated, dict) else {name: {} for name in stated}
+    for name, options in options_by_name.items():
+        if options.get("required", True) or not only_required:
+            conditions[name] = options.get("condition", "service_started")
+    return conditions
+
+
+def _enabled_profiles(directory: Path, variables: Mapping[str, str]) -> set[str]:
+    listed = {**os.environ, **variables}.get("COMPOSE_PROFILES")
+    if listed is None and (directory / ".env").is_file():
+        settings = (directory / ".env").read_text("utf-8", "replace")
+        listed = "".join(re.findall(r"^(?:export +)?COMPOSE_PROFILES *=([^#\n]*)", settings, re.MULTILINE)[-1:])
+    return set(re.findall(r"[\w.*-]+", listed or ""))
+
+
+def compose_error(output: str) -> str:
+    """Return the line of Compose's error output that best explains its failure."""
+    lines = [line.strip() for line in output.splitlines() if line.strip()]
+    lines = [line for line in lines if not line.startswith("Encountered errors")]  # the last line of docker-compose
+    errors = [line for line in lines if "error" in line.lower() or "denied" in line.lower()] or lines
+    return errors[-1] if errors else "no error message was printed"
+
+
+@cache
+def compose_command() -> tuple[str, ...]:
+    if shutil.which("docker"):
+        probe = subprocess.run(["docker", "compose", "version"], capture_output=True, timeout=30, check=False)
+        if probe.returncode == 0:
+            return ("docker", "compose")
+    if shutil.which("docker-compose"):
+        return ("docker-compose",)
+    raise ClusterError("neither `docker compose` nor `docker-compose` is installed: install Docker Compose")

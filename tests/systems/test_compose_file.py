@@ -1,0 +1,91 @@
+"""How the containers of a compose file are named. No Docker engine is needed."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+from inline_snapshot import snapshot
+
+from rashomon.faults.cluster import Link
+from rashomon.harness.systems.compose_file import ComposeFile, preview_compose_file
+
+FILE = """
+services:
+  api:
+    deploy: {replicas: 2}
+    networks: [front, back]
+    depends_on: {migrate: {condition: service_completed_successfully}, queue: {condition: service_started}}
+  proxy: {networks: [front]}
+  primary: {networks: [back]}
+  worker: {scale: 2, networks: [back]}
+  client: {network_mode: none}
+  migrate: {networks: [back]}
+  queue: {profiles: [full]}
+  debug: {profiles: [tools]}
+  old: {scale: 0}
+"""
+
+
+def preview(directory: Path, text: str = FILE) -> ComposeFile:
+    (directory / "compose.yaml").write_text(text)
+    return preview_compose_file(directory / "compose.yaml", ["api"], {})
+
+
+def test_every_container_has_a_name(tmp_path: Path) -> None:
+    file = preview(tmp_path)
+    services = file.service_map(file.replica_count)
+    assert services.instances == snapshot(
+        {
+            "api": ("n1", "n2"),
+            "proxy": ("proxy",),
+            "primary": ("service-primary",),
+            "worker": ("worker-1", "worker-2"),
+            "client": ("service-client",),
+            "queue": ("queue",),
+        }
+    )
+    assert services.unavailable == snapshot(
+        {
+            "migrate": "migrate is a one-time job, which ends before the workload begins: choose another service",
+            "debug": "debug is not started, because of its `profiles`: set COMPOSE_PROFILES=tools",
+            "old": "old is scaled to 0 instances in compose.yaml: choose another service",
+        }
+    )
+    assert services.resolve("service primary") == ("service-primary",) and not services.resolve("primary")
+    assert {link for link in services.links if link.source == "proxy"} == {Link("proxy", "n1"), Link("proxy", "n2")}
+
+
+def test_instances_that_a_run_does_not_use_as_replicas_are_ordinary_containers(tmp_path: Path) -> None:
+    assert preview(tmp_path).service_map(1).instances["api"] == ("n1", "api-2")
+
+
+def test_a_profile_can_be_enabled_in_the_env_file(tmp_path: Path) -> None:
+    (tmp_path / ".env").write_text('COMPOSE_PROFILES="other,tools"  # for now\n')
+    assert "debug" in preview(tmp_path).services
+
+
+@pytest.mark.parametrize(
+    ("settings", "restarts_by_exit"),
+    [
+        ("{}", [False, False, False]),
+        ("{restart: 'no'}", [False, False, False]),
+        ("{restart: unless-stopped}", [True, True, True]),
+        ("{restart: on-failure}", [False, True, True]),
+        ("{restart: 'on-failure:2'}", [False, True, False]),
+        ("{deploy: {restart_policy: {condition: on-failure, max_attempts: 2}}}", [False, True, False]),
+        ("{deploy: {restart_policy: {condition: none}}}", [False, False, False]),
+    ],
+)
+def test_restart_policies(tmp_path: Path, settings: str, restarts_by_exit: list[bool]) -> None:
+    api = preview(tmp_path, f"services: {{api: {settings}}}").instances(1)["n1"]
+    assert [api.is_restarted(0, 0), api.is_restarted(1, 1), api.is_restarted(1, 2)] == restarts_by_exit
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not (shutil.which("docker") or shutil.which("docker-compose")), reason="needs Docker Compose")
+def test_other_files_and_variables_are_resolved_by_compose(tmp_path: Path) -> None:
+    (tmp_path / ".env").write_text("COUNT=3\n")
+    (tmp_path / "base.yaml").write_text("services: {base: {image: api, deploy: {replicas: '${COUNT}'}}}")
+    assert preview(tmp_path, "services: {api: {extends: {file: base.yaml, service: base}}}").replica_count == 3
