@@ -202,6 +202,22 @@ def test_a_function_that_never_works_again_is_unknown(tmp_path, store):
     assert (result.verdict, result.unmet) == ("unknown", WORKS_AGAIN)
 
 
+class RejectsCasForAWhile(Restarted):
+    """After its restart, it rejects the first 30 compare-and-sets that follow the clients' work."""
+
+    rejected = 0
+
+    def refuses(self, operation):
+        is_refused = operation["f"] == "cas" and self.rejected < 30
+        self.rejected += is_refused and self.io.now() > 3
+        return is_refused
+
+
+def test_a_rare_function_that_failed_is_tried_again_without_waiting_for_its_turn(tmp_path):
+    workload = {"register": {"read": 5, "write": 5, "cas": 1}}
+    assert run(tmp_path, RejectsCasForAWhile, workloads=workload).verdict == "valid"
+
+
 def test_a_store_that_accepts_only_one_change_per_key_does_not_work_again(tmp_path):
     assert (
         run(tmp_path, AcceptsOneChangePerKey, workloads={"register": {"cas": 0, "odd_values": 0}}).unmet == WORKS_AGAIN

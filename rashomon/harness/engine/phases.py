@@ -205,8 +205,6 @@ class Phases:
         if self._verifies_recovery and not self._must_end():
             if recovered:
                 self._probe()
-            elif recovered := self._recovers_without_load():
-                self._history.append(condition_event(WORKS_AGAIN, None))
             else:
                 self._record_no_recovery()
         if recovered and not self._must_end():
@@ -359,19 +357,8 @@ class Phases:
     def _verifies_recovery(self) -> bool:
         return self._spec.verifies_recovery and self._spec.patient_final_reads
 
-    @property
-    def _is_probed(self) -> bool:
-        return self._spec.scenario is None and self._spec.minimum_operations > 0
-
-    def _recovers_without_load(self) -> bool:
-        """Return whether a simulated cluster that the clients may have overloaded works again now that they have stopped."""
-        if not (self._is_probed and self._spec.cluster_kind.simulates_protocol and self.clients.outcomes.last_ok_at):
-            return False
-        is_stall_reported = any(event["f"] == STALLED for event in self._history.recorded())
-        return not is_stall_reported and not self.clients.probe(self._spec.recovery_seconds)
-
     def _probe(self) -> None:
-        if not self._is_probed:
+        if self._spec.scenario is not None or not self._spec.minimum_operations:
             return
         seconds, problem = self._spec.recovery_seconds, None
         if errors := self.clients.probe(seconds):

@@ -15,6 +15,7 @@ from rashomon.node.machine import Operation
 _LEAP = 10_000
 """The probe skips this many operations of the workload, to reach keys and values that no client has used."""
 _MAX_CANDIDATES = 200
+_MAX_SKIPPED = 30
 _ENOUGH_OPERATIONS = 60
 """After this many operations, the probe no longer waits for the workload to generate a rare kind of operation."""
 _QUICK_STEPS = 4
@@ -58,6 +59,8 @@ class ProbeClient(ClientProcess):
             pause_seconds = max(self.selector.delay_seconds(), _PAUSE_SECONDS * (sent >= _ENOUGH_OPERATIONS))
             if (sent and self.context.now() > self._until) or (yield Wait(pause_seconds)):
                 break
+            if sent >= _ENOUGH_OPERATIONS:
+                self._skip_to_failed_kind()
             operation = self.next_operation()
             kinds = self._untested.intersection(self.kinds_of(operation))
             is_change = not self.context.workload.is_read(operation)
@@ -78,6 +81,15 @@ class ProbeClient(ClientProcess):
                     yield from self.perform(read)
         if changes and changes <= self._untested and not self.errors:
             self.errors[min(changes)] = "there was no time to try it"
+
+    def _skip_to_failed_kind(self) -> None:
+        """Skip ahead in the workload, so that a rare kind of operation is not given up after a single failure."""
+        workload = self.context.workload
+        for number in range(self._number, self._number + _MAX_SKIPPED):
+            operation = workload.bind(workload.plan(self.process, number), self._memory)
+            if not self.errors.keys().isdisjoint(self.kinds_of(operation)):
+                self._number = number
+                return
 
     def _make_round_trip(self) -> Task[None]:
         steps = self.context.workload.round_trip(self.process, self._number)
