@@ -37,7 +37,7 @@ case = load_campaign(Path("campaigns/explore-bugs.yaml"), Overrides(cluster="sim
 history = [{"f": "write", "value": 1, "call": 0, "return": 1}, {"f": "read", "result": 2, "call": 2, "return": 3}]
 assert rashomon.check(history, "register").verdict == "violation"
 result = explore_run(case, 1)
-assert result.ok_operations > 10 and not result.undecided, result
+assert result.shortcoming is None and not result.undecided, result
 """
 
 

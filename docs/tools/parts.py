@@ -17,7 +17,7 @@ from docs.tools.markdown import (
     sentence,
 )
 from rashomon.harness.report.markdown import markdown_table
-from rashomon.harness.studies.cost import FUNCTIONS, Variant, formula, measure_cost, variants_of
+from rashomon.harness.studies.cost import FUNCTIONS, Cost, Variant, measure_cost, variants_of
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.external_loader import load_external_system
 from rashomon.node.protocols import PROTOCOLS
@@ -170,3 +170,19 @@ def _cost(variant: Variant, function: str) -> str:
 
 def _names(names: Iterable[str]) -> str:
     return ", ".join(f"`{name}`" for name in names)
+
+
+def formula(costs: Mapping[int, Cost]) -> str:
+    """Express the message count as a formula in the number of replicas n, such as `2(n-1)`, `4(n-1) + 2` or `0`.
+
+    `costs` is keyed by cluster size. If the growth per replica is not a whole number, the count for each size is listed
+    instead.
+    """
+    (few, first), (many, second) = sorted(costs.items())[0], sorted(costs.items())[-1]
+    slope, rest = divmod(second.total - first.total, many - few)
+    offset = first.total - slope * (few - 1)
+    if rest:
+        return ", ".join(f"{cost.total} of {replicas}" for replicas, cost in sorted(costs.items()))
+    terms = [f"{slope}(n-1)" if slope != 1 else "n-1"] if slope else []
+    terms += [str(offset)] if offset or not slope else []
+    return " + ".join(terms)

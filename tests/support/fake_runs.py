@@ -88,4 +88,4 @@ def _result(*kinds: FindingKind, ok_operations: int = 100, undecided: tuple[str,
     coverage = Coverage()
     coverage.count("operations", "read", "ok", ok_operations)
     findings = tuple(RunFinding(kind, f"there was a {kind.anomaly}.") for kind in kinds)
-    return ExploredRun(findings, undecided, coverage, virtual_seconds=2.0, ok_operations=ok_operations)
+    return ExploredRun(findings, undecided, coverage, virtual_seconds=2.0)

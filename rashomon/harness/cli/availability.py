@@ -210,10 +210,7 @@ def _simulate(
 def _print_estimates(
     out: Console, variants: Sequence[AvailabilityVariant], estimates: Sequence[Estimate], replay_seconds: float
 ) -> None:
-    table = plain_table()
-    table.add_column("protocol")
-    for heading in ("nines", "half\nMTTR", "twice\nMTTF", "lost s\na year", "±", *CAUSES):
-        table.add_column(heading, justify="right")
+    table = plain_table("protocol", "nines", "half\nMTTR", "twice\nMTTF", "lost s\na year", "±", *CAUSES)
     for result in estimates:
         if result.nines is None:
             table.add_row(Text(result.title), "?", "", "", "0")
@@ -251,10 +248,7 @@ def _print_estimates(
 
 def _print_comparisons(out: Console, comparisons: Sequence[PeriodComparison]) -> bool:
     """Print each estimate next to its full simulation. Return whether all of them agree within the tolerance."""
-    table = plain_table()
-    table.add_column("seconds of outage")
-    for heading in ("estimate", "full simulation", "difference"):
-        table.add_column(heading, justify="right")
+    table = plain_table("seconds of outage", "estimate", "full simulation", "difference")
     for comparison in comparisons:
         table.add_row(
             Text(comparison.title),

@@ -192,7 +192,9 @@ def selftest_simulated(
         except RunFailed as error:  # save the table before raising the error
             failure = error
     summary = summary_so_far(interrupt.is_set())
-    _publish(summary, directory)
+    data, page = write(directory, summary)
+    _print_tables(out, summary)
+    print_plain(out, f"The table is saved as {page} and {data}")
     if failure is not None:
         raise failure
     return summary, exit_code(summary)
@@ -260,14 +262,6 @@ def _print_finding(out: Console, case: Case, result: CaseResult, finding: Distin
             print_plain(out, f"    shrink: {shrink_command(finding.directory)}")
     if finding.problem:
         out.print(f"    [yellow]{escape(finding.problem)}[/]")
-
-
-def _publish(summary: SelftestSummary, directory: Path) -> None:
-    """Save the self-test's result table in the given directory, and print it."""
-    out = console(TABLE_COLUMNS)
-    data, page = write(directory, summary)
-    _print_tables(out, summary)
-    print_plain(out, f"The table is saved as {page} and {data}")
 
 
 def _print_tables(out: Console, summary: SelftestSummary) -> None:

@@ -15,7 +15,7 @@ from rich.console import Console, ConsoleOptions, RenderableType
 from rich.live import Live
 from rich.markup import escape
 from rich.segment import Segment
-from rich.table import Table
+from rich.table import Column, Table
 from rich.text import Text
 
 from rashomon.harness.cli.tables import WholeWordTable
@@ -134,9 +134,10 @@ class LiveDisplay:
             self._out.print(f"  {self._line()}", markup=False)
 
 
-def plain_table(**options: Any) -> Table:
-    """Create a table without borders, with two spaces between its columns. It never breaks or truncates a word."""
-    return WholeWordTable(box=None, header_style="bold", pad_edge=False, padding=(0, 2, 0, 0), **options)
+def plain_table(*headings: str, **options: Any) -> Table:
+    """Create a table without borders that never breaks a word. All `headings` but the first are for columns of numbers."""
+    columns = [Column(heading, justify="right" if index else "left") for index, heading in enumerate(headings)]
+    return WholeWordTable(*columns, box=None, header_style="bold", pad_edge=False, padding=(0, 2, 0, 0), **options)
 
 
 def verdict_cell(verdict: str, as_expected: bool, expectation: str) -> str:

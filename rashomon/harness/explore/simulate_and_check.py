@@ -94,7 +94,6 @@ class ExploredRun:
     """The reasons why the run could not be checked completely, such as a checker's time limit, with one sentence each."""
     coverage: Coverage = field(default_factory=Coverage)
     virtual_seconds: float = 0.0
-    ok_operations: int = 0
     seconds: float = 0.0
     """The real time that the run took, in seconds."""
     anomalies: tuple[str, ...] = ()
@@ -121,7 +120,6 @@ def explore_run(case: RunSpec, seed: int) -> ExploredRun:
     count_events(coverage, simulated)
     results = _run_checkers(spec, simulated, None)
     findings, undecided = _summarize(simulated, results)
-    ok_operations = sum(outcomes.get("ok", 0) for outcomes in coverage.rows("operations").values())
     seconds = time.monotonic() - began
     recording = simulated if findings and spec.cluster_kind.runs_programs else None
     return ExploredRun(
@@ -129,7 +127,6 @@ def explore_run(case: RunSpec, seed: int) -> ExploredRun:
         undecided,
         coverage,
         simulated.virtual_seconds,
-        ok_operations,
         seconds,
         tuple(anomalies_of(results, spec.expected_anomalies)),
         recording,

@@ -22,10 +22,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from rashomon.harness.invariants.groups import group_context, records_of, with_entry_callback
 from rashomon.harness.invariants.invariants import Invariants
 from rashomon.harness.invariants.multi_paxos import MultiPaxosInvariants
-from rashomon.harness.invariants.replicated_log import LogInvariants, describe
+from rashomon.harness.invariants.replicated_log import (
+    LogInvariants,
+    describe,
+    group_context,
+    records_of,
+    with_entry_callback,
+)
 from rashomon.node.codec import encode
 from rashomon.node.protocol import Message, Outcome, Record, Request
 

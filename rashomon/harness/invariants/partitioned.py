@@ -19,12 +19,18 @@ from dataclasses import replace
 from typing import Any
 
 from rashomon.harness.invariants.declaration import invariants_of
-from rashomon.harness.invariants.groups import group_context, records_of, with_entry_callback
 from rashomon.harness.invariants.invariants import Invariants
 from rashomon.harness.invariants.multi_paxos import MultiPaxosInvariants
 from rashomon.harness.invariants.named_primary import NamedPrimaryInvariants
 from rashomon.harness.invariants.raft import RaftInvariants
-from rashomon.harness.invariants.replicated_log import CORRECT_REPLIES, LogInvariants, describe_wrong_reply
+from rashomon.harness.invariants.replicated_log import (
+    CORRECT_REPLIES,
+    LogInvariants,
+    describe_wrong_reply,
+    group_context,
+    records_of,
+    with_entry_callback,
+)
 from rashomon.node.codec import copy
 from rashomon.node.observations import Agreed
 from rashomon.node.protocol import Message, Outcome, Record, Request

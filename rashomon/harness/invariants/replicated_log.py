@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any
 
-from rashomon.harness.invariants.invariants import Invariants
+from rashomon.harness.invariants.invariants import Invariants, InvariantsContext
 from rashomon.harness.invariants.service import LastRequests, first_difference
 from rashomon.node.codec import copy
 from rashomon.node.describe import describe_value
-from rashomon.node.machine import Operation
+from rashomon.node.machine import Machine, Operation
 from rashomon.node.observations import Agreed, is_state_compared
-from rashomon.node.protocol import Outcome, Request
+from rashomon.node.protocol import Outcome, Record, Request
 
 CORRECT_REPLIES = "what is acknowledged was executed, with that result"
 FRESH = "a read sees everything that was acknowledged before it came"
@@ -22,6 +22,8 @@ LOG = "a replay of the log"
 """The name that messages use for the expected state, as in `a replay of the log and n1 had different states`."""
 
 _MAX_PROBE_OPERATIONS = 30  # recent operations, used to compare a restored state machine with the original
+Entry = Callable[[str, dict[str, Any], Any, bool], None]
+"""A callback that receives a command's name, its arguments, its result, and whether it changed the state."""
 
 
 class LogInvariants(Invariants):
@@ -193,3 +195,33 @@ def describe_wrong_reply(replica: str, request: Request, outcome: Outcome, was_e
 
 def describe(value: Any, format: str = "") -> str:
     return "nothing" if value is None else describe_value(value, format)
+
+
+def with_entry_callback(invariants: type[LogInvariants], on_entry: Entry) -> type[LogInvariants]:
+    """Return a subclass of `invariants` that calls `on_entry` when a committed command is executed for the first time."""
+
+    class WithEntryCallback(invariants):  # type: ignore[misc, valid-type]
+        def execute(self, index: int, client: str, sequence: int, operation: Any) -> None:
+            if self.clients.has_executed(client, sequence):
+                return
+            is_new = self.state.execute(operation).effect is not None
+            super().execute(index, client, sequence, operation)
+            on_entry(operation["f"], operation["value"], self.results[client, sequence][1], is_new)
+
+    return WithEntryCallback
+
+
+def group_context(
+    outer: InvariantsContext, members: Sequence[str], machine: type[Machine], options: Any
+) -> InvariantsContext:
+    """Return the context for the invariants of one group. It omits the workload's model and the clocks, which do not
+    apply.
+    """
+    replicas = tuple(members)
+    return InvariantsContext(
+        outer.protocol, machine, options, replicas, replicas, outer.on_violation, outer.on_expected_state
+    )
+
+
+def records_of(group: str, records: Iterable[Record]) -> list[Record]:
+    return [record for record in records if record.get("group") == group]

@@ -175,22 +175,6 @@ def _find_steady_speedup(measure: Callable[[int], float], delay_ms: float) -> in
     return None
 
 
-def formula(costs: Mapping[int, Cost]) -> str:
-    """Express the message count as a formula in the number of replicas n, such as `2(n-1)`, `4(n-1) + 2` or `0`.
-
-    `costs` is keyed by cluster size. If the growth per replica is not a whole number, the count for each size is listed
-    instead.
-    """
-    (few, first), (many, second) = sorted(costs.items())[0], sorted(costs.items())[-1]
-    slope, rest = divmod(second.total - first.total, many - few)
-    offset = first.total - slope * (few - 1)
-    if rest:
-        return ", ".join(f"{cost.total} of {replicas}" for replicas, cost in sorted(costs.items()))
-    terms = [f"{slope}(n-1)" if slope != 1 else "n-1"] if slope else []
-    terms += [str(offset)] if offset or not slope else []
-    return " + ".join(terms)
-
-
 def _network(delay_ms: float, **more: Any) -> SimulationSpec:
     return SimulationSpec(delay_ms=delay_ms, jitter_ms=0.0, sync_ms=0.0, liveness_seconds=0.0, **more)
 

@@ -6,7 +6,7 @@ model is a package, and declares its parts in a `ModelTraits` record (`traits.py
 names:
 
     model.py          the sequential specification, and the model's traits
-    algorithms.py     which algorithms check a history, and in which order, unless `fast.py` says that
+    algorithms.py     which algorithms check a history, and in which order, unless `fast.py` or `search.py` says that
     fast.py           the O(n log n) algorithm for histories with unique values
     search.py         a search that is specialized for the model
     explain.py        reduces a violation to a small proof, and describes it

@@ -196,7 +196,7 @@ def _kill(replica: str, begin: float, end: float) -> ScenarioFault:
     return ScenarioFault(fault="kill", options={"target": replica}, at_seconds=begin, until_seconds=end)
 
 
-def delays_as_messages(spec: RunSpec, simulated: SimulationResult, kind: FindingKind | None = None) -> RunSpec:
+def delays_as_messages(spec: RunSpec, simulated: SimulationResult) -> RunSpec:
     """Return a copy of the run whose scenario lists each message's random delay, and whose network adds no random
     delays. `simulated` is the result of simulating `spec` with tracing.
 
