@@ -7,6 +7,9 @@ from typing import Any
 import pymysql
 from pymysql.constants import CLIENT
 
+LOGIN: dict[str, Any] = {}
+"""Further arguments of each connection, such as `password`."""
+
 
 class Galera:
     def connect(self, host: str, timeout: float) -> None:
@@ -14,7 +17,7 @@ class Galera:
         # Without `ssl_disabled`, PyMySQL spends 0.1 s per connection loading the machine's certificates.
         limits["ssl_disabled"] = True
         # With FOUND_ROWS, an UPDATE counts a matching row even if its value does not change.
-        self.connection = pymysql.connect(host=host, autocommit=True, client_flag=CLIENT.FOUND_ROWS, **limits)
+        self.connection = pymysql.connect(host=host, autocommit=True, client_flag=CLIENT.FOUND_ROWS, **limits, **LOGIN)
         if self.execute("SHOW STATUS LIKE 'wsrep_ready'")[1] != ("wsrep_ready", "ON"):
             raise ConnectionError(f"{host} is not ready: it has no majority, or lacks data")
 

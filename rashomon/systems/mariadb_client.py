@@ -10,6 +10,9 @@ from typing import Any
 import pymysql
 from pymysql.constants import CLIENT, ER
 
+LOGIN: dict[str, Any] = {}
+"""Further arguments of each connection, such as `password`."""
+
 
 class Deadlock(Exception):
     """MariaDB has rolled back the whole transaction."""
@@ -29,7 +32,7 @@ class MariaDB:
         # Without `ssl_disabled`, PyMySQL spends 0.1 s per connection loading the machine's certificates.
         limits["ssl_disabled"] = True
         # With FOUND_ROWS, an UPDATE counts a matching row even if its value does not change.
-        return pymysql.connect(host=host, autocommit=True, client_flag=CLIENT.FOUND_ROWS, **limits)
+        return pymysql.connect(host=host, autocommit=True, client_flag=CLIENT.FOUND_ROWS, **limits, **LOGIN)
 
     def read(self, key: str) -> Any:
         return self.step("r", key, None)

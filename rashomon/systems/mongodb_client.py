@@ -12,6 +12,8 @@ from pymongo.errors import DuplicateKeyError, OperationFailure
 from pymongo.read_concern import ReadConcern
 from pymongo.write_concern import WriteConcern
 
+LOGIN: dict[str, Any] = {}
+"""Further arguments of each connection, such as `password`."""
 NOT_YET_INITIALIZED = 94
 
 
@@ -70,7 +72,9 @@ class MongoDB:
 
 
 def open_replica(host: str, timeout: float) -> MongoClient[dict[str, Any]]:
-    return MongoClient(host, directConnection=True, retryReads=False, retryWrites=False, timeoutMS=int(timeout * 1000))
+    return MongoClient(
+        host, directConnection=True, retryReads=False, retryWrites=False, timeoutMS=int(timeout * 1000), **LOGIN
+    )
 
 
 def make_replica_set(hosts: list[str]) -> None:

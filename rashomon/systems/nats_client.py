@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from typing import cast
+from typing import Any, cast
 from urllib.parse import quote
 
 import nats
 from nats.js.errors import KeyNotFoundError
 
+LOGIN: dict[str, Any] = {}
+"""Further arguments of each connection, such as `password`."""
 BUCKET = "rashomon"
 STREAM_NOT_FOUND = 10059
 
@@ -23,7 +25,7 @@ class Nats:
 
     async def connect(self, host: str, timeout: float) -> None:
         self.host = host
-        self.nats = await nats.connect(f"nats://{host}:4222", connect_timeout=timeout, allow_reconnect=False)
+        self.nats = await nats.connect(f"nats://{host}:4222", connect_timeout=timeout, allow_reconnect=False, **LOGIN)
         self.jetstream = self.nats.jetstream(timeout=timeout)
         self.bucket = await self.jetstream.key_value(BUCKET)
 
@@ -68,7 +70,7 @@ def plain(key: str) -> str:
 
 
 async def create_bucket(host: str, replicas: int, direct_reads: bool) -> None:
-    connection = await nats.connect(f"nats://{host}:4222", connect_timeout=2, allow_reconnect=False)
+    connection = await nats.connect(f"nats://{host}:4222", connect_timeout=2, allow_reconnect=False, **LOGIN)
     await connection.jetstream().create_key_value(bucket=BUCKET, replicas=min(replicas, 5), direct=direct_reads)
     await connection.close()
 

@@ -16,6 +16,9 @@ from typing import Any
 import psycopg
 from psycopg import errors
 
+LOGIN: dict[str, Any] = {}
+"""Further arguments of each connection, such as `password`."""
+
 
 class PostgreSQL:
     not_done = (errors.ReadOnlySqlTransaction, errors.SerializationFailure, errors.DeadlockDetected)
@@ -40,7 +43,7 @@ class PostgreSQL:
     def open(self, hosts: str, **options: Any) -> psycopg.Connection:
         # libpq accepts only whole seconds, with a minimum of 2. A value of 0 would mean no timeout.
         options |= {"connect_timeout": max(2, math.ceil(self.timeout))}
-        options |= {"port": 5432, "dbname": "postgres", "user": "postgres"}
+        options |= {"port": 5432, "dbname": "postgres", "user": "postgres", **LOGIN}
         return psycopg.connect(host=hosts, autocommit=True, **options)
 
     def read(self, key: str) -> Any:

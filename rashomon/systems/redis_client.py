@@ -14,6 +14,9 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 from redis.sentinel import MasterNotFoundError, Sentinel
 
+LOGIN: dict[str, Any] = {}
+"""Further arguments of each connection, such as `password`."""
+
 
 class Redis:
     not_done = (MasterNotFoundError, ReadOnlyError)
@@ -26,7 +29,7 @@ class Redis:
             "socket_connect_timeout": timeout,
             "retry": Retry(NoBackoff(), 0),
         }
-        self.here = Connection(host, **options)
+        self.here = Connection(host, **options, **LOGIN)
         self.primary = self.here
         if self.options["sentinel"]:
             self.primary = Sentinel([(host, 26379)], sentinel_kwargs=options, **options).master_for("main")

@@ -53,8 +53,8 @@ def init(*arguments: str) -> Result:
 
 
 def written(name: str) -> tuple[RunSpec, ExternalSystem]:
-    """The only case of the campaign that was written, and its system."""
-    (case,) = load_campaign(Path(f"break-{name}.yaml"))
+    """The first case of the campaign that was written, and its system."""
+    case = load_campaign(Path(f"break-{name}.yaml"))[0]
     system = make_system(case.system.name)
     assert isinstance(system, ExternalSystem)
     return case, system

@@ -6,17 +6,23 @@ import json
 import os
 import re
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import click
 import yaml
 
+from rashomon.faults.cluster import CLIENT
+from rashomon.faults.targets import TARGETS
+from rashomon.harness.cli.compose.choice import Guess, size_of
+from rashomon.harness.cli.compose.logins import login_of
+from rashomon.harness.cli.compose.roles import Role, database_of
+from rashomon.harness.cli.compose.services import ComposeService, Project
+from rashomon.harness.cli.compose.summary import describe_choice, describe_services, warnings_about
 from rashomon.harness.errors import BadInput
 from rashomon.harness.systems.external import BUILTIN_SYSTEMS_DIRECTORY
 from rashomon.harness.systems.external_loader import load_external_system
-from rashomon.harness.yaml_document import read_document
 
 _BUILTIN_CLIENTS = tuple(
     sorted(path.name.removesuffix("_client.py") for path in BUILTIN_SYSTEMS_DIRECTORY.glob("*_client.py"))
@@ -38,6 +44,34 @@ http:
     # `body` is sent as JSON. It can also be an object, such as {{value: "{{value}}"}}.
     write: {{request: {write}, body: "{{value}}"}}
 """
+
+_APPLICATION = """\
+http:
+  port: {port}
+  operations:
+    # Creates a record with a unique value. A request that is sent again has the same `request_id`.
+    create: {{request: {create}, body: {{item: "{{value}}"}}, headers: {{Idempotency-Key: "{{request_id}}"}}}}
+    # `result` is the path to all values in the JSON response, such as `orders.*.item`.
+    list: {{request: {list}, result: "*.item"}}
+# assertions:  # commands that must print this output after the faults
+#   every order is paid:
+#     service: {service}
+#     run: |
+#       {run}
+#     output: "0"
+"""
+
+_APPLICATION_CAMPAIGN = """\
+workloads: records
+# clients: {{resend: true}}  # if the service recognizes a request that is sent again
+duration_seconds: 10
+faults:
+  - kill: {{target: {database}}}
+  - lose-response: {{from: {application}, to: {database}}}
+  - lose-response: {{from: client, to: {application}}}
+"""
+_NO_LOGIN = "LOGIN: dict[str, Any] = {}"
+"""The line of a built-in client that takes the credentials."""
 
 _CLIENT = '''\
 """The client of {name}. Each instance connects to one replica, and performs one operation at a time."""
@@ -71,6 +105,16 @@ class Client:
 '''
 
 
+class ComposeSetup(NamedTuple):
+    """What is known about the replicas in a compose file."""
+
+    project: Project
+    guess: Guess
+    replicas: list[ComposeService]
+    databases: list[ComposeService]
+    """The databases that the replicas use, if the replicas are an application that has `http` requests."""
+
+
 class ReplicaSetup(NamedTuple):
     """How the replicas of a new system are started or found, and the defaults that can be inferred from that."""
 
@@ -79,6 +123,9 @@ class ReplicaSetup(NamedTuple):
     system: str | None = None
     """The name of the built-in system whose client fits these replicas, or None if no such system was recognized."""
     port: int | None = None
+    compose: ComposeSetup | None = None
+    client: str = "http"
+    """The value of `--client` that fits these replicas best."""
 
     @property
     def campaign(self) -> str:
@@ -88,9 +135,19 @@ class ReplicaSetup(NamedTuple):
             replicas = "replicas: 3\n"
         elif "addresses" in self.keys:
             faults = "{both: [partition: {shape: clients}, latency: {links: clients}]}"
-        elif len(self.keys["replicas"]) == 1:
+        elif self.compose and self.compose.databases:
+            return _APPLICATION_CAMPAIGN.format(
+                application=_target(self.compose.replicas[0]), database=_target(self.compose.databases[0])
+            )
+        elif (size_of(self.compose.replicas) if self.compose else len(self.keys["replicas"])) == 1:
             faults = "kill"
         return f"{replicas}duration_seconds: 10\nfaults: {faults}\n"
+
+
+def _target(service: ComposeService) -> str:
+    """Return the YAML text with which a fault selects a service, even if its name has another meaning."""
+    is_plain = re.fullmatch(r"(?!n\d+$)[\w.-]+", service.name) and service.name not in (*TARGETS, CLIENT)
+    return _as_yaml({"": service.name if is_plain else f"service {service.name}"})[2:].strip()
 
 
 @click.command("init")
@@ -100,7 +157,7 @@ class ReplicaSetup(NamedTuple):
               help="The shell command that starts one replica. $ME is the replica's name, and $REPLICAS lists all names: "
               "n1 n2 n3.")  # fmt: skip
 @click.option("--addresses", metavar="HOST:PORT,...", help="The addresses of replicas that are already running.")
-@click.option("--replicas", metavar="SERVICE,...", help="The services in COMPOSE_FILE that are the replicas.")
+@click.option("--replicas", metavar="SERVICE,...", help="The services in COMPOSE_FILE that clients talk to.")
 @click.option("--client", type=_CLIENTS,
               help="How clients talk to the system: `http`, `python` (a class that you complete), or the client of a built-in "
               "system. Default: http, unless an image in COMPOSE_FILE is recognized.")  # fmt: skip
@@ -118,13 +175,15 @@ def init_command(
 
     The files are written to the current directory, and existing files are never overwritten. Say how the replicas run
     with --run, with --addresses, or by passing a Docker Compose file as COMPOSE_FILE. In a terminal, the command
-    prompts for anything that the options leave open.
+    prompts for anything that the options leave open. It prints what it has guessed from a Compose file.
 
     Examples:
 
     \b
     # Be prompted for everything.
     rashomon init
+    # Describe an application and its database.
+    rashomon init docker-compose.yml
     # Describe a program that serves HTTP on port 8000.
     rashomon init --name store --run 'python3 store.py $ME $REPLICAS'
     # Describe an etcd cluster that is already running.
@@ -137,11 +196,18 @@ def init_command(
         name = _prompt("Name of the system", name, start.system or Path.cwd().name)
         name = re.sub(r"[^A-Za-z0-9_-]+", "-", name).strip("-") or "system"
         question = "Type of client (python: a class that you complete)"
-        client = _prompt(question, client, start.system or "http", _CLIENTS)
+        client = _prompt(question, client, start.client, _CLIENTS)
+        if start.compose and client != "http":
+            start = start._replace(compose=start.compose._replace(databases=[]))
+        port = port or start.port if client in _BUILTIN_CLIENTS else port
+        is_port_known = bool(port or start.port or sys.stdin.isatty())
         if client in ("http", "python"):
             port = _prompt("Port of a replica", port, start.port or _PORT, click.IntRange(1, 65535))
         requests = {}
-        if client == "http":
+        if start.compose and start.compose.databases:
+            requests["create"] = _prompt("Request that creates a record", None, "POST /orders")
+            requests["list"] = _prompt("Request that lists all records", None, "GET /orders")
+        elif client == "http":
             requests["read"] = _prompt("Request that reads a key", None, "GET /kv/{key}")
             requests["write"] = _prompt("Request that writes a value (sent as the body)", None, "PUT /kv/{key}")
     except click.Abort as error:
@@ -153,6 +219,8 @@ def init_command(
         texts[f"{name}_client.py"] = code
     texts[f"break-{name}.yaml"] = f"systems: {name}.yaml\n{start.campaign}"
     write_new_files(Path(), texts)
+    for remark in _remarks(start.compose, name, client, port if is_port_known else None) if start.compose else ():
+        click.echo(remark)
     click.echo(f"wrote {', '.join(texts)}; next:")
     click.echo(f"  rashomon up {name}.yaml            # start the system, to check the description")
     click.echo(f"  rashomon run break-{name}.yaml     # inject faults, and check the history")
@@ -206,41 +274,55 @@ def _last_number(text: str) -> int | None:
 
 
 def _read_compose_file(path: Path, replicas: str | None) -> ReplicaSetup:
-    """Read the replica services, their port and their kind of system from a compose file. Raises `BadInput`."""
-    document = read_document(path)
-    services = document.data.get("services") if isinstance(document.data, dict) else None
-    if (
-        not isinstance(services, dict)
-        or not services
-        or not all(isinstance(service, dict) for service in services.values())
-    ):
-        raise document.error("this compose file has no `services`")
-    chosen = _split(_prompt("Services that are the replicas", replicas, ",".join(find_replicas(services))))
-    if unknown := [service for service in chosen if service not in services]:
-        raise BadInput(f"{path} has no service {unknown[0]!r}: it has {', '.join(services)}")
-    first = services[chosen[0]]
-    ports = [*(first.get("ports") or ()), *(first.get("expose") or ())]
-    port = _last_number(str(ports[0]["target"] if isinstance(ports[0], dict) else ports[0])) if ports else None
-    return ReplicaSetup({"compose": os.path.relpath(path), "replicas": chosen}, known_system(first), port)
+    """Print the roles of the services in a compose file, and choose the replicas. Raises `BadInput`."""
+    project = Project(path)
+    guess = Guess(project.services.values())
+    click.echo("\n".join([f"Guessed from {path}:", *describe_services(guess)]))
+    default = ",".join(service.name for service in guess.replicas)
+    names = list(dict.fromkeys(_split(_prompt("Services that clients talk to", replicas, default))))
+    if unknown := [name for name in names if name not in project.services]:
+        raise BadInput(f"{path} has no service {unknown[0]!r}: it has {', '.join(project.services)}")
+    chosen = [project.services[name] for name in names]
+    click.echo(" ".join(describe_choice(guess, chosen, is_guessed=not replicas and ",".join(names) == default)))
+    database = database_of(chosen[0]) if chosen[0] in guess.databases else None
+    is_application = guess.roles[names[0]] is not Role.DATABASE
+    return ReplicaSetup(
+        {"compose": os.path.relpath(path), "replicas": names},
+        database.client if database and database.client in _BUILTIN_CLIENTS else None,
+        next(filter(None, map(guess.port_of, chosen)), None),
+        ComposeSetup(project, guess, chosen, guess.databases_of(chosen[0]) if is_application else []),
+        database.client if database else "http",
+    )
 
 
 def find_replicas(services: Mapping[str, Mapping[str, Any]]) -> list[str]:
-    """Guess which services are the replicas: the largest group that runs the same system, image or build."""
-    groups: dict[str, list[str]] = {}
-    for name, service in services.items():
-        # A Sentinel uses the Redis image, but is not a replica.
-        if "sentinel" not in f"{name} {service.get('command')}":
-            kind = known_system(service) or json.dumps([service.get("image"), service.get("build")], default=str)
-            groups.setdefault(kind, []).append(name)
-    return max(groups.values(), key=len, default=list(services))
+    """Guess which of the services in a compose file are the replicas."""
+    return [service.name for service in Guess([ComposeService(*item) for item in services.items()]).replicas]
 
 
 def known_system(service: Mapping[str, Any]) -> str | None:
     """Return the name of the built-in system that a compose service runs, based on its image and command, or None."""
-    command = service.get("command") or ""
-    program = command.split()[0] if isinstance(command, str) and command.strip() else "".join(command[:1])
-    names = [str(name).rpartition("/")[2] for name in (service.get("image", ""), program)]
-    return next((system for system in _BUILTIN_CLIENTS if any(system in name for name in names)), None)
+    database = database_of(ComposeService("", service))
+    return database.client if database and database.client in _BUILTIN_CLIENTS else None
+
+
+def _remarks(compose: ComposeSetup, name: str, client: str, port: int | None) -> Iterator[str]:
+    """Yield sentences about the client of a compose project. `port` is None if nothing revealed it."""
+    if client in _BUILTIN_CLIENTS:
+        yield f"They use the built-in client for {client}."
+    elif port is None:
+        yield f"Cannot tell the port, and wrote {_PORT}: check it, or use --port."
+    else:
+        yield f"They connect to port {port}."
+    if client == "http":
+        yield f"The requests in {name}.yaml are examples: change them to those of your service."
+    login = login_of(compose.replicas[0], compose.project)
+    if login.source and login.client == client and login.password:
+        yield f"The client logs in with the password from {login.source}."
+    elif login.source and compose.replicas[0] in compose.guess.databases:
+        place = f"`headers` in {name}.yaml" if client == "http" else f"{name}_client.py"
+        yield f"The client does not have the password that {login.source} sets: add it to {place}."
+    yield from warnings_about(compose.project, compose.guess, compose.replicas, client)
 
 
 # Files
@@ -251,18 +333,38 @@ def _describe_client(
 ) -> tuple[str, str]:
     """Return the client's keys for the system description, and the source of the client class (empty for HTTP)."""
     if client == "http":
-        return _HTTP.format(port=port, **{name: json.dumps(request) for name, request in requests.items()}), ""
+        quoted = {name: json.dumps(request) for name, request in requests.items()}
+        if start.compose and start.compose.databases:
+            return _APPLICATION.format(port=port, **quoted, **_example_assertion(start.compose)), ""
+        return _HTTP.format(port=port, **quoted), ""
     if client == "python":
         return f"client: {name}_client.py:Client\n", _CLIENT.format(name=name, port=port)
     builtin = load_external_system(str(BUILTIN_SYSTEMS_DIRECTORY / f"{client}.yaml")).description
     keys: dict[str, Any] = {"client": f"{name}_client.py:{builtin.client.rpartition(':')[2]}"}
     if builtin.leader_role:
         keys["leader_role"] = builtin.leader_role
-    if builtin.options:
-        keys["options"] = builtin.options | (
-            {} if "run" in start.keys else _OPTIONS_FOR_EXISTING_CLUSTERS.get(client, {})
-        )
-    return _as_yaml(keys), (BUILTIN_SYSTEMS_DIRECTORY / f"{client}_client.py").read_text("utf-8")
+    code = (BUILTIN_SYSTEMS_DIRECTORY / f"{client}_client.py").read_text("utf-8")
+    options = builtin.options | ({} if "run" in start.keys else _OPTIONS_FOR_EXISTING_CLUSTERS.get(client, {}))
+    if start.compose:  # the other options are for the built-in scripts
+        options = {option: value for option, value in options.items() if f'"{option}"' in code or f"'{option}'" in code}
+    text = _as_yaml(keys | ({"options": options} if options else {}))
+    if (
+        start.compose
+        and port
+        and (login := login_of(start.compose.replicas[0], start.compose.project)).client == client
+    ):
+        code = code.replace("main.kv", f"{login.schema}.kv")
+        code = code.replace(_NO_LOGIN, login.as_python(start.compose.project, None if client == "nats" else port))
+        if script := login.assemble(port):
+            text += f"assemble: |  # creates the client's table\n  {script}\n"
+    return text, code
+
+
+def _example_assertion(compose: ComposeSetup) -> dict[str, str]:
+    """Return the `service` and the `run` of an assertion in the application's first database."""
+    database = compose.databases[0]
+    command = login_of(database, compose.project).query("select count(*) from orders where paid is null")
+    return {"service": database.name, "run": command or "a command that counts such records"}
 
 
 def _as_yaml(keys: Mapping[str, Any]) -> str:

@@ -1,0 +1,124 @@
+"""Guesses the role of each service in a compose file."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from enum import Enum
+
+from rashomon.harness.cli.compose import images
+from rashomon.harness.cli.compose.images import DATABASES, Database
+from rashomon.harness.cli.compose.services import ComposeService, as_mapping, without_tag
+
+
+class Role(Enum):
+    APPLICATION = "application"
+    DATABASE = "database"
+    UNKNOWN = "cannot tell"
+    WORKER = "worker"
+    FRONTEND = "front end"
+    PROXY = "proxy"
+    SENTINEL = "Sentinel"
+    EXPORTER = "exporter or monitoring"
+    TOOL = "tool"
+    JOB = "one-time job"
+    INACTIVE = "not started"
+
+
+_ROLE_BY_WORDS = ((Role.EXPORTER, images.EXPORTERS), (Role.TOOL, images.TOOLS), (Role.PROXY, images.PROXIES))
+
+
+def words_of(name: str) -> list[str]:
+    """Split a name into lowercase words, without numbers: `Redis_node-1` has `redis` and `node`."""
+    return re.findall(r"k6|[a-z]+", name.lower())
+
+
+def database_of(service: ComposeService) -> Database | None:
+    """Return the database server that a service's image contains or its command starts, or None."""
+    image = without_tag(service.base_image).lower()
+    names = [_last_part(image.removesuffix("/server")), _last_part(service.image)]  # as in mssql/server
+    # One image can contain several servers.
+    names.insert(0 if any(map(_database_named, names)) else len(names), service.name)
+    names[:0] = [_last_part(word) for word in service.command[:1] if word not in images.CLIENT_PROGRAMS]
+    for database in filter(None, map(_database_named, names)):
+        is_galera = database.client == "mariadb" and re.search("wsrep|galera", service.settings, re.IGNORECASE)
+        return DATABASES[0] if is_galera else database
+    return None
+
+
+def _database_named(name: str) -> Database | None:
+    known = {word for database in DATABASES for word in words_of(database.names)}
+    if not set(words_of(re.sub(r"\b(pg|v)\d+", "", name))) <= known | images.IMAGE_VARIANTS:
+        return None
+    name = re.sub(r"[_.]|\d+$", "-", f"-{name.lower()}") + "-"
+    matches = [database for database in DATABASES if any(f"-{alias}-" in name for alias in database.names.split())]
+    return next(iter(matches), None)
+
+
+def role_of(service: ComposeService, services: Collection[ComposeService]) -> Role:
+    """Guess the role of a service. `services` are all services of its file."""
+    if not service.is_active and any(other.is_active for other in services):
+        return Role.INACTIVE
+    if _is_job(service, services):
+        return Role.JOB
+    name, program = set(words_of(service.name)), _last_part("".join(service.command[:1]))
+    database, is_built = database_of(service), "build" in service.keys
+    if (
+        re.search(r"sentinel", f"{service.name} {_last_part(service.image)} {program}")
+        or "--sentinel" in service.command
+    ):
+        return Role.SENTINEL
+    if program in images.PROXIES:
+        return Role.PROXY
+    if database:
+        return Role.DATABASE
+    image = _last_part(without_tag(service.base_image))
+    if is_built and name & images.FRONTENDS:
+        return Role.FRONTEND
+    for role, words in _ROLE_BY_WORDS:
+        # An application is often built on the image of a web server.
+        is_own_code = is_built and role is Role.PROXY and not name & words and _uses_database(service, services)
+        if not is_own_code and words & {image, service.name, *words_of(image), *name}:
+            return role
+    if name & images.WORKERS or (not service.ports and images.WORKERS & {*map(_last_part, service.command)}):
+        return Role.WORKER
+    if name & images.FRONTENDS or images.FRONTENDS.intersection(words_of(image)):
+        return Role.FRONTEND
+    if not is_built and name & images.DATABASE_WORDS:
+        return Role.DATABASE
+    is_application = (
+        is_built or service.ports or _uses_database(service, services) or name & {*images.APPLICATION_WORDS}
+    )
+    return Role.APPLICATION if is_application else Role.UNKNOWN
+
+
+def _uses_database(service: ComposeService, services: Collection[ComposeService]) -> bool:
+    return any(database_of(other) and service.uses(other) for other in services)
+
+
+def _is_job(service: ComposeService, services: Collection[ComposeService]) -> bool:
+    for other in services:
+        dependency = as_mapping(as_mapping(other.keys.get("depends_on")).get(service.name))
+        if dependency.get("condition") == "service_completed_successfully":
+            return True
+    if service.ports or service.keys.get("restart") in ("always", "unless-stopped"):
+        return False
+    programs = [_last_part(word) for word in service.command]
+    image, is_named_job = _last_part(service.image), bool(images.JOBS.intersection(words_of(service.name)))
+    if database := database_of(service):
+        # The image of a database also has its clients. Without a command, or with flags alone, it runs the server.
+        servers = {f"{name}{suffix}" for name in database.names.split() for suffix in ("", "-server")}
+        if not programs or programs[0].startswith("-") or (servers - images.CLIENT_PROGRAMS).intersection(programs):
+            return is_named_job and "build" in service.keys
+        is_awaited = any(service.name in as_mapping(other.keys.get("depends_on")) for other in services)
+        return is_named_job or (not is_awaited and bool(images.CLIENT_PROGRAMS.intersection(programs)))
+    if is_named_job or service.name in ("test", "tests") or images.JOBS.intersection(words_of(image)):
+        return not images.WORKERS.intersection(words_of(service.name))
+    if image in images.UTILITY_IMAGES:
+        return not any(other.uses(service) for other in services) and not service.keys.get("healthcheck")
+    last_command = re.split(r"&&|;", " ".join(service.command))[-1]
+    return bool(re.search(r"(^|[ :])(migrate|alembic|pytest|seed)\b(?![./-])", last_command))
+
+
+def _last_part(name: str) -> str:
+    return name.rpartition("/")[2]

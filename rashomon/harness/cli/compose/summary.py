@@ -1,0 +1,74 @@
+"""The text in which `rashomon init` says what it guessed from a compose file, and what it could not tell."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from rashomon.harness.cli.compose.choice import Group, Guess, size_of
+from rashomon.harness.cli.compose.roles import Role, database_of
+from rashomon.harness.cli.compose.services import ComposeService, Project, as_list
+from rashomon.harness.text import counted, join_names, list_names
+
+_REPLICATION = re.compile(r"repl|slave|standby|primary|master|cluster|patroni|wsrep|basebackup|\.(conf|cnf|sh)\b", re.I)
+_NEEDS = {
+    "nats": "The client needs a JetStream key-value bucket named `rashomon`: create it in a job of the compose file.",
+    "tarantool": "The client needs the spaces `kv` and `reads`, which the guest user can write to.",
+}
+
+
+def describe_services(guess: Guess) -> list[str]:
+    """Return a line with the role of each service."""
+    width = max(len(service.name) for service in guess.services)
+    return [f"  {service.name:<{width}}  {_describe(service, guess.roles[service.name])}" for service in guess.services]
+
+
+def _describe(service: ComposeService, role: Role) -> str:
+    if role is Role.INACTIVE:
+        profiles = ", ".join(map(str, as_list(service.keys.get("profiles"))))
+        return f"{role.value} ({f'profile {profiles}' if service.instances else '0 instances'})"
+    database = database_of(service) if role is Role.DATABASE else None
+    title = f" ({database.title})" if database else ""
+    count = f", {service.instances} instances" if service.instances > 1 else ""
+    return f"{role.value}{title}{count}"
+
+
+def describe_choice(guess: Guess, replicas: Group, is_guessed: bool) -> Iterator[str]:
+    """Yield the sentences that name the replicas, and the other likely choices."""
+    names, count = join_names([service.name for service in replicas]), counted(size_of(replicas), "replica")
+    if is_guessed and not guess.is_certain:
+        yield f"Cannot tell which service the clients should talk to, and chose {names} ({count})."
+    else:
+        yield f"Clients talk to {names} ({count})."
+    others = [",".join(service.name for service in group) for group in guess.alternatives(replicas)]
+    if is_guessed and (others or not guess.is_certain):
+        yield f"To test other services, use --replicas {' or '.join(others[:3]) or 'SERVICE,...'}."
+
+
+def warnings_about(project: Project, guess: Guess, replicas: Group, client: str) -> Iterator[str]:
+    """Yield a sentence for each thing that the user may have to change before the first run."""
+    yield from project.problems
+    for override in project.path.parent.glob("*compose.override.y*ml"):
+        yield f"{override.name} is not used. To include it, merge the files with `docker compose config`."
+    if project.unset:
+        yield f"These variables have no value: {list_names(sorted(project.unset))}. Set them in .env before a run."
+    for service in replicas:
+        if not service.is_active:
+            yield f"{service.name} is {_describe(service, Role.INACTIVE)}: change that, or set COMPOSE_PROFILES in .env."
+        if mode := service.keys.get("network_mode"):
+            yield f"{service.name} has `network_mode: {mode}`, which a replica cannot have: remove it."
+    if len(ports := {guess.port_of(service) for service in replicas} - {None}) > 1:
+        yield f"The replicas seem to use different ports ({', '.join(sorted(map(str, ports)))}), but clients need the same one."
+    if client in _NEEDS:
+        yield _NEEDS[client]
+    settings = " ".join(f"{service.settings} {service.keys.get('volumes')}" for service in replicas)
+    everything = " ".join(str(service.keys) for service in guess.services)
+    if client == "mongodb" and "--replSet" in settings:
+        if "initiate" not in everything and Role.JOB not in guess.roles.values():
+            yield "Nothing in the file initiates the replica set: call `rs.initiate` in the description's `assemble`."
+    elif client == "redis" and re.search("cluster-enabled|REDIS_NODES", settings):
+        yield "The client does not follow the redirections of Redis Cluster: change it to use `redis.RedisCluster`."
+    elif client in ("postgresql", "mariadb", "mongodb", "redis") and size_of(replicas) > 1:
+        is_plain = not any("build" in service.keys for service in replicas) and Role.JOB not in guess.roles.values()
+        if is_plain and not _REPLICATION.search(settings):
+            yield "Nothing in the file sets up replication, so the replicas may not share their data."

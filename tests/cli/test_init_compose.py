@@ -1,0 +1,359 @@
+"""What `rashomon init` guesses from a compose file, and what it says about that."""
+
+from __future__ import annotations
+
+import ast
+import textwrap
+from pathlib import Path
+from typing import Any
+
+import pytest
+from inline_snapshot import snapshot
+
+from rashomon.harness.cli.compose.choice import Guess
+from rashomon.harness.cli.compose.roles import Role
+from rashomon.harness.cli.compose.services import Project
+from rashomon.harness.cli.init import find_replicas, known_system
+from rashomon.harness.errors import EXIT_BAD_INPUT
+from tests.cli.test_init import init, written
+
+SHOP = """
+    services:
+      proxy: {image: "nginx:1.27", ports: ["80:80"], depends_on: [api]}
+      api:
+        build: .
+        deploy: {replicas: 2}
+        expose: [8080]
+        environment: [DATABASE_URL=postgresql://shop:secret@db/shop, REDIS_URL=redis://cache]
+        depends_on: {schema: {condition: service_completed_successfully}}
+      mailer: {build: ., command: celery -A shop worker}
+      schema: {build: ., command: ./apply}
+      cache: {image: "redis:7-alpine"}
+      db: {image: "postgres:16", environment: {POSTGRES_USER: shop, POSTGRES_PASSWORD: secret}}
+      metrics: {image: example/postgres-exporter, ports: [9187]}
+      console: {image: adminer, profiles: [debug]}
+"""
+
+
+@pytest.fixture(autouse=True)
+def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("COMPOSE_PROFILES", raising=False)
+
+
+def write(services: str, files: dict[str, str] | None = None) -> None:
+    """Write `compose.yaml` and other files. `services` is the whole file, or has a service in each line."""
+    text = textwrap.dedent(services)
+    text = text if "services:" in text else "services:\n" + textwrap.indent(text, "  ")
+    for name, content in {"compose.yaml": text, **(files or {})}.items():
+        Path(name).parent.mkdir(exist_ok=True)
+        Path(name).write_bytes(content.encode())
+
+
+def guessed(services: str, files: dict[str, str] | None = None) -> Guess:
+    write(services, files)
+    return Guess(Project(Path("compose.yaml")).services.values())
+
+
+def replicas_of(guess: Guess) -> str:
+    return " ".join(service.name for service in guess.replicas)
+
+
+def said(services: str, files: dict[str, str] | None = None, *options: str) -> str:
+    write(services, files)
+    result = init("compose.yaml", "--name", "store", *options)
+    assert result.exit_code == 0, result.output
+    written("store")
+    return result.output
+
+
+def test_an_application_on_a_database() -> None:
+    assert said(SHOP) == snapshot("""\
+Guessed from compose.yaml:
+  proxy    proxy
+  api      application, 2 instances
+  mailer   worker
+  schema   one-time job
+  cache    database (Redis)
+  db       database (PostgreSQL)
+  metrics  exporter or monitoring
+  console  not started (profile debug)
+Clients talk to api (2 replicas).
+They connect to port 8080.
+The requests in store.yaml are examples: change them to those of your service.
+wrote store.yaml, break-store.yaml; next:
+  rashomon up store.yaml            # start the system, to check the description
+  rashomon run break-store.yaml     # inject faults, and check the history
+""")
+    case_text, description = (Path(name).read_text() for name in ("break-store.yaml", "store.yaml"))
+    assert description == snapshot("""\
+# All keys: see "System description keys" in the manual.
+compose: compose.yaml
+replicas: [api]
+http:
+  port: 8080
+  operations:
+    # Creates a record with a unique value. A request that is sent again has the same `request_id`.
+    create: {request: "POST /orders", body: {item: "{value}"}, headers: {Idempotency-Key: "{request_id}"}}
+    # `result` is the path to all values in the JSON response, such as `orders.*.item`.
+    list: {request: "GET /orders", result: "*.item"}
+# assertions:  # commands that must print this output after the faults
+#   every order is paid:
+#     service: db
+#     run: |
+#       PGPASSWORD="$POSTGRES_PASSWORD" psql -h 127.0.0.1 -U shop -d shop -Atc 'select count(*) from orders where paid is null'
+#     output: "0"
+""")
+    assert case_text == snapshot("""\
+systems: store.yaml
+workloads: records
+# clients: {resend: true}  # if the service recognizes a request that is sent again
+duration_seconds: 10
+faults:
+  - kill: {target: db}
+  - lose-response: {from: api, to: db}
+  - lose-response: {from: client, to: api}
+""")
+
+
+def test_the_example_assertion_can_be_switched_on() -> None:
+    said(SHOP)
+    keys, _, example = Path("store.yaml").read_text().partition("# assertions")
+    Path("other.yaml").write_text(f"{keys}assertions" + example.replace("\n# ", "\n"))
+    Path("break-other.yaml").write_text("systems: other.yaml\nfaults: none")
+    assert written("other")[0].checks.assertions == ["every order is paid"]
+
+
+@pytest.mark.parametrize("name", ["primary", "client", "n1", "on"])
+def test_a_service_can_have_a_name_that_means_something_else(name: str) -> None:
+    said(f"api: {{build: ., ports: [80]}}\n'{name}': {{image: postgres}}")
+
+
+@pytest.mark.parametrize(
+    ("image", "system"),
+    [
+        ("postgres", "postgresql"),
+        ("docker.io/library/postgres:16.2-alpine@sha256:00", "postgresql"),
+        ("localhost:5000/postgis/postgis:16-3.4", "postgresql"),
+        ("timescale/timescaledb-ha:pg16", "postgresql"),
+        ("bitnami/postgresql-repmgr", "postgresql"),
+        ("mongo:7", "mongodb"),
+        ("percona/percona-server-mongodb", "mongodb"),
+        ("mysql:8", "mariadb"),
+        ("bitnami/mariadb-galera", "galera"),
+        ("valkey/valkey", "redis"),
+        ("redis/redis-stack-server", "redis"),
+        ("confluentinc/cp-zookeeper", "zookeeper"),
+        ("nats:2", "nats"),
+        ("mongo-express", None),
+        ("example/redis_exporter", None),
+        ("example/redis-commander", None),
+        ("postgrest/postgrest", None),
+        ("example/flask-redis-demo", None),
+        ("postgres/shop", None),
+    ],
+)
+def test_images_are_known_by_their_whole_name(image: str, system: str | None) -> None:
+    assert known_system({"image": image}) == system
+
+
+@pytest.mark.parametrize(
+    ("service", "role"),
+    [
+        ("setup: {image: redis, command: sh /form.sh}", Role.JOB),
+        ("load: {image: postgres, entrypoint: [psql, -f, /data.sql]}", Role.JOB),
+        ("tables: {build: ., command: python manage.py migrate}", Role.JOB),
+        ("web: {build: ., command: sh -c './manage.py migrate && gunicorn shop'}", Role.APPLICATION),
+        ("permissions: {image: busybox, command: chown 1 /data}", Role.JOB),
+        ("test-db: {image: postgres, command: -c fsync=off}", Role.DATABASE),
+        ("seed1: {image: cassandra}", Role.DATABASE),
+        ("standby: {image: postgres, command: bash -c 'psql -c 1; exec postgres'}", Role.DATABASE),
+        ("db: {image: example/own}", Role.DATABASE),
+        ("watcher: {image: redis, command: redis-server /etc/s.conf --sentinel}", Role.SENTINEL),
+        ("router: {image: mongo, command: mongos --configdb x}", Role.PROXY),
+        ("pool: {image: example/pgbouncer}", Role.PROXY),
+        ("frontend: {image: traefik}", Role.PROXY),
+        ("frontend: {build: ui, ports: [3000]}", Role.FRONTEND),
+        ("graphs: {image: grafana/grafana}", Role.EXPORTER),
+        ("admin: {image: mongo-express, ports: [8081]}", Role.TOOL),
+        ("api: {build: ., deploy: {replicas: 0}}", Role.INACTIVE),
+        ("thing: {image: example/thing}", Role.UNKNOWN),
+    ],
+)
+def test_roles(service: str, role: Role) -> None:
+    assert guessed(f"{service}\nother: {{image: redis}}").roles[service.partition(":")[0]] is role
+
+
+@pytest.mark.parametrize(
+    ("services", "replicas"),
+    [
+        ("r1: {image: redis}\nr2: {image: redis}\nmetrics: {image: x/redis_exporter}", "r1 r2"),
+        ("lb: {image: x/kv, command: haproxy, ports: [80]}\nkv1: {image: x/kv}\nkv2: {image: x/kv}", "kv1 kv2"),
+        ("standby: {image: 'x/kv:standby'}\nprimary: {image: 'x/kv:primary'}", "primary standby"),
+        ("alice: {build: ., command: kv --id 1}\nbob: {build: ., command: kv --id 2}", "alice bob"),
+        ("kv1: {build: ., image: kv, ports: [80]}\nkv2: {image: kv, ports: [80]}", "kv1 kv2"),
+        ("api: {build: ., ports: [80]}\nadmin: {build: ., ports: [81]}\ndb: {image: mysql}", "api"),
+        (
+            "api: {build: ., ports: [80]}\nusers-db: {image: mysql}\norders-db: {image: mysql}\ndb: {image: mysql}",
+            "api",
+        ),
+        ("api: {build: ., scale: 3}\ndb: {image: redis, scale: 3}", "api"),
+        ("etcd1: {image: patroni}\npg1: {image: patroni, links: [etcd1]}\npg2: {image: patroni}", "pg1 pg2"),
+        ("web: {image: nginx}\napp: {image: 'php:8-fpm'}\ndb: {image: mysql}", "web"),
+        ("cache: {image: redis}\ndb: {image: postgres}\nadmin: {image: adminer, ports: [8080]}", "db"),
+        ("api: {build: ., profiles: [old]}\nshop: {build: shop}", "shop"),
+    ],
+)
+def test_the_choice_of_replicas(services: str, replicas: str) -> None:
+    guess = guessed(services)
+    assert (replicas_of(guess), guess.is_certain) == (replicas, True)
+
+
+def test_replicas_can_be_found_without_a_file() -> None:
+    assert find_replicas({"a1": {"build": "."}, "a2": {"build": "."}, "db": {"image": "redis"}}) == ["a1", "a2"]
+
+
+@pytest.mark.parametrize(
+    ("keys", "files", "port"),
+    [
+        ("ports: ['127.0.0.1:80:3000/tcp']", {}, 3000),
+        ("ports: [{target: 53, protocol: udp}, {target: 3000, published: 80}]", {}, 3000),
+        ("ports: ['9229:9229', '8001-8003:3000']", {}, 3000),
+        ("ports: [2000, 3000], healthcheck: {test: curl localhost:3000/up}", {}, 3000),
+        ("ports: ['${SHOP_PORT:-80}:${SHOP_INNER:-${SHOP_OTHER:-3000}}']", {}, 3000),
+        ("expose: [$SHOP_PORT]", {".env": '\ufeffA=30\r\n# B=1\r\nexport SHOP_PORT="${A}00" # why\r\n'}, 3000),
+        ("env_file: [{path: missing, required: false}, api.env]", {"api.env": "PORT=3000"}, 3000),
+        ("command: gunicorn -b 0.0.0.0:3000 shop", {}, 3000),
+        ("command: [flask, run]", {}, 5000),
+        ("init: true", {"Dockerfile": "FROM node\nENV PORT 3000\nEXPOSE $PORT\n"}, 3000),
+        ("init: true", {"site.conf": "proxy_pass http://api:3000;"}, 3000),
+        ("command: [7000]", {}, None),
+    ],
+)
+def test_the_port(keys: str, files: dict[str, str], port: int | None) -> None:
+    guess = guessed(f"api: {{build: ., {keys}}}\nlb: {{image: nginx, volumes: ['./site.conf:/a.conf']}}", files)
+    assert guess.port_of(guess.replicas[0]) == port
+
+
+def test_anchors_extends_include_and_profiles_in_a_file_from_windows() -> None:
+    services = """\
+        \ufeffinclude: [parts/more.yaml]
+        x-node: &node {extends: {file: parts/base.yaml, service: base}}
+        services:
+          e1: {<<: *node}
+          e2: {extends: e1, profiles: [large]}
+          e3: {extends: {service: e1}, profiles: [huge]}
+    """.replace("\n", "\r\n")
+    files = {
+        "parts/base.yaml": "services: {base: {build: .}}",
+        "parts/Dockerfile": "ARG IMAGE=etcd:3\nFROM ${IMAGE} AS base\nFROM base",
+        "parts/more.yaml": "include: [more.yaml]\nservices: {e4: {image: etcd, scale: $SHOP_COUNT}}",
+        ".env": "COMPOSE_PROFILES=large\nSHOP_COUNT=2",
+    }
+    guess = guessed(services, files)
+    assert [(service.name, service.instances) for service in guess.replicas] == [("e4", 2), ("e1", 1), ("e2", 1)]
+
+
+@pytest.mark.parametrize(
+    ("services", "sentence"),
+    [
+        ("a: {image: x/a}\nb: {image: x/b}", snapshot("Cannot tell which service the clients should talk to")),
+        ("cart: {build: a, ports: [80]}\npay: {build: b, ports: [80]}", snapshot("use --replicas pay.")),
+        ("api: {build: .}", snapshot("Cannot tell the port")),
+        ("db: {image: 'redis:${SHOP_VERSION}'}", snapshot("These variables have no value: SHOP_VERSION")),
+        ("a1: {build: ., ports: [81]}\na2: {build: ., ports: [82]}", snapshot("different ports (81, 82)")),
+        ("main: {image: postgres}\nstandby: {image: postgres}", snapshot("Nothing in the file sets up replication")),
+        ("m: {image: mongo, command: --replSet a}", snapshot("Nothing in the file initiates the replica set")),
+        (
+            "e: {image: etcd, environment: [ETCD_ROOT_PASSWORD=x]}",
+            snapshot("the password that ETCD_ROOT_PASSWORD sets"),
+        ),
+        ("r: {image: redis, environment: [REDIS_PASSWORD_FILE=/x]}", snapshot("does not have the password")),
+    ],
+)
+def test_doubts_are_printed(services: str, sentence: str) -> None:
+    assert sentence in said(services)
+
+
+def login() -> dict[str, Any]:
+    """Evaluate the `LOGIN` of the client that was written, without importing its database driver."""
+    module = ast.parse(Path("store_client.py").read_text())
+    end = next(index for index, node in enumerate(module.body) if ast.unparse(node).startswith("LOGIN"))
+    drivers = ("redis", "psycopg", "pymongo", "pymysql", "nats")
+    kept = [node for node in module.body[: end + 1] if not ast.unparse(node).split()[1].startswith(drivers)]
+    names: dict[str, Any] = {"__file__": "store_client.py"}
+    exec(compile(ast.Module(kept, []), "store_client.py", "exec"), names)
+    return names["LOGIN"]
+
+
+@pytest.mark.parametrize(
+    ("keys", "expected"),
+    [
+        ("image: redis, command: redis-server --port 7000 --requirepass 'a $$b'", {"port": 7000, "password": "a $b"}),
+        (
+            "image: redis, command: [sh, -c, 'redis-server --requirepass $$PW'], environment: {PW: 12}",
+            {"port": 6379, "password": "12"},
+        ),
+        (
+            "image: postgres, environment: {POSTGRES_USER: u, POSTGRES_PASSWORD: p}",
+            {"user": "u", "dbname": "u", "port": 5432, "password": "p"},
+        ),
+        ("image: mysql, environment: [MYSQL_ROOT_PASSWORD=p]", {"user": "root", "port": 3306, "password": "p"}),
+        (
+            "image: mariadb, environment: [MARIADB_USER=u, MARIADB_PASSWORD=p]",
+            {"user": "u", "port": 3306, "password": "p"},
+        ),
+        (
+            "image: mongo, environment: [MONGO_INITDB_ROOT_USERNAME=u, MONGO_INITDB_ROOT_PASSWORD=p]",
+            {"username": "u", "port": 27017, "password": "p"},
+        ),
+        ("image: nats, command: -js --auth p", {"token": "p"}),
+    ],
+)
+def test_the_client_gets_the_credentials(keys: str, expected: dict[str, Any]) -> None:
+    assert snapshot("logs in with the password from") in said(f"db: {{{keys}}}")
+    assert login() == expected
+
+
+@pytest.mark.parametrize(
+    ("keys", "files"),
+    [
+        ("environment: {POSTGRES_PASSWORD: '${SHOP_PW:?}'}", {".env": "SHOP_PW='sesame #1' # the password\r\n"}),
+        ("env_file: db.env", {"db.env": 'export POSTGRES_PASSWORD="sesame #1"'}),
+        ("environment: {POSTGRES_PASSWORD_FILE: /run/secrets/pw}", {"pw.txt": "sesame #1\n"}),
+        ("environment: {POSTGRES_PASSWORD: $SHOP_EXPORTED}", {}),
+    ],
+)
+def test_a_password_from_another_place_is_not_copied(keys: str, files: dict[str, str], monkeypatch) -> None:
+    monkeypatch.setenv("SHOP_EXPORTED", "sesame #1")
+    output = said(f"secrets: {{pw: {{file: pw.txt}}}}\nservices:\n  db: {{image: postgres, {keys}}}", files)
+    assert login()["password"] == "sesame #1"
+    assert "sesame" not in output + "".join(path.read_text() for path in Path().glob("*store*"))
+
+
+@pytest.mark.parametrize(
+    ("services", "sentence"),
+    [
+        ("a: {extends: b}\nb: {extends: a}", snapshot("compose.yaml:2: the service 'a' extends itself")),
+        ("a: {extends: b}", snapshot("the service 'b' is not defined")),
+        ("a: {extends: {file: gone.yaml, service: b}}", snapshot("gone.yaml: there is no such file")),
+        ("a:", snapshot("compose.yaml:2: the service 'a' is not defined")),
+    ],
+)
+def test_a_broken_file_is_rejected(services: str, sentence: str) -> None:
+    write(services)
+    result = init("compose.yaml")
+    assert result.exit_code == EXIT_BAD_INPUT
+    assert sentence in result.output
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("value", ["7000", "null", "''", "[]", "[[1], null]", "{a: [1]}", "true", '"\'"', '"a\\0"'])
+def test_no_type_of_value_causes_a_crash(value: str) -> None:
+    keys = "image build command entrypoint ports expose environment env_file depends_on links deploy scale profiles "
+    keys += "extends volumes healthcheck labels restart hostname container_name"
+    for key in keys.split():
+        for image in ("postgres", "example/shop"):
+            write(f"services:\n  a1:\n    <<: {{image: {image}}}\n    {key}: {value}\n  a2: {{image: {image}}}")
+            result = init("compose.yaml", "--name", f"{key}-{image}")
+            assert result.exit_code in (0, EXIT_BAD_INPUT), (key, result.output)
