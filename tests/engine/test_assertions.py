@@ -17,7 +17,8 @@ from rashomon.harness.checkers.result import CheckResult
 from rashomon.harness.checkers.run.assertions import Assertions
 from rashomon.harness.engine.assertions import check_assertions
 from rashomon.harness.errors import BadInput
-from rashomon.harness.systems.assertion import Assertion
+from rashomon.harness.systems.assertion import Assertion, place_of
+from rashomon.harness.systems.by_name import make_system
 
 HTTP = {"port": 80, "operations": {"read": {"request": "GET /{key}", "result": ""}}}
 HTTP["operations"]["write"] = {"request": "PUT /{key}", "body": "{value}"}
@@ -144,7 +145,7 @@ def test_a_case_names_its_assertions(tmp_path):
         ({"output": True}, {}, snapshot("`output` must be text")),
         ({"ouput": "0"}, {}, snapshot("unknown key 'ouput'")),
         ({"run": " "}, {}, snapshot("`run` is empty")),
-        ({"service": "n4"}, {"replicas": 3}, snapshot("the assertion \"paid\" has an unknown replica 'n4'")),
+        ({"service": "n4"}, {"replicas": 3}, snapshot("the assertion \"paid\" cannot run: unknown replica 'n4'")),
         ({}, {"checks": {"assertions": ["payd"]}}, snapshot("unknown assertion 'payd'")),
         ({}, {"start": {"addresses": ["localhost:80"]}}, snapshot("`assertions` is for replicas that Rashomon starts")),
     ],
@@ -152,4 +153,30 @@ def test_a_case_names_its_assertions(tmp_path):
 def test_mistakes_are_rejected_before_anything_starts(tmp_path, changes, keys, message):
     with pytest.raises(BadInput) as error:
         load(tmp_path, {"run": "true", "output": "0", **changes}, **keys)
+    assert message in str(error.value)
+
+
+def load_with_services(directory: Path, service: str):
+    services = {"api": {"scale": 2}, "db": {"image": "a"}, "primary": {"image": "a"}, "debug": {"profiles": ["debug"]}}
+    (directory / "compose.yaml").write_text(json.dumps({"services": services}))
+    return load(
+        directory, {"service": service, "run": "true", "output": ""}, {"compose": "compose.yaml", "replicas": ["api"]}
+    )
+
+
+@pytest.mark.parametrize(
+    ("service", "place"), [("n2", "n2"), ("api", "n1"), ("db", "db"), ("primary", "service-primary")]
+)
+def test_an_assertion_runs_in_the_container_of_its_service(tmp_path, service, place):
+    case = load_with_services(tmp_path, service)
+    system = make_system(case.system.name)
+    assert place_of(system.assertions["paid"], case.replica_names, system.services(case.replicas)) == place
+
+
+@pytest.mark.parametrize(
+    ("service", "message"), [("dbb", snapshot("unknown service 'dbb'")), ("debug", snapshot("debug is not started"))]
+)
+def test_a_service_that_will_not_run_is_rejected(tmp_path, service, message):
+    with pytest.raises(BadInput) as error:
+        load_with_services(tmp_path, service)
     assert message in str(error.value)

@@ -13,12 +13,14 @@ from contextlib import closing
 
 from rashomon.faults.cluster import Cluster
 from rashomon.faults.scripts import scripts_of
+from rashomon.faults.services import services_of
 from rashomon.harness.checkers.run.liveness import SCRIPT_FAILED, UNREAD, observation
 from rashomon.harness.engine.assertions import check_assertions
 from rashomon.harness.engine.nemesis import Nemesis
 from rashomon.harness.engine.runtime import History, TaskRuntime, Tick
 from rashomon.harness.errors import RunFailed
 from rashomon.harness.spec.run import RunSpec
+from rashomon.harness.systems.assertion import place_of
 from rashomon.harness.systems.system import System
 from rashomon.harness.workloads.client_process import Task, Wait
 
@@ -73,7 +75,12 @@ class ScriptSteps:
         if self._scripts is None or system is None:
             return
         names = spec.checks.assertions or ()
-        assertions = {name: assertion for name, assertion in system.assertions.items() if name in names}
+        replicas, services = self._cluster.replicas, services_of(self._cluster)
+        assertions = {
+            name: assertion.model_copy(update={"service": place})
+            for name, assertion in system.assertions.items()
+            if name in names and (place := place_of(assertion, replicas, services))
+        }
         down = [f"{name} was not running" for name in self._cluster.replicas if self._cluster.state(name) != "up"]
         doubt = f"not everything was healed: {unhealed[0]}" if unhealed else "".join(down[:1])
         self._tasks.start(

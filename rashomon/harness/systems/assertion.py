@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from pydantic import BaseModel, ConfigDict, Field, field_validator
 
+from rashomon.faults.services import ServiceMap
 from rashomon.harness.spec.run import RunSpec
 from rashomon.harness.yaml_document import validation_error
 from rashomon.node.registry import unknown_name
@@ -26,7 +27,7 @@ class Assertion(BaseModel):
     )
     service: str = Field(
         default="n1",
-        description="The service in whose container the script runs, or a replica such as `n2`. Without `compose`, the "
+        description="The service in whose (first) container the script runs, or a replica such as `n2`. Without `compose`, the "
         "script runs in the directory and the network of that replica.",
     )
 
@@ -45,13 +46,25 @@ class Assertion(BaseModel):
         return str(output)
 
 
+def place_of(assertion: Assertion, replicas: Sequence[str], services: ServiceMap) -> str | None:
+    """Return the replica or container in which an assertion runs, or None if there is no such place."""
+    name = assertion.service
+    return name if name in replicas else next(iter(services.instances.get(name) or services.resolve(name)), None)
+
+
 def problem_of_assertions(
-    assertions: Mapping[str, Assertion], case: RunSpec, file: str, has_services: bool
+    assertions: Mapping[str, Assertion], case: RunSpec, file: str, services: ServiceMap
 ) -> str | None:
     """Return why a case cannot check the assertions of the description `file`, or None."""
     for name in assertions if case.checks.assertions is None else case.checks.assertions:
         if name not in assertions:
             return f"{file}: {unknown_name('assertion', name, assertions)}"
-        if not has_services and (service := assertions[name].service) not in case.replica_names:
-            return f'{file}: the assertion "{name}" has an {unknown_name("replica", service, case.replica_names)}'
+        if place_of(assertions[name], case.replica_names, services) is None:
+            kind, known = (
+                ("service", list(services.instances)) if services.instances else ("replica", case.replica_names)
+            )
+            problem = services.unavailable.get(service := assertions[name].service) or unknown_name(
+                kind, service, known
+            )
+            return f'{file}: the assertion "{name}" cannot run: {problem}'
     return None

@@ -139,7 +139,7 @@ class ExternalSystem(System):
 
     def problem_of_case(self, case: RunSpec) -> str | None:
         description = self.description
-        if problem := problem_of_assertions(description.assertions, case, self.path.name, bool(description.compose)):
+        if problem := problem_of_assertions(description.assertions, case, self.path.name, self.services(case.replicas)):
             return problem
         return problem_of_kinds(description.kinds, case, self.path.name) if description.starts_replicas else None
 
