@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 from click.testing import CliRunner
 
 from rashomon.harness.cli.main import main
 from tests.end_to_end.test_scripts import execute
+from tests.support.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 
@@ -29,3 +33,19 @@ def test_the_outcome_is_stored(tmp_path, script, verdict, code, shown):
     again = CliRunner().invoke(main, ["check", str(result.directory)])
     assert again.exit_code == code, again.output
     assert shown in " ".join(again.output.split())
+
+
+def test_an_interrupt_ends_an_assertion_that_hangs(tmp_path):
+    scripts, interrupt = (
+        {"assertions": {"slow": {"run": "touch $HERE/began; sleep 600", "output": ""}}},
+        threading.Event(),
+    )
+    with ThreadPoolExecutor() as pool:
+        running = pool.submit(execute, tmp_path, scripts, interrupt=interrupt, faults="none", recovery_seconds=600)
+        try:
+            wait_for(lambda: running.done() or (tmp_path / "began").exists(), 60)
+        finally:
+            interrupt.set()
+        result = running.result()
+    assert (tmp_path / "began").exists()
+    assert (result.verdict, result.interrupted) == ("unknown", True)
